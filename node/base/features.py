@@ -90,6 +90,7 @@ class Node:
         explain_absence: Returns why there is no link to a machine, and the mend.
         on_resume: Receives what must be done before a restored home resumes.
         warnings: Receives the sources of warnings in ``status``.
+        inbox_warnings: Receives those of them whose warnings have an inbox item, and so get no banner.
         handlers: The handlers of all operations. Calling one here passes no caller check.
         ready: Set once all features of the start are open.
     """
@@ -111,6 +112,7 @@ class Node:
     explain_absence: Callable[[NodeId], Check | None] = field(default=lambda _: None)
     on_resume: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     warnings: list[Callable[[], Sequence[str]]] = field(default_factory=list)
+    inbox_warnings: list[Callable[[], Sequence[str]]] = field(default_factory=list)
     operations: dict[str, Operation] = field(default_factory=dict)
     handlers: dict[str, OperationHandler] = field(default_factory=dict)
     ready: trio.Event = field(default_factory=trio.Event)

@@ -1,5 +1,5 @@
-"""The hook's count before a call under a limit. A stored count may be behind the transcript, so it alone lets no new
-reply pass.
+"""The hook's count before a call under a limit. A stored count may be behind the transcript, so it lets a new reply
+pass only if the node is merely slow, and the count is fresh and far below the limit.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ import os
 import time
 
 from node.base.agents.registry import hook_of
-from node.hooks.gate.pauses import LIMITS, read_brakes, stored_standing, uncounted
+from node.hooks.gate.pauses import LIMITS, in_scope, read_brakes, stored_standing, uncounted
 from node.hooks.protocol import COUNT
 
 TYPE_CHECKING = False
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 COUNT_S = 4.0
 """Seconds that the node has for a count; then the stored one decides, or the call asks."""
+FRESH_MS = 60_000
+"""Age up to which a stored count that is not near its limit stands in for a slow one."""
 LOOK_S = 0.02
 """Seconds between two looks at a file that is waited for."""
 WRITTEN_S = 0.5
@@ -69,7 +71,9 @@ def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Jso
         _size(report["transcript"]),
     )
     question = {**report, "name": COUNT, "tool_input": {"lines": texts, "project": project, "size": size}}
+    asked_s = time.monotonic()
     answer = (node.ask(question, taken_s=COUNT_S, wait_s=COUNT_S) or {}).get("tool_input") or {}
+    is_slow = time.monotonic() - asked_s >= COUNT_S  # A node that is down refuses the connection at once.
     if "reached" in answer:
         reached, counted = answer["reached"], answer["lines"]
     else:
@@ -80,12 +84,17 @@ def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Jso
         is_unchanged = not report["subagent"] and size >= 0 and last.get("size") == size
         is_current = is_unchanged and time.time_ns() // 1_000_000 < stored["until_ms"]
         reached, counted = stored_standing(stored, agent, session, project, lines), last["lines"] if is_current else ()
-    return with_uncounted(reached, texts, counted)
+        if is_slow and 0 <= time.time_ns() // 1_000_000 - stored.get("spare_ms", 0) < FRESH_MS:
+            counted = [*counted, *(one["rule"] for one in in_scope(stored["spare"], agent, session, project, lines))]
+    return with_uncounted(reached, texts, counted, is_slow=is_slow)
 
 
-def with_uncounted(reached: list[Json], texts: list[str], counted: Sequence[str]) -> list[Json]:
+def with_uncounted(
+    reached: list[Json], texts: list[str], counted: Sequence[str], *, is_slow: bool = False
+) -> list[Json]:
     """Add to a session's reached limits those of its lines that were not counted."""
-    return [*reached, *(uncounted(text, "the session has gone on") for text in texts if text not in counted)]
+    missed = (text for text in texts if text not in counted)
+    return [*reached, *(uncounted(text, "the session has gone on", is_slow=is_slow) for text in missed)]
 
 
 def revalidate(gate_dir: str) -> None:

@@ -324,6 +324,7 @@ class Hook:
                 self._reply("stop", refusal)
         if self._event == USER_PROMPT:
             self._check_attachments()
+            self._check_plan()
         # The notes of other machines must be in place before Claude Code reads them.
         more_s = GATE_S if self._event == SESSION_START and os.path.lexists(f"{gate_dir}/memory") else 0
         if more_s:
@@ -356,6 +357,16 @@ class Hook:
         )
         if refusal and self._part.can(USER_PROMPT, "stop"):
             self._reply("stop", refusal)
+
+    def _check_plan(self) -> None:
+        """Refuse the prompt by which a forgotten dialog would start an approved plan again."""
+        plan = self._part.plan_started_by(text_of(self._fields, "prompt"))
+        if plan is None:
+            return
+        from node.hooks.approved_plans import REFUSAL, take_approval
+
+        if take_approval(self._home.gate_dir, self._report["session"], plan):
+            self._reply("stop", REFUSAL)
 
     def _note_provider(self) -> None:
         from node.hooks.provider import note_provider, provider_hash

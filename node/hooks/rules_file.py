@@ -35,12 +35,8 @@ class GateSettings(Protocol):
         """``off`` if the MCP server offers no tools."""
 
     @property
-    def sessions_answer_from(self) -> Sequence[str]:
-        """Machines that may answer prompts here."""
-
-    @property
     def dialog_wait_s(self) -> float:
-        """Time that Codex's dialog is held back for them."""
+        """Longest time that a dialog is held back for an answer from the inbox."""
 
     @property
     def undo_space(self) -> dict[str, int]:
@@ -48,10 +44,9 @@ class GateSettings(Protocol):
 
 
 def _options(home: Home, settings: GateSettings) -> dict[str, Any]:
-    wait_s = settings.dialog_wait_s if settings.sessions_answer_from else 0
     protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir, *_INSTALLED)))
     hook = {
-        DIALOG_WAIT: wait_s,
+        DIALOG_WAIT: settings.dialog_wait_s,
         "undo": settings.undo_space,
         **({"tools_off": True} if settings.tools == "off" else {}),
     }

@@ -61,7 +61,7 @@ def _open_without_hooks(node: Node, nursery: Supervisor) -> Plans:
 
     node.get(HOOKS).observe(SideQuestions(items, nursery, tell).observe)
     conversations = Conversations(watcher.database, watcher, redact)
-    plans = Plans(items, watcher, conversations, node.live.current.agent_folders, tell)
+    plans = Plans(items, watcher, conversations, node.live.current.agent_folders, tell, node.home.gate_dir)
     nursery.keep_running("the inbox", plans.run)
     return plans
 

@@ -55,6 +55,7 @@ def _open(node: Node, nursery: Supervisor) -> MachineHandlers:
         node.live.rights,
         Absences(node.replica, node.overlay, mesh.reach),
         lambda: read_clones(node.home.gate_dir).usual_names(),
+        lambda: [text for source in node.inbox_warnings for text in source()],
     )
 
 

@@ -77,6 +77,7 @@ class MachineHandlers:
     rights: Callable[[], RightSettings]
     absences: Absences
     project_names: Callable[[], dict[str, str]]
+    inbox_warnings: Callable[[], list[str]]
     api: list[str] = field(default_factory=list)
 
     # Reading ---------------------------------------------------------------------------------------------------
@@ -110,6 +111,7 @@ class MachineHandlers:
         }
         if call.flag("project_names"):  # Only the screens ask for it.
             state["project_names"] = await trio.to_thread.run_sync(self.project_names)
+            state["inbox_warnings"] = self.inbox_warnings()
         return state
 
     def _discovery_state(self) -> dict[str, object]:

@@ -5,9 +5,12 @@ reported.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator
+import os
+import sys
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain, takewhile
 from typing import Any
 
 import trio
@@ -16,13 +19,14 @@ from hive.redaction.redact import redact_secrets, strip_hidden
 from mesh.base.db import Database
 from node.base.agents.formats import sessions_of
 from node.base.agents.prompt_text import as_written
-from node.base.agents.transcript import PROSE_CHARS_MAX, Kind, Row, one_line
-from node.base.messages.sessions import SESSIONS_NAMED_MAX, TIME_MS_MAX, KnownSession, TurnPart
+from node.base.agents.transcript import PROSE_CHARS_MAX, BadLine, Kind, Row, one_line
+from node.base.messages.sessions import PARTS_MAX, SESSIONS_NAMED_MAX, TIME_MS_MAX, KnownSession, TurnPart
 from node.sessions.show import detail
 from node.sessions.show.hook_rows import HookRows
-from node.sessions.show.turns import last_parts
+from node.sessions.show.turns import last_parts, whole_output
 from node.sessions.transcripts import store
-from node.sessions.transcripts.reader import ReadLines, each_row, last_rows
+from node.sessions.transcripts.lineage import Inherited, Lineage, read_lineage
+from node.sessions.transcripts.reader import ReadLines, each_line, each_row, last_rows
 from node.sessions.transcripts.sandbox_home import SandboxSession
 from node.sessions.transcripts.stored_paths import revealed
 from node.sessions.transcripts.transcript_state import Redact
@@ -52,6 +56,7 @@ class Source:
         paths: Its own transcripts.
         instead: What hooks or its task say of it, in case those have nothing.
         prompt: The prompt of its task, as the user gave it.
+        lineage: Empty until :meth:`Conversations.with_lineage` has read it.
     """
 
     agent: str
@@ -59,6 +64,12 @@ class Source:
     subagents: list[store.Subagent] = field(default_factory=list)
     instead: list[Row] = field(default_factory=list)
     prompt: str = ""
+    in_sandbox: bool = False
+    lineage: Lineage = field(default_factory=Lineage)
+
+    def marked(self, part: TurnPart) -> TurnPart:
+        """Mark a part that was rewound."""
+        return replace(part, rewound=True) if self.lineage.is_rewound(part.at_ms) else part
 
     def as_given(self, row: Row) -> Row:
         """Remove the notes and lessons that the worker adds to a task's prompt; a search would find them in all."""
@@ -70,7 +81,10 @@ class Source:
 
     def rows(self, read: ReadLines | None = None) -> Iterator[Row]:
         """Return its events, oldest first; the iterator blocks, and parses only the lines that ``read`` chooses."""
-        return map(self.as_given, _all_rows(self.agent, self.paths, read)) if self.paths else iter(self.instead)
+        if not self.paths:
+            return iter(self.instead)
+        inherited = (_inherited_rows(self.agent, one) for one in self.lineage.inherited)
+        return map(self.as_given, chain(*inherited, _all_rows(self.agent, self.paths, read)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,8 +164,15 @@ class Conversations:
                 )
                 subagents = store.as_subagents(one for one in positions if one.helper)
                 own = [one.path for one in positions if not one.helper]
-                return Source(agent, own[: detail.FILES_MAX], subagents, heard or prompt, kept.prompt.strip())
+                return Source(
+                    agent, own[: detail.FILES_MAX], subagents, heard or prompt, kept.prompt.strip(), in_sandbox=True
+                )
         return Source(agent, paths, instead=heard)
+
+    async def with_lineage(self, source: Source) -> Source:
+        """Add its rewinds to a source, and the history of a fork."""
+        read = partial(read_lineage, source.agent, source.paths, in_sandbox=source.in_sandbox)
+        return replace(source, lineage=await trio.to_thread.run_sync(read))
 
     async def describe(self, agent: str, session: str) -> dict[str, Any]:
         """Return the fields of ``session show --json`` that only the session's own machine knows."""
@@ -165,7 +186,9 @@ class Conversations:
         found = await trio.to_thread.run_sync(detail.recent_events, agent, path, self.redact) if path else []
         return found or detail.events_of(source.instead, self.redact)
 
-    async def last_parts(self, agent: str, session: str, subagent: str, count: int) -> list[TurnPart]:
+    async def last_parts(
+        self, agent: str, session: str, subagent: str, count: int, output_of: str = ""
+    ) -> list[TurnPart]:
         """Return the last parts of a conversation, oldest first.
 
         Only secrets are masked: the owner copies commands from it, and ``/home/deploy`` is not ``~``.
@@ -175,21 +198,30 @@ class Conversations:
             session: Id of the session.
             subagent: Start of the id of one of its sub-agents; empty for the session's own conversation.
             count: Number of parts.
+            output_of: Id of a call, whose whole result is returned instead, in pieces.
         """
         source = await self.source(agent, session)
+        if not subagent:
+            source = await self.with_lineage(source)
         subagents = source.subagents or store.subagents_of(self.database.reader, agent, session, SUBAGENTS_MAX)
         listed = (*self.watcher.listed(), *self.watcher.of_tasks())
         status = next((s.body.status for s in listed if (s.body.agent, s.body.session) == (agent, session)), "ended")
         paths = _subagent_paths(subagents, subagent) if subagent else source.paths
-        rows = await trio.to_thread.run_sync(partial(_read_rows, agent, paths, count, helper=bool(subagent)))
-        rows = list(map(source.as_given, rows))
+        if output_of:
+            events = chain.from_iterable(each_row(agent, path) for path in paths) if subagent else source.rows()
+            try:
+                return await trio.to_thread.run_sync(whole_output, events, output_of, _without_secrets)
+            except (OSError, BadLine):
+                return []
+        read = partial(_read_rows, agent, paths, count, source.lineage.inherited, helper=bool(subagent))
+        rows = list(map(source.as_given, await trio.to_thread.run_sync(read)))
         if not _parts_in(rows):
             rows = self.hook_rows.rows(agent, session, subagent) if subagent else source.instead
         started = {one.state.started_in: one.id for one in subagents if one.state.started_in}
         build = partial(
             last_parts, rows, started, _without_secrets, count=count, open_state=_OPEN_STATES.get(status, "running")
         )
-        return await trio.to_thread.run_sync(build)
+        return list(map(source.marked, await trio.to_thread.run_sync(build)))
 
     async def last_plan(self, agent: str, session: str) -> str:
         """Return the plan that a session has proposed since its last prompt, not redacted; or an empty text."""
@@ -197,17 +229,25 @@ class Conversations:
         rows = await trio.to_thread.run_sync(partial(_read_rows, agent, source.paths, 3, helper=False))
         return next((row.plan for row in reversed(rows) if row.plan or row.kind is Kind.PROMPT), "")
 
+    async def recent_plans(self, agent: str, session: str) -> list[str]:
+        """Return the plans in the last turns of a session, oldest first and not redacted."""
+        source = await self.source(agent, session)
+        rows = await trio.to_thread.run_sync(partial(_read_rows, agent, source.paths, PARTS_MAX, helper=False))
+        return [row.plan for row in rows if row.plan]
+
     def _path(self, agent: str, session: str) -> str | None:
         return store.main_path(self.database.reader, agent, session)
 
     def _paths(self, agent: str, session: str) -> list[str]:
-        """Return the files of a conversation; Gemini CLI can begin another one when it resumes, and those of other
-        agents are copies.
+        """Return the files of a conversation; Gemini CLI can begin another one when it resumes, Codex does at a rewind,
+        and those of other agents are copies.
         """
         spans_files = sessions_of(agent).spans_files
         files = store.files_of(self.database.reader, agent, session, detail.FILES_MAX) if spans_files else []
-        paths = [*(path for path, helper, *_ in files if not helper), self._path(agent, session)]
-        return [path for path in dict.fromkeys(paths) if path]
+        paths = [*(path for path, helper, *_, gone_ms in files if not (helper or gone_ms)), self._path(agent, session)]
+        # Archived or compressed, a file keeps its name, which begins with its time.
+        by_name = {os.path.basename(path).removesuffix(".zst"): path for path in paths if path}
+        return [by_name[name] for name in sorted(by_name)]
 
 
 def _without_secrets(text: str) -> str:
@@ -218,6 +258,13 @@ def _all_rows(agent: str, paths: list[str], read: ReadLines | None = None) -> It
     files = [each_row(agent, path, read) for path in paths]
     rows = (row for row in heapq.merge(*files, key=lambda row: row.at_ms or 0) if not row.helper)
     return _last_versions(rows) if sessions_of(agent).rewrites else rows
+
+
+def _inherited_rows(agent: str, inherited: Inherited) -> Iterator[Row]:
+    def read(path: str) -> Iterator[bytes]:
+        return (line for _, line in takewhile(lambda found: found[0] < inherited.end_bytes, each_line(path)))
+
+    return each_row(agent, inherited.path, read)
 
 
 def _last_versions(rows: Iterable[Row]) -> Iterator[Row]:
@@ -241,14 +288,16 @@ def _subagent_paths(subagents: list[store.Subagent], prefix: str) -> list[str]:
     return [found[0].path] if len(found) == 1 else []
 
 
-def _read_rows(agent: str, paths: list[str], count: int, *, helper: bool) -> list[Row]:
+def _read_rows(
+    agent: str, paths: list[str], count: int, inherited: Sequence[Inherited] = (), *, helper: bool
+) -> list[Row]:
     """Read enough of a transcript's end for a number of parts; older agents wrote their sub-agents' lines into the same
     file.
     """
+    files = [*inherited, *((path, sys.maxsize) for path in paths)]
     for bytes_max in (_FIRST_TAIL_BYTES, TAIL_BYTES_MAX):
-        rows = [
-            row for path in paths for row in last_rows(agent, path, bytes_max // len(paths)) if helper or not row.helper
-        ]
+        tails = (last_rows(agent, path, bytes_max // len(files), end_bytes) for path, end_bytes in files)
+        rows = [row for tail in tails for row in tail if helper or not row.helper]
         if _parts_in(rows) >= count:
             break
     if len(paths) > 1:

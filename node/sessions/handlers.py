@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import reduce
 from typing import Any, TypeVar
 
@@ -53,7 +53,7 @@ from node.sessions.fleet.handlers import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers
 from node.sessions.remote import ask_machine, request_handler
 from node.sessions.say.delivery import SayDelivery
 from node.sessions.show.commits import commits_json
-from node.sessions.show.detail import NoSuchSession
+from node.sessions.show.detail import LOOKUP_CHARS_MIN, NoSuchSession
 from node.sessions.show.turns import turns_json
 from node.sessions.status.health_checks import total_score
 from node.sessions.status.summary import BACKGROUND_WAIT_S, SessionBody, body_untrusted, encode_body, fleet_row
@@ -66,8 +66,6 @@ DIFFS_MAX = 2
 """Diffs of work trees that are read at the same time, each of up to 64 MiB; further ones wait."""
 LOOKUP_S = 3.0
 """Time that other machines have to say whether they have a session that is no longer listed."""
-LOOKUP_CHARS_MIN = 8
-"""Characters of an id that find such a session; a shorter text must be its whole id, as it may be another name."""
 _ENDED: replies.Session = {"status": "ended", "waiting_for": None, "doing": None}
 
 T = TypeVar("T")
@@ -176,7 +174,13 @@ class SessionHandlers:
             ) from None
         subagent = encodable(call.optional_text("subagent", bytes_max=NAME_BYTES_MAX) or "")
         count = call.optional_integer("count", low=1, high=PARTS_MAX) or PARTS_MAX
-        parts = await self._ask(target, AskTurns(target.agent, target.session, subagent, count), TurnPart)
+        output_of = encodable(call.optional_text("output", bytes_max=NAME_BYTES_MAX) or "")
+        parts = await self._ask(target, AskTurns(target.agent, target.session, subagent, count, output_of), TurnPart)
+        if output_of:
+            pieces = [part.result or "" for part in parts if part.output_id == output_of]
+            if not pieces:
+                raise Usage("the session's transcript has no such output", reason=NOT_FOUND)
+            parts = [replace(parts[0], result="".join(pieces), output_id=None)]
         if target.row and target.row["task"] and not (parts or subagent):  # Of an older machine, or another person.
             raise Usage(
                 "the turns of a delegated agent are the output of its task",
@@ -367,7 +371,7 @@ class SessionHandlers:
             async with self._diffs:
                 return await self.read_diff(*key)
         if isinstance(request, AskTurns):
-            return await self.conversations.last_parts(*key, request.subagent, request.count)
+            return await self.conversations.last_parts(*key, request.subagent, request.count, request.output_of)
         if isinstance(request, AskRecent):
             events = await self.conversations.recent_events(*key)
             return [

@@ -58,7 +58,7 @@ class SessionHistory:
     def recalled(self) -> dict[Key, Recalled]:
         """Return the last written state of each session."""
         return {
-            key: Recalled(_status(row), row["pid"], row["project"], row["hooks_only"])
+            key: Recalled(_status(row), row["pid"], row["project"], row["hooks_only"], row.get("cleared_from", ""))
             for key, row in self._written.items()
         }
 
@@ -160,6 +160,7 @@ def _fields(state: SessionState) -> dict[str, Any]:
         "pid": state.pid,
         "hooks_only": state.hooks_only,
         **({"cut_short": body.cut_short} if body.cut_short else {}),
+        **({"cleared_from": body.cleared_from} if body.cleared_from else {}),
     }
 
 

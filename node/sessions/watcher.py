@@ -126,7 +126,8 @@ class Watcher:
         self._real_paths: dict[tuple[str, str | None], str | None] = {}
         self._looked_s = float("-inf")
         self._running = RunningSessions(self._listing)
-        self._hooks_since: Callable[[], dict[str, int]] = dict
+        self._installed_since: Callable[[], Mapping[str, int]] = dict
+        self._listening_ms = 0
         self._due = trio.Event()
         self._unread: set[Key] = set()
         self._moved: Collection[Key] = ()
@@ -315,8 +316,7 @@ class Watcher:
         Args:
             installed_since_ms: Returns since when each agent with hooks has them; called in a worker thread.
         """
-        now_ms = self._clock().wall_ms
-        self._hooks_since = lambda: {agent: max(at_ms, now_ms) for agent, at_ms in installed_since_ms().items()}
+        self._installed_since, self._listening_ms = installed_since_ms, self._clock().wall_ms
 
     def observe(self, event: HookEvent) -> None:
         """Apply a hook event; if its session's files must be read first, a pass begins at once."""
@@ -506,17 +506,19 @@ class Watcher:
             key: one.life.started_ms or 0 for key, one in self._running.processes.items() if one.life.state == "alive"
         }
 
-        def look() -> tuple[ProcessLook, dict[str, int]]:
+        def look() -> tuple[ProcessLook, Mapping[str, int]]:
             if self._shared is not None:
                 self._shared.take(started_ms, heard_ms, self._clock().wall_ms)
-            expected = self._hooks_since()
+            installed = self._installed_since()
             retries: dict[str, int] = {}
             for agent, sessions in thinking.items():
                 retries |= sessions_of(agent).retries(self._folders.get(agent, ()), sessions, now.wall_ms)
             found = self._processes.look(now, hooked, by_folder=by_folder, resting=resting)
-            return replace(found, retries=retries, openers=self._openers.read(found, now.wall_ms)), expected
+            return replace(found, retries=retries, openers=self._openers.read(found, now.wall_ms)), installed
 
-        found, self._listing.guard.expected_ms = await trio.to_thread.run_sync(look)
+        guard = self._listing.guard
+        found, guard.installed_ms = await trio.to_thread.run_sync(look)
+        guard.expected_ms = {agent: max(at_ms, self._listening_ms) for agent, at_ms in guard.installed_ms.items()}
         return found
 
     async def _judge_shared(self, oldest_ms: int) -> None:

@@ -319,8 +319,8 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "/api/sessions/{session}/turns",
             "read",
             _passed("session.turns"),
-            "The last turns of a session.",
-            {"count": int},
+            "The last turns of a session; with `output`, one call with its whole result.",
+            {"count": int, "output": str},
             reply="Object[]",
         ),
         get(

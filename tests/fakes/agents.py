@@ -183,6 +183,13 @@ class Terminal:
 
         self.until(f"{key} is taken", look)
 
+    def press_until(self, key: str, taken: Callable[[], bool], times: int = 1) -> None:
+        """Press a key, or several times in a row, until that has its effect."""
+        for _ in range(times - 1):
+            self.keys(key)
+            time.sleep(0.1)  # Two Escapes at once are read as Alt-Escape.
+        self._press(key, taken)
+
     def alive(self) -> bool:
         """Tell whether the terminal's process runs."""
         return self.pid in self.agents.processes()

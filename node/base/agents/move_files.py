@@ -97,9 +97,9 @@ class AgentFolders(ABC):
         if name != MAIN and not self._names.fullmatch(name):
             raise PeerFault(f"{name[:80]!r} is not a file of a conversation")
 
-    def find(self, session: str) -> Path | None:
+    def find(self, session: str, patterns: Sequence[str] = ()) -> Path | None:
         """Return the newest transcript with an id, which the caller has checked."""
-        places = [pattern.format(session=session) for pattern in self._transcripts]
+        places = [pattern.format(session=session) for pattern in patterns or self._transcripts]
         found = [
             path
             for folder in self.folders
@@ -109,8 +109,8 @@ class AgentFolders(ABC):
         ]
         return max(found, key=lambda path: path.lstat().st_mtime_ns, default=None)
 
-    def _plain(self, session: str) -> Path:
-        path = self.find(session)
+    def _plain(self, session: str, patterns: Sequence[str] = ()) -> Path:
+        path = self.find(session, patterns)
         if path is None:
             raise Refused(
                 "the session has no transcript yet, or it was deleted",

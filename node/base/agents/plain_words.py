@@ -17,6 +17,8 @@ _QUOTE = r"«([^«»]*)(?:»|\Z)"  # An inbox item has only the start of a long 
 _REWORDINGS = (
     (r"""«ask command="?([^«»"=]+)"?»""", r"«ask before \1»"),
     (r"""«deny command="?([^«»"=]+)"?»""", r"«never run \1»"),
+    (r"the limit of rule \d+ ", "your limit "),
+    (r" Text of the user's rule: «limit [^«»]*(?:»\.?|\Z)", ""),  # The sentence before it has the amounts.
     (rf"{_GATE}it matches {_OWN_RULE}{_QUOTE}", r"Your rule: \1"),
     (rf"may match {_OWN_RULE}{_QUOTE}", r"may match your rule: \1"),
     (r"Text of the user's rule: " + _QUOTE, r"Your rule: \1"),

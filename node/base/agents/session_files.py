@@ -44,7 +44,7 @@ PLACES = (
     Place("claude", "the transcript", "projects/*/{session}.jsonl"),
     Place("claude", "earlier versions of files, for /rewind", "file-history/{session}"),
     Place("claude", "pasted images", "image-cache/{session}"),
-    Place("codex", "the transcript", "sessions/*/*/*/rollout-*{session}.jsonl"),
+    Place("codex", "the transcript", "sessions/*/*/*/rollout-*{session}*.jsonl"),
     Place("codex", "generated images", "generated_images/{session}", is_work=True),
 )
 SCRATCH = "claude-{uid}/*/{session}"

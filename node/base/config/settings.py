@@ -379,10 +379,9 @@ SETTINGS: tuple[Setting, ...] = (
         "Seconds that a permission prompt of Codex waits in the inbox before Codex shows it in its terminal.",
         0,
         600,
-        details="The delay lets you answer from another machine, so it applies only if `sessions.answer_from` names "
-        "one. Prompts of Claude Code's background sub-agents are delayed too. Unless the value is 0, those prompts "
-        "also wait until somebody is at the terminal. Codex can be answered after the delay too, if it runs with its "
-        "background server or in a HiveMesh terminal.",
+        details="Prompts of Claude Code's background sub-agents are delayed too. Unless the value is 0, those prompts "
+        "also wait until somebody is at the terminal. With its background server or in a HiveMesh terminal, Codex can "
+        "be answered later too, and is delayed only if `sessions.answer_from` names a machine.",
     ),
     Setting(
         "sessions.auto_claims",

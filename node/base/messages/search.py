@@ -56,6 +56,7 @@ class Hit:
 
     Attributes:
         by_person: It is a prompt, and no reply.
+        rewound: The person has gone back to before it.
     """
 
     session: KnownSession
@@ -63,6 +64,7 @@ class Hit:
     by_person: bool
     snippet: Annotated[str, Size(0, SNIPPET_BYTES_MAX)]
     counts: Counts = field(default=Counts(), metadata=LATER)
+    rewound: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

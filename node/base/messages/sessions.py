@@ -20,7 +20,9 @@ PROSE_BYTES_MAX = 15_800
 DIFF_BYTES_MAX = 8_000
 """Bytes of the diff of one tool call in a turn; the rest is cut off."""
 RESULT_BYTES_MAX = 1_800
-"""Bytes of the result of one tool call in a turn; the rest is cut off."""
+"""Bytes of the result of one tool call in a turn; the middle of a longer one is left out."""
+OUTPUT_BYTES_MAX = 100_000
+"""Bytes of a result that is asked for by itself; the middle of a longer one is left out."""
 ARGUMENTS_MAX = 16
 """Arguments of one tool call in a turn; further ones are left out."""
 ARGUMENT_BYTES_MAX = 1_800
@@ -77,12 +79,14 @@ class AskTurns:
 
     Attributes:
         subagent: Start of the id of the sub-agent whose conversation is wanted; empty for the session's own.
+        output_of: Id of a call. The answer is then that call's part, repeated with each piece of its whole result.
     """
 
     agent: Annotated[str, Size(1, 32)]
     session: Annotated[str, Size(1, 128)]
     subagent: Annotated[str, Size(0, NAME_BYTES_MAX)]
     count: Annotated[int, Range(1, PARTS_MAX)]
+    output_of: Annotated[str, Size(0, NAME_BYTES_MAX)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +110,8 @@ class TurnPart:
         ok: The call succeeded; None without a result.
         agent: Id of the sub-agent.
         outcome: ``asked``, ``denied`` or ``stopped``, if that is why the call did not succeed.
+        rewound: The person has gone back to before it, so the agent no longer knows of it.
+        output_id: Id by which the whole result can be asked for, if its middle is left out.
     """
 
     first: bool
@@ -121,6 +127,8 @@ class TurnPart:
     ok: bool | None = None
     agent: Annotated[str, Size(0, NAME_BYTES_MAX)] | None = None
     outcome: Annotated[str, Size(1, 16)] | None = field(default=None, metadata=LATER)
+    rewound: bool = field(default=False, metadata=LATER)
+    output_id: Annotated[str, Size(1, NAME_BYTES_MAX)] | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

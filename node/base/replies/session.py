@@ -129,6 +129,8 @@ class Session(TypedDict, total=False):
     guarded_again: NotRequired[
         Annotated[bool, "The session is `unguarded` for an earlier call, and the hook has checked a later one."]
     ]
+    cleared_from: NotRequired[Annotated[str, "The session that `/clear` ended when it began this one."]]
+    no_hooks: NotRequired[Annotated[str, "No hook reports of it: `setup` if it was open during `init`, else `silent`."]]
     sandboxed: NotRequired[Annotated[bool, "Its terminal runs in a sandbox, on a copy of the project."]]
     apply_on: NotRequired[Annotated[str, "The machine on which `apply` takes the changes of a terminal's copy."]]
     opened: NotRequired[Annotated[bool, "The session has had no turn since it was opened or resumed."]]

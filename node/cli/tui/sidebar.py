@@ -74,12 +74,12 @@ def entry_lines(entry: Entry, columns: int, now_s: float, *, is_numbered: bool =
         del right[1]  # The title tells sessions apart better than the agent does.
     branch = (row.get("git") or {}).get("branch") or row["branch"]
     room = columns - width_of_line([*left, *right]) - 4
+    aside = entry.aside
     if branch and room >= min(len(branch), 6):
         left += [(" [", "dim"), *clipped([(branch, "dim")], room), ("]", "dim")]
-    return [
-        spread(left, right, columns),
-        *([spread([("    " + entry.aside, "cyan")], [], columns)] if entry.aside else []),
-    ]
+    elif branch and branch not in ("main", "master"):  # It tells the work trees of one project apart.
+        aside = " · ".join(filter(None, (aside, branch)))
+    return [spread(left, right, columns), *([spread([("    " + aside, "cyan")], [], columns)] if aside else [])]
 
 
 class Sidebar(LinesView):

@@ -233,6 +233,7 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
         [key for members in groups.values() for key, row in members if key in current and "shared_by" not in row],
     )
     uses = Counter(name_of(row) for _, row in listed)
+    has_common_limit = any(item.get("raises_limit") and not item.get("project") for item in state.inbox)
     built: dict[tuple[str, str], list[Entry]] = {(NEEDS_YOU, ""): [], (READY, ""): []}
     for (_, title, aside), members in groups.items():
         group, below = f"group/{title}/{aside}", built.setdefault((title, aside), [])
@@ -240,7 +241,8 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
             subagents = list(_subagents(key, row, view.folded, is_recent))
             hidden = len(subagents) * (key in view.folded)
             place = _place(state, view, row, everywhere=title == NEEDS_YOU)
-            place = " · ".join(filter(None, (*halts_of(row), place)))
+            halts = () if has_common_limit and "at_limit" in row["health"] else halts_of(row)
+            place = " · ".join(filter(None, (*halts, place)))
             name = name_of(row)
             if uses[name] > 1 and name == row.get("title") and row["session"]:
                 name = f"{short_session(row['session'])} {name}"

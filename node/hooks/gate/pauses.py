@@ -81,16 +81,21 @@ def clone_names(gate_dir: str, compiled: Mapping[str, Any], limits: Sequence[Jso
     return [name for name in named if is_restricted_as(gate_dir, name, tree)]
 
 
+def in_scope(
+    counts: Sequence[Json], agent: str, session: str, project: str | None, lines: Sequence[Json]
+) -> list[Json]:
+    """Select the counts that a session shares."""
+    projects = [*(names_of(project) if project else (project,)), *(line.get("project", project) for line in lines)]
+    own = {"agent": [agent], "session": [session], "project": projects}
+    return [one for one in counts if all(value in own[name] for name, value in one["scope"].items())]
+
+
 def stored_standing(
     stored: Json, agent: str, session: str, project: str | None, lines: Sequence[Json] = ()
 ) -> list[Json]:
     """Select the reached limits of a session from the content of ``limits.json``; ``lines`` are those that bind it."""
-    projects = [*(names_of(project) if project else (project,)), *(line.get("project", project) for line in lines)]
-    own = {"agent": [agent], "session": [session], "project": projects}
     now_ms = time.time_ns() // 1_000_000
-    reached = (
-        one for one in stored.get("reached", ()) if all(value in own[name] for name, value in one["scope"].items())
-    )
+    reached = in_scope(stored.get("reached", ()), agent, session, project, lines)
     # Only the node can tell the end of a period from a clock that jumped.
     return [
         one if now_ms < (one["until_ms"] or now_ms + 1) else uncounted(one["rule"], "a new period has begun")
@@ -98,13 +103,10 @@ def stored_standing(
     ]
 
 
-def uncounted(rule: str, why: str) -> Json:
+def uncounted(rule: str, why: str, *, is_slow: bool = False) -> Json:
     """Build the standing of a limit for which the hook has no count."""
-    return {
-        "rule": rule,
-        "then": "ask",
-        "why": f"cannot be checked: {why}, and the node has not counted it (`hivemesh up -d` starts the node)",
-    }
+    cause = "in time (this machine is busy)" if is_slow else "(`hivemesh up -d` starts the node)"
+    return {"rule": rule, "then": "ask", "why": f"cannot be checked: {why}, and the node has not counted it {cause}"}
 
 
 def limit_outcome(lines: list[Json], reached: list[Json]) -> Json | None:

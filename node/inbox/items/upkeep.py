@@ -10,6 +10,7 @@ from functools import partial
 import trio
 
 from mesh.base.names import NodeId
+from node.base.agents.transcript import Kind
 from node.base.messages.inbox import (
     ANSWERERS_MAX,
     DECISION,
@@ -24,7 +25,7 @@ from node.base.messages.inbox import (
 )
 from node.base.supervisor import run_supervised
 from node.hooks.event import HookReply
-from node.hooks.protocol import ASK_AGAIN
+from node.hooks.protocol import ASK_AGAIN, WAS_UNCOUNTED
 from node.inbox.items.call_text import CallText
 from node.inbox.items.item import Item, make_item
 from node.inbox.items.open_items import OpenItem, OpenItems, SessionKey
@@ -83,6 +84,8 @@ class Upkeep:
             body, settled = sessions.get(one.session), now_ms - one.shown_ms >= SETTLE_MS
             if body is not None and body.status == "ended" and settled and not one.outlives_process:
                 self._items.expire(one, "session_ended")
+            elif self._is_overtaken(one):
+                self._items.expire(one, "withdrawn")
             elif one.is_aside:
                 continue
             elif one.mode == THERE and settled and (body is None or one.session not in needy or _asks_anew(one, body)):
@@ -102,6 +105,20 @@ class Upkeep:
             if now_ms - since_ms >= SETTLE_MS:
                 item = item_without_hook(sessions[key], secrets.token_bytes(48), self._items.asked.get(key))
                 self._items.add(OpenItem(item, key))
+
+    def _is_overtaken(self, one: OpenItem) -> bool:
+        """Tell whether a call was put off only for a missing count, and its session has gone on without it."""
+        call = one.call
+        if one.mode != PASS or call is None or one.item.request.why or not (call.decision or {}).get(WAS_UNCOUNTED):
+            return False
+        evidence = self._watcher.evidence(*one.session)
+        if evidence is None:
+            return False
+        seen = evidence.seen
+        is_interrupted = seen.event == Kind.INTERRUPTED and (seen.event_ms or 0) > call.at_ms
+        finished = self._watcher.finished_calls(*one.session)
+        has_worked = any(later.succeeded and later.at_ms > call.at_ms for later in finished)
+        return is_interrupted or has_worked or (seen.turn_ms or 0) > call.at_ms
 
     async def run(self, records: WaitingRecords) -> None:
         """Keep the items current and published until cancelled."""

@@ -6,11 +6,13 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 
+from mesh.base.errors import OurFault, Refused
 from node.base.agents.formats import AgentFolders, folder_of
 from node.base.agents.parts.prompts import Decision
 from node.base.agents.registry import get_agent, title_of
 from node.base.agents.transcript import Kind
 from node.base.messages.inbox import THERE
+from node.hooks.approved_plans import note_approval, take_approval
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PERMISSION_REQUEST
 from node.inbox.items.call_text import PLAN_TOOL
@@ -32,6 +34,7 @@ class Plans:
     conversations: Conversations
     folders: AgentFolders
     tell: Callable[[SessionKey, str], Awaitable[bool]]
+    gate_dir: str
     _asked: dict[tuple[SessionKey, int], OpenItem | None] = field(default_factory=dict)
 
     async def read(self, key: SessionKey) -> OpenItem | None:
@@ -75,6 +78,7 @@ class Plans:
         item = await self.read(key)
         if item is None:
             return None
+        take_approval(self.gate_dir, key[1])  # The dialog is now that of the new plan.
         item.is_aside = True  # The session takes messages meanwhile.
         if self.items.is_served(key):
             self.items.connect(item, partial(self._send, key, turn_ms))
@@ -84,14 +88,22 @@ class Plans:
         return item if self.items.add(item) else None
 
     async def _send(self, key: SessionKey, turn_ms: int, decision: Decision) -> str | None:
+        plans = await self.conversations.recent_plans(*key)
         await self.watcher.scan_once()  # A yes must not reach a later plan.
         process = self.watcher.process_of(*key)
         part = get_agent(key[0]).prompts
         if process is None or part is None or (key, turn_ms) not in self._waiting():
             return None
         if decision.allowed:
-            await part.carry_out_plan(folder_of(key[0], process.path or "", self.folders), key[1])
-            return "the work begins; if its window still asks about the plan, press Escape there"
+            try:
+                note_approval(self.gate_dir, key[1], plans)
+                await part.carry_out_plan(folder_of(key[0], process.path or "", self.folders), key[1])
+            except OSError as error:
+                raise OurFault(f"the approval cannot be stored: {error.strerror}") from None
+            except Refused:
+                take_approval(self.gate_dir, key[1])
+                raise
+            return "the work begins"
         if decision.has_reason:
             await self.tell(key, decision.text)
         return "the session stays in Plan mode"

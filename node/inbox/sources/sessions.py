@@ -67,6 +67,11 @@ def _denial(event: HookEvent) -> HookReply | None:
     return HookReply("deny", str(decision.get("reason"))) if decision.get("verdict") == "deny" else None
 
 
+def _explain_count(one: OpenItem, event: HookEvent) -> None:
+    if (event.decision or {}).get(WAS_UNCOUNTED) and not (one.item.request.why or one.item.request.effect):
+        one.change(effect="This asks because a spending limit could not be checked in time. It is not reached.")
+
+
 class SessionInbox:
     """Opens the items of this machine's sessions and applies the answers to them.
 
@@ -176,9 +181,12 @@ class SessionInbox:
             event = counted
         if self._reads_sent_file(event):
             return self._answered_by_gate(event, HookReply("allow"))
-        wait_s: float = self._dialog_wait_s() if self._rights.session_answerers() else 0
+        wait_s: float = self._dialog_wait_s()
         is_beside = hook_of(event.agent).answers == "beside"
         is_late = bool(event.subagent) and hook_of(event.agent).holds_subagent_dialog
+        has_route = self._items.expects_route((event.agent, event.session))
+        if has_route and not self._rights.session_answerers():
+            wait_s = 0  # Its dialog can be answered while it stands.
         may_hold = bool(wait_s) and is_late
         if is_beside:
             wait_s = max(wait_s, APPEAR_S) if is_late else math.inf
@@ -189,10 +197,10 @@ class SessionInbox:
             return self._answered_by_gate(event, opinion.reply)
         if opinion.later is not None and wait_s < LATER_S:
             deadline, wait_s = deadline + LATER_S - wait_s, LATER_S
-        has_route = self._items.expects_route((event.agent, event.session))
         mode = DIALOG if (wait_s or has_route) and event.complete else THERE
         until_ms = event.at_ms + int(wait_s * 1000) if 0 < wait_s < math.inf and not has_route else 0
         one = await self._items.read(event, mode, until_ms)
+        _explain_count(one, event)
         one.advise(opinion.advice)
         one.on_close = opinion.on_close
         self._items.close_ended()
@@ -290,6 +298,7 @@ class SessionInbox:
         asked = await self._items.read(event, PASS, event.at_ms + LIFE_MS[PASS])
         if reply := await self._answers.use_pass(asked):
             return reply
+        _explain_count(asked, event)
         asked.advise((await self.consider(event)).advice)
         for other in self._items.of(asked.session, PASS):
             if (other.bound, other.files, other.caution) == (asked.bound, asked.files, asked.caution):

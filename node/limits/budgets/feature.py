@@ -159,7 +159,8 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     node.get(WATCHER).extensions.append(budgets.with_halt)
     life.vetoes.append(budgets.veto)
     node.get(QUOTA).listeners.append(wake_if_used)
-    node.warnings.append(budgets.warnings)
+    node.warnings += [budgets.warnings, budgets.holding]
+    node.inbox_warnings.append(budgets.holding)
     pauses.listeners.append(budgets.copy_pauses)
     nursery.keep_running("limits", budgets.run)
     nursery.keep_running("limits", _wake_at_tasks, node.journal, budgets.wake)

@@ -56,6 +56,12 @@ class Line(NamedTuple):
             return f"${amount / 1e6:,.2f}" if amount >= 10_000 or not amount else f"${amount / 1e6:.6f}".rstrip("0")
         return f"{amount:,} tokens" if self.measure == "tokens" else f"{amount} %"
 
+    def in_words(self) -> str:
+        """Say what it allows, such as ``The limit is $5.00 per day for the project shop.``."""
+        period = f"of the quota {self.per}".strip() if self.measure == "quota" else f"per {self.per}"
+        bound = "".join(f" for the {name} {self.pairs[name]}" for name in ("agent", "project") if name in self.pairs)
+        return f"The limit is {self.shown(self.amount)} {period}{bound}."
+
 
 @lru_cache(maxsize=LINES_MAX)
 def limit_line(text: str) -> Line | None:

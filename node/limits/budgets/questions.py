@@ -91,7 +91,7 @@ class Questions:
         if is_common:
             yes += f" to {whom}" if standing.scope else ""
             yes += " on all machines where the one that answers may control sessions"
-        text = f"{line.text}\nA yes {yes}. To change the limit, see: hivemesh help spending"
+        text = f"{line.in_words()}\nA yes {yes}. To change the limit, see: hivemesh help spending"
         label = "Continue"
         has_amount = standing.is_reached and line.measure != "quota"
         if has_amount:

@@ -53,6 +53,8 @@ TASK_PERIOD_S = 0.25
 """Seconds between two counts while a task runs under a limit; each of its calls waits for the next."""
 PERIOD_S = 30.0
 """Seconds between two looks without any news, for the end of a period."""
+STAMP_MS = 5_000
+"""Step of the time in the hooks' file, so that not every look writes it."""
 RETRY_S = 2.0
 """Seconds between two tries to give a sandbox the present rules."""
 PAUSE_S = 0.05
@@ -314,12 +316,14 @@ class Budgets:
         }
 
     def warnings(self) -> tuple[str, ...]:
-        """Name a file that is not current, and the first limits that hold anything back."""
-        held = [
-            f"the limit `{one.line.text}` of {described(one.scope)} {one.why}" for one in list(self._held.values())[:3]
-        ]
+        """Name the files that are not current."""
         outdated = [f"{id_[:12]} keeps its earlier rules: {why}" for id_, why in self.sandboxes.outdated.items()]
-        return (*filter(None, [self.trouble]), *outdated, *held)
+        return (*filter(None, [self.trouble]), *outdated)
+
+    def holding(self) -> list[str]:
+        """Name the first limits that hold anything back."""
+        held = list(self._held.values())[:3]
+        return [f"the limit `{one.line.text}` of {described(one.scope)} {one.why}" for one in held]
 
     async def run(self) -> None:
         """Look at the limits whenever something has changed, until cancelled; without any limit it only waits."""
@@ -483,11 +487,16 @@ class Budgets:
             for key, one in self._callers.items()
             if not one.doubt
         }
-        fields = (
-            {"reached": reached, "counted": counted, "until_ms": self.ledger.bounds_ms("day")[1]}
-            if self.is_used
-            else {}
-        )
+        far = (one for one in standings if one.used is not None and not (one.is_near or one.doubt))
+        spare = {(one.key, one.line.text): {"rule": one.line.text, "scope": one.scope} for one in far}
+        fields = {
+            "reached": reached,
+            "counted": counted,
+            "until_ms": self.ledger.bounds_ms("day")[1],
+            "spare": list(spare.values()),
+            "spare_ms": self.clock().wall_ms // STAMP_MS * STAMP_MS,
+        }
+        fields = fields if self.is_used else {}
         if fields != self._stored:
             store_brakes(self.gate_dir, LIMITS, fields, durable=False)
             self._stored = fields

@@ -66,7 +66,7 @@ class Stopped:
         running: Its calls that go on.
         background: Its commands in the background, which were left alone; None if nobody has looked.
         kill: For each of these, as far as it is known, the argument of ``kill`` that ends it.
-        unconfirmed: Why its machine has not confirmed the pause; None if it has.
+        unconfirmed: Why the pause is not known to hold; None if it is.
     """
 
     kind: str
@@ -83,7 +83,7 @@ class Stopped:
     running: Sequence[str] = ()
     background: Sequence[str] | None = None
     kill: Sequence[int] = ()
-    unconfirmed: Literal["away", "too_old"] | None = None
+    unconfirmed: Literal["away", "too_old", "no_hooks"] | None = None
 
     def json(self) -> dict[str, object]:
         """Convert it to the JSON object that scripts rely on."""
@@ -98,6 +98,7 @@ class Stopped:
             "ended": list(self.ended) if self.session else None,
             "running": list(self.running) if self.session else None,
             "background": None if self.background is None else list(self.background),
+            **({"no_hooks": True} if self.unconfirmed == "no_hooks" else {}),
         }
 
     def details(self) -> list[str]:
@@ -120,6 +121,8 @@ class Stopped:
             return f"{self.label} on {self.machine} is not paused yet; it pauses when {self.machine} is back"
         if self.unconfirmed == "too_old":
             return f"{self.label} on {self.machine} is not paused"
+        if self.unconfirmed == "no_hooks":
+            return f"{self.label} on {self.machine} is not stopped: no hook reports of it"
         if self.ended and self.did == "paused":
             return f"{self.label} on {self.machine} is paused"
         text = f"{self.label} on {self.machine} {_DONE[self.did]}"
@@ -162,7 +165,8 @@ async def pause_session(ask: Ask, row: replies.Session, reason: str | None = Non
     held = await ask("hold.on", {"session": row["session"], "reason": reason} | _about_commands(now))
     warnings = _unheard([one for one in held["machines"] if one["node"] == row["node"]])
     back = f"hivemesh session resume {quote(str(row['session'])[:13])}"
-    outcome = Outcome([_paused(row, back, held)], warnings + await _without_hooks(ask, [row]))
+    bare = await _machines_without_hooks(ask, [row])
+    outcome = Outcome([_paused(row, back, held, bare)], warnings + _without_hooks([row], bare))
     return _with_commands(outcome, held, now=now)
 
 
@@ -212,6 +216,8 @@ def _summarize(stopped: Sequence[Stopped], machines: Sequence[Row]) -> str:
     """Count as paused only the sessions whose machine has confirmed it."""
     paused = [session for session in stopped if session.did == "paused"]
     confirmed = f"{counted(sum(session.unconfirmed is None for session in paused), 'session')} paused"
+    if unhooked := sum(session.unconfirmed == "no_hooks" for session in paused):
+        confirmed += f", {unhooked} without hooks not stopped"
     if all(machine["state"] != "unheard" for machine in machines):
         return f"{confirmed}, and no task starts on any of your machines"
     parts = [confirmed]
@@ -271,9 +277,10 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
             paused.append(row)
         else:
             outcome.warnings.append(f"{_label(row)} on {row['name']} cannot be paused: hivemesh open {_name(row)}")
-    outcome.stopped += [_paused(row, RESUME_ALL, held) for row in paused]
+    bare = await _machines_without_hooks(ask, paused)
+    outcome.stopped += [_paused(row, RESUME_ALL, held, bare) for row in paused]
     outcome.stopped += _ended_meanwhile(held, paused)
-    outcome.warnings += _unheard(held["machines"]) + await _without_hooks(ask, paused)
+    outcome.warnings += _unheard(held["machines"]) + _without_hooks(paused, bare)
     outcome.summary = _summarize(outcome.stopped, held["machines"])
     return _with_commands(outcome, held, now=now)
 
@@ -387,14 +394,20 @@ async def _steps(ask: Ask) -> dict[str | None, tuple[str, str]]:
 
 
 def _lacks_hooks(row: replies.Session) -> bool:
-    return "unguarded" in row["health"] and not row.get("guarded_again")
+    return "no_hooks" in row or ("unguarded" in row["health"] and not row.get("guarded_again"))
 
 
 def _is_in_turn(row: replies.Session) -> bool:
     return row["status"] != "your_turn" and not row.get("background")
 
 
-async def _without_hooks(ask: Ask, paused: Collection[replies.Session]) -> list[str]:
+async def _machines_without_hooks(ask: Ask, paused: Collection[replies.Session]) -> list[str]:
+    names = {row["name"] for row in paused}
+    machines = await ask("inbox.hooks", {}) if names else ()
+    return [one["name"] for one in machines if one["name"] in names and one["hooks"] is False]
+
+
+def _without_hooks(paused: Collection[replies.Session], bare_machines: Sequence[str]) -> list[str]:
     warnings = [
         f"{_label(row)} runs without hooks, so it goes on; to interrupt it: hivemesh open {_name(row)}"
         for row in paused
@@ -406,9 +419,7 @@ async def _without_hooks(ask: Ask, paused: Collection[replies.Session]) -> list[
         for row in paused
         if row.get("turn_goes_on") and not _lacks_hooks(row) and _is_in_turn(row)
     ]
-    names = {row["name"] for row in paused}
-    machines = await ask("inbox.hooks", {}) if names else ()
-    if bare := ", ".join(one["name"] for one in machines if one["name"] in names and one["hooks"] is False):
+    if bare := ", ".join(bare_machines):
         warnings.append(f"sessions started by hand go on where hooks are missing: {bare}; type there: hivemesh init")
     return warnings
 
@@ -433,8 +444,12 @@ def _stopped_session(row: replies.Session, did: Literal["paused", "ended"], back
     return Stopped(kind, id_, _label(row), row["name"], did, back, session=row["session"])
 
 
-def _paused(row: replies.Session, back: str, held: Row) -> Stopped:
+def _paused(row: replies.Session, back: str, held: Row, bare_machines: Collection[str]) -> Stopped:
     paused = _stopped_session(row, "paused", back)
+    # An agent in a terminal of HiveMesh may have hooks of its own.
+    is_bare = row["name"] in bare_machines and not row.get("terminal") and row.get("status_source") != "hook"
+    if is_bare or _lacks_hooks(row):
+        paused = replace(paused, unconfirmed="no_hooks")
     for machine in held["machines"]:
         if machine["node"] == row["node"] and machine["state"] == "unheard":
             paused = replace(paused, unconfirmed="too_old" if machine["too_old"] else "away")

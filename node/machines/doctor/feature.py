@@ -75,6 +75,7 @@ def _open_lapses(node: Node, nursery: Supervisor) -> None:
     watch = LapseWatch(node.home, node.get(WATCHER), node.get(INBOX).items, lambda: node.live.current)
     node.get(HOOKS).observe(watch.observe)
     node.warnings.append(watch.warnings)
+    node.inbox_warnings.append(watch.warnings)
     nursery.keep_running(LAPSES.name, watch.run)
 
 

@@ -1,8 +1,9 @@
-"""Finds the terminal that opened a session, where several terminals share one folder and one background server."""
+"""Finds the terminal that opened a session in a background server.
+
+Its folder does not tell if several terminals share it, or if a terminal has changed to it, as with ``/worktree``.
+"""
 
 from __future__ import annotations
-
-from collections import Counter
 
 from node.base.agents.formats import AgentFolders, sessions_of
 from node.sessions.processes.process_scan import ProcessLook
@@ -24,14 +25,11 @@ class Openers:
         """Return the terminals' process ids by session: None while the log may still show one, and 0 if it does not.
         Blocks.
         """
-        places = Counter((one.agent, one.cwd) for one in look.terminals if not one.standalone)
-        crowded = {agent for (agent, _), count in places.items() if count > 1}
-        if not crowded:
-            return {}
+        agents = {one.agent for one in look.terminals if not one.standalone}
         created = {
             found[0]: (one.agent, found[1])
             for one in (*look.found, *look.hooked)
-            if one.served and one.agent in crowded
+            if one.served and one.agent in agents
             if (found := sessions_of(one.agent).creation_of(one.path or one.session))
         }
         self._known = {session: self._known.get(session) for session in created}

@@ -73,14 +73,13 @@ class RunningSessions:
         session.
         """
         folders = Counter(one.cwd for one in look.terminals if sessions_of(one.agent).keeps_open)
-        openers = {
-            one.key: look.openers.get(one.key[1], 0)
-            for one in candidates
-            if one.key not in self._assigned and folders[one.cwd or ""] > 1
-        }
-        self.unplaced = {key for key, pid in openers.items() if pid is None}
+        new = [one for one in candidates if one.key not in self._assigned]
+        openers = {one.key: look.openers.get(one.key[1], 0) for one in new}
+        crowded = [one for one in new if folders[one.cwd or ""] > 1]
+        moved = [one for one in new if one.is_fork and not folders[one.cwd or ""]]
+        self.unplaced = {one.key for one in (*crowded, *moved) if openers[one.key] is None}
         self.guessed = (self.guessed & self._assigned.keys()) | {
-            one.key for one in candidates if one.pid is None and openers.get(one.key) == 0
+            one.key for one in crowded if one.pid is None and openers[one.key] == 0
         }
         return [replace(one, opener=openers.get(one.key)) for one in candidates if one.key not in self.unplaced]
 

@@ -140,6 +140,7 @@ class ConversationHandlers:
         source = await self.conversations.source(request.agent, request.session)
         if source.instead and not source.paths:
             await send(LeftOut(0, hooks_only=True))
+        source = await self.conversations.with_lineage(source)
         rows = source.rows()
         redact, period_ms = self.conversations.redact, range(request.since_ms, request.until_ms + 1)
         parts = (
@@ -149,7 +150,7 @@ class ConversationHandlers:
         )
         while batch := await trio.to_thread.run_sync(_next_batch, parts, limiter=self._readers):
             for message in batch:
-                await send(message)
+                await send(source.marked(message) if isinstance(message, TurnPart) else message)
 
 
 def _check_readable(session: str | None, row: replies.Session) -> None:

@@ -181,7 +181,9 @@ class SayDelivery:
         check_text(text)
         state = self._state((agent, session))
         if state is None or state.body.status == "ended":
-            raise Refused("this session has ended", reason="ended")
+            heirs = [one.body.session for one in self.sessions.listed() if one.body.cleared_from == session]
+            hint = f"it was cleared; its window now has the session {heirs[0][:13]}" if heirs else ""
+            raise Refused("this session has ended", reason="ended", hint=hint)
         hook = find_hook(agent)
         if hook is None or not (IDLE in hook.events or hook.can(STOP, "continue")):
             raise Refused(f"sessions of {title_of(agent)} take no messages", reason="agent")

@@ -182,6 +182,7 @@ def _row(hit: Hit, machine: Member) -> dict[str, Any]:
         "at": rfc3339(hit.at_ms),
         "role": "user" if hit.by_person else "assistant",
         "snippet": one_line(hit.snippet, SNIPPET_BYTES_MAX),
+        **({"rewound": True} if hit.rewound else {}),
     }
 
 

@@ -155,7 +155,9 @@ class Scanner:
                 session, partial(title_in, redact=self.conversations.redact), end_s, lambda _: True
             )
             known = replace(known, title=title)
-        return Hit(known, min(message.at_ms, TIME_MS_MAX), message.by_person, message.text)
+        source = await self.conversations.with_lineage(await self.conversations.source(known.agent, known.session))
+        is_rewound = source.lineage.is_rewound(message.at_ms)
+        return Hit(known, min(message.at_ms, TIME_MS_MAX), message.by_person, message.text, rewound=is_rewound)
 
     async def _is_chosen(self, session: _Session, request: AskSearch) -> bool:
         await trio.lowlevel.checkpoint()

@@ -31,6 +31,8 @@ FILES_MAX = 50
 """Files of a session that are listed; further ones are left out."""
 CANDIDATES_MAX = 5
 """Sessions that an error message lists if an id is ambiguous."""
+LOOKUP_CHARS_MIN = 8
+"""Characters of an id that find an unlisted session; a shorter text must be its whole id, as it may be another name."""
 
 
 class NoSuchSession(Usage):
@@ -67,6 +69,10 @@ def pick(connection: Connection, prefix: str, listed: Iterable[str] = ()) -> sto
     """
     rows = store.sessions_like(connection, prefix, CANDIDATES_MAX + 1) if prefix else []
     found = find_by_id("sessions", prefix, [*(row.session for row in rows), *listed], exact_wins=True)
+    if not found and len(prefix) >= LOOKUP_CHARS_MIN:  # Versions up to 0.7.0 gave a rewound session another id.
+        rows = store.sessions_with_file(connection, prefix, CANDIDATES_MAX + 1)
+        if len(rows) == 1:
+            return rows[0]
     if not found:
         raise NoSuchSession(
             f"no session has an id that starts with {one_line(prefix, 40)!r}", hint="list them: hivemesh fleet --all"

@@ -12,6 +12,7 @@ import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Any
 
 from hive.observation.text import without_split_secrets
@@ -29,6 +30,7 @@ from node.base.messages.sessions import (
     ARGUMENTS_MAX,
     DIFF_BYTES_MAX,
     NAME_BYTES_MAX,
+    OUTPUT_BYTES_MAX,
     PROSE_BYTES_MAX,
     RESULT_BYTES_MAX,
     TIME_MS_MAX,
@@ -43,6 +45,11 @@ from node.sessions.transcripts.transcript_state import Redact
 
 SECRET_CHARS_MAX = 200
 """Characters behind the cut of a text that are redacted with it, so that a secret across the cut is recognised."""
+MARGIN_CHARS = 1_000
+"""Characters beside the start and the end of a long output that are redacted with them."""
+KEY_CHARS_MAX = 14_000
+"""Further ones before the end if a private key may stand there, which only its first line marks."""
+GAP = "\n[… the middle is left out …]\n"
 OPEN_PARTS_MAX = 500
 """Parts of a whole conversation that are held back for their results; a result that comes later is left out."""
 NOTICES = {
@@ -54,6 +61,8 @@ _STYLE = re.compile(
     r"(?:\x1b|\\u001b)(?:\[[0-?]{0,64}[@-~]|\([B0]|\]8;[!-~]{0,2000}?(?:\x07|\x1b\\|\\u0007|\\u001b\\\\))"
 )
 """Colours, cursor movements and links of a terminal, also within JSON, which would hide a secret that they stand in."""
+_SPLIT_END = re.compile(rf"\S{{1,{SECRET_CHARS_MAX}}}\Z")
+_SPLIT_START = re.compile(rf"\A\S{{1,{SECRET_CHARS_MAX}}}")
 _BACKGROUND_NEWS = "<task-notification>"
 """Start of the prompt with which Claude Code tells its model that a background task has ended."""
 _AGENT_TOOLS = frozenset({"Agent", "Task", "task", "spawn_agent", "invoke_agent"})
@@ -69,15 +78,14 @@ class _Part:
     message_id: str | None = None
     outcome: str | None = None
 
-    def add_result(self, new: ToolResult) -> None:
+    def add_result(self, new: ToolResult, bytes_max: int) -> None:
         """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate
         lines.
         """
         old = self.result or new
         failed = old.failed or new.failed or new.verdict == "deny"
-        self.result = replace(
-            new, failed=failed, text=old.text or new.text, output="", subagent=old.subagent or new.subagent
-        )
+        text = (self.result and self.result.text) or _needed(new.output or new.text, bytes_max)
+        self.result = replace(new, failed=failed, text=text, output="", subagent=old.subagent or new.subagent)
 
 
 @dataclass(slots=True)
@@ -88,9 +96,10 @@ class _Turn:
 
 
 class _Conversation:
-    """Turns, built event by event."""
+    """Turns, built event by event; the output of the call with the id ``whole`` is kept up to OUTPUT_BYTES_MAX."""
 
-    def __init__(self) -> None:
+    def __init__(self, whole: str = "") -> None:
+        self._whole = whole
         self.turns: list[_Turn] = []
         self._calls: dict[str, _Part] = {}
         self._scripted: dict[str, _Part] = {}
@@ -120,7 +129,8 @@ class _Conversation:
                 self._scripted.pop(row.text, None) if row.kind is Kind.RAN else None
             )
             if part is not None:
-                part.add_result(result)
+                is_whole = part.call is not None and part.call.call_id == self._whole
+                part.add_result(result, OUTPUT_BYTES_MAX if is_whole else RESULT_BYTES_MAX)
                 # The text of a RAN event is only the command's own output.
                 part.outcome = part.outcome or outcome_of(replace(result, text="") if row.kind is Kind.RAN else result)
 
@@ -201,8 +211,8 @@ def prose_in(row: Row) -> list[str]:
     return [row.text] if is_prose and row.text else []
 
 
-def _each_part(rows: Iterable[Row], period_ms: range) -> Iterator[tuple[_Turn, _Part] | None]:
-    conversation, events, at_ms, kept = _Conversation(), iter(rows), 0, OPEN_PARTS_MAX
+def _each_part(rows: Iterable[Row], period_ms: range, whole: str = "") -> Iterator[tuple[_Turn, _Part] | None]:
+    conversation, events, at_ms, kept = _Conversation(whole), iter(rows), 0, OPEN_PARTS_MAX
     while kept:
         batch = list(itertools.islice(events, OPEN_PARTS_MAX // 2))
         for row in batch:
@@ -224,6 +234,22 @@ def all_parts(rows: Iterable[Row], redact: Redact, period_ms: range) -> Iterator
     for found in _each_part(rows, period_ms):
         yield _made(*found, {}, redact, first=found[0] is not last_turn, state=found[0].state) if found else None
         last_turn = found[0] if found else last_turn
+
+
+def whole_output(rows: Iterable[Row], call_id: str, redact: Redact) -> list[TurnPart]:
+    """Return a call's part once for each piece of its whole result; nothing if there is no such call."""
+    for turn, part in filter(None, _each_part(rows, range(TIME_MS_MAX), call_id)):
+        if part.call and part.result and part.call.call_id == call_id:
+            text = _without_bookkeeping(_start_and_end(part.result.text, OUTPUT_BYTES_MAX, redact))
+            first = replace(_made(turn, part, {}, redact, first=True, state=turn.state), output_id=call_id, result="")
+            further = TurnPart(False, turn.role, turn.state, None, part.kind, "", output_id=call_id)
+            pieces, data = [first], text.encode()
+            while data:
+                piece = data[:RESULT_BYTES_MAX].decode(errors="ignore")
+                pieces.append(replace(further, result=piece))
+                data = data[len(piece.encode()) :]
+            return pieces
+    return []
 
 
 def last_highlights(
@@ -318,6 +344,8 @@ def _with_call(
 ) -> TurnPart:
     subagent = subagents.get(call.call_id) or (result.subagent if result else None)
     diff = diff_of(call.tool, _without_secrets(call.input, redact)) if call.edits else None
+    output = _without_bookkeeping(_shown_output(result.text, redact)) if result else None
+    has_more = output is not None and GAP in output and len(call.call_id.encode()) <= NAME_BYTES_MAX
     return replace(
         part,
         kind="agent" if subagent or call.tool in _AGENT_TOOLS else "call",
@@ -326,7 +354,8 @@ def _with_call(
             _argument(name, value, redact) for name, value in itertools.islice(call.input.items(), ARGUMENTS_MAX)
         ),
         diff=_clean(diff, DIFF_BYTES_MAX, redact) if diff else None,
-        result=_without_bookkeeping(_clean(result.text, RESULT_BYTES_MAX, redact)) if result else None,
+        result=output,
+        output_id=call.call_id if has_more else None,
         ok=not result.failed if result else None,
         agent=one_line(subagent, NAME_BYTES_MAX) if subagent else None,
     )
@@ -379,6 +408,35 @@ def _clean(text: str, bytes_max: int, redact: Redact) -> str:
     return fit(redacted if len(text) < read else redacted[:-SECRET_CHARS_MAX] + "…", bytes_max)
 
 
+def _needed(output: str, bytes_max: int) -> str:
+    """Drop the middle of an output, but keep all that is redacted with its start and its end."""
+    start, end = bytes_max // 3 + MARGIN_CHARS, bytes_max * 2 // 3 + MARGIN_CHARS
+    if "private" in output[-end - KEY_CHARS_MAX :].lower():
+        end += KEY_CHARS_MAX
+    if len(output) <= start + end:
+        return output
+    # A word that the cut has split may be part of a secret, and would no longer be recognised.
+    return _SPLIT_END.sub("", output[:start]) + GAP + _SPLIT_START.sub("", output[-end:])
+
+
+@lru_cache(256)  # A conversation is read again at each change, and redacting takes most of that time.
+def _shown_output(output: str, redact: Redact) -> str:
+    return _start_and_end(output, RESULT_BYTES_MAX, redact)
+
+
+def _start_and_end(output: str, bytes_max: int, redact: Redact) -> str:
+    """Redact an output, and then cut out its middle; the end, where a failure stands, gets two thirds."""
+    data = redact(without_split_secrets(visible(output))).encode()
+    if len(data) <= bytes_max:
+        return data.decode()
+    start = data[: bytes_max // 3].decode(errors="ignore")
+    end = data[len(GAP.encode()) - bytes_max * 2 // 3 :].decode(errors="ignore")
+    # Whole lines are kept, unless one is long.
+    start = start[: start.rfind("\n")] if "\n" in start[-200:] else start
+    end = end.partition("\n")[2] if "\n" in end[:200] else end
+    return start + GAP + end
+
+
 def turns_json(parts: Sequence[TurnPart]) -> list[dict[str, Any]]:
     """Group parts into the turns of ``session show --turns --json``."""
     turns: list[dict[str, Any]] = []
@@ -401,6 +459,8 @@ def turns_json(parts: Sequence[TurnPart]) -> list[dict[str, Any]]:
                 "outcome": _outcome(part),
                 "plain": _plain(part),
                 "brief": _brief(part),
+                **({"rewound": True} if part.rewound else {}),
+                **({"output": part.output_id} if part.output_id else {}),
             }
         )
     return turns

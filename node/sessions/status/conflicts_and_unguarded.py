@@ -85,18 +85,25 @@ class MissedCall(NamedTuple):
     noticed_ms: int
     is_past: bool = False
 
+    @property
+    def is_restored(self) -> bool:
+        """True for a mark from before the node's start, whose time is only that of the session's last activity."""
+        return self.call_id == "-"
+
 
 class GuardCheck:
     """Finds sessions with a tool call that did not pass the hook.
 
     Attributes:
         expected_ms: For each agent with hooks, since when they are installed and this node listens.
+        installed_ms: The same, without regard to this node.
         arrived_ms: For each session that came from another machine, when it did; its earlier calls passed the hook
             there.
     """
 
     def __init__(self) -> None:
         self.expected_ms: dict[str, int] = {}
+        self.installed_ms: Mapping[str, int] = {}
         self.arrived_ms: Mapping[Key, int] = {}
         self._heard: dict[str, int] = {}  # Of all sessions, because a fork's transcript repeats its parent's calls.
         self._nameless: dict[str, list[int]] = {}  # Sorted times of the events without an id, by agent.
@@ -139,6 +146,16 @@ class GuardCheck:
     def missed_call(self, key: Key) -> MissedCall | None:
         """Return the latest call for which a session is marked."""
         return self._missed.get(key)
+
+    def why_unheard(self, key: Key, evidence: Evidence) -> str:
+        """Say why the hooks of a running session that no hook has named are taken to be missing; else empty."""
+        life = evidence.life
+        if life.state != "alive" or key[0] not in self.expected_ms:
+            return ""
+        if 0 < life.started_ms < self.installed_ms.get(key[0], 0) - CLOCK_SLACK_MS:
+            return "setup"
+        since_ms = max(self.expected_ms[key[0]], life.started_ms, self.arrived_ms.get(key, 0))
+        return "silent" if (evidence.seen.turn_ms or 0) > since_ms + CLOCK_SLACK_MS else ""
 
     def is_unguarded(self, key: Key, evidence: Evidence, now_ms: int) -> bool:
         """Check a session's latest calls, and return whether it is marked."""

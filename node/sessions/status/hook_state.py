@@ -219,6 +219,10 @@ class HookLog:
         """Note that the session's terminal is about to be closed."""
         self._add(Signal(CLOSED, at_ms, MAIN))
 
+    def reopen(self, at_ms: int) -> None:
+        """Note that the agent has loaded the session again after its end, and waits for a prompt."""
+        self._add(Signal("SessionStart", at_ms, reason="resume"))
+
     def _add(self, signal: Signal) -> None:
         if signal.at_ms < self._before.last_ms:
             return

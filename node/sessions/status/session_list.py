@@ -14,6 +14,7 @@ from itertools import chain
 
 from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import PriceTable
+from node.base.agents.registry import hook_of
 from node.base.agents.transcript import Kind, ProcessNote
 from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
@@ -53,6 +54,7 @@ class Candidate:
     ended: bool = False
     pid: int | None = None
     opener: int | None = None
+    is_fork: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +67,7 @@ class Recalled:
     pid: int | None
     project: str | None
     hooks_only: bool
+    cleared_from: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +101,7 @@ class _Session:
         settled: It ended long ago, so that only new evidence can change its state.
         repriced: The prices have changed since its state was built.
         symptoms: The results of the checks over its transcripts; None if those have changed.
+        cleared_from: The session that ``/clear`` has ended for it; None while that is sought.
     """
 
     stored: StoredSession
@@ -112,6 +116,12 @@ class _Session:
     repriced: bool = False
     symptoms: list[health_checks.Symptom] | None = None
     debounce: health_checks.Debounce = field(default_factory=health_checks.Debounce)
+    cleared_from: str | None = ""
+
+    @property
+    def window(self) -> int | None:
+        """The process in which a person sees it, or saw it last."""
+        return self.life.terminal_pid if hook_of(self.stored.agent).shares_process else self.life.pid
 
     @property
     def alive(self) -> bool:
@@ -205,6 +215,12 @@ class Listing:
         session = self._sessions.setdefault((stored.agent, stored.session), _Session(stored))
         session.stored, session.settled, session.symptoms = stored, False, None
         self.resting.discard((stored.agent, stored.session))
+        self._note_reload(session)
+
+    def _note_reload(self, session: _Session) -> None:
+        ended_ms, line_ms = session.hooks.ended_ms, session.stored.seen.last_ms or 0
+        if session.log and ended_ms and line_ms > ended_ms and sessions_of(session.stored.agent).reloads_silently:
+            session.log.reopen(line_ms)
 
     def recall(self, key: Key, recalled: Recalled) -> None:
         """Restore what was known of a session before the node's start; if its process is not found again,
@@ -216,6 +232,7 @@ class Listing:
             pid = None  # Without files its process may not be found although it runs.
         if (session := self._sessions.get(key)) is None:
             return
+        session.cleared_from = recalled.cleared_from
         session.recalled = session.status = replace(
             status, health=tuple(code for code in status.health if code in ("died", "api_error"))
         )
@@ -237,6 +254,9 @@ class Listing:
         if event.name == "SessionStart" and event.reason in ("clear", "resume") and event.process is not None:
             event = replace(event, background_command=self._left_running(event))
         session.log.observe(event, self._redact)
+        self._note_reload(session)
+        if (event.name, event.reason) == ("SessionStart", "clear"):
+            session.cleared_from = None
         session.settled = False
         self.resting.discard(key)
         if event.name == "PreToolUse":
@@ -290,9 +310,11 @@ class Listing:
     def candidates(self, agents: Collection[str]) -> Iterator[Candidate]:
         """List the sessions of some agents for their assignment to terminals."""
         for key, session in self._sessions.items():
-            if key[0] in agents:
-                prompt_ms = max(session.stored.seen.turn_ms or 0, session.hooks.started_ms) or session.active_ms
-                yield Candidate(key, session.cwd, prompt_ms, ended=session.ended_ms >= prompt_ms)
+            seen = session.stored.seen
+            is_beside = seen.forked and seen.person is False  # Codex shows a side chat beside its session.
+            if key[0] in agents and not is_beside:
+                prompt_ms = max(seen.turn_ms or 0, session.hooks.started_ms) or session.active_ms
+                yield Candidate(key, session.cwd, prompt_ms, ended=session.ended_ms >= prompt_ms, is_fork=seen.forked)
 
     def begin_check(self) -> dict[Key, ProcessKey]:
         """Begin a check of the processes; returns those that hooks have named."""
@@ -456,9 +478,8 @@ class Listing:
         session.settled = (
             status.word == "ended" and not findings and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
         )
-        if not (
-            session.used or (status.word != "ended" and ((session.alive and session.note) or session.hooks.actors))
-        ):
+        is_open = session.alive and (session.note or session.stored.seen.forked)
+        if not (session.used or (status.word != "ended" and (is_open or session.hooks.actors))):
             session.built = None
             return
         found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}
@@ -468,7 +489,11 @@ class Listing:
             places,
             overdue=overdue,
         )
-        facts = replace(facts, findings=findings) if findings else facts
+        if session.cleared_from is None and session.window:
+            session.cleared_from = self._predecessor(session)
+        was_heard = session.log or (recalled and recalled.source == "hook")
+        unheard = "" if was_heard or status.word == "ended" else self.guard.why_unheard(key, evidence)
+        facts = replace(facts, findings=findings, cleared_from=session.cleared_from or "", no_hooks=unheard)
         missed = self.guard.missed_call(key)
         if found["unguarded"] and missed and missed.is_past:
             facts = replace(facts, guarded_again=True)
@@ -476,6 +501,15 @@ class Listing:
             session.built, session.repriced = (facts, state_of(facts, self._prices, self._redact)), False
         elif self._can_rest(key, session, status, now_ms):
             self.resting.add(key)
+
+    def _predecessor(self, new: _Session) -> str:
+        """Return the id of the session that the same window showed last."""
+        before = [
+            one
+            for one in self._sessions.values()
+            if one is not new and one.stored.agent == new.stored.agent and one.window == new.window
+        ]
+        return max(before, key=lambda one: one.active_ms).stored.session if before else ""
 
     def _can_rest(self, key: Key, session: _Session, status: Status, now_ms: int) -> bool:
         """Return whether neither time nor its child processes can change a session's state."""

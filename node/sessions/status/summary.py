@@ -140,6 +140,8 @@ class SessionBody:
         guarded_again: It is marked ``unguarded`` for an earlier call, and the hook has checked a later one.
         cut_short: Why its last turn did not come to its end: a cause of :mod:`node.base.agents.service_errors`,
             ``died``, ``lost`` with its terminal, or ``limit``; else empty.
+        cleared_from: Id of the session that ``/clear`` ended when it began this one; else empty.
+        no_hooks: Why no hook reports of it: ``setup`` if it was open before they were installed, or ``silent``.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -180,6 +182,8 @@ class SessionBody:
     turn_goes_on: bool = field(default=False, metadata=LATER)
     guarded_again: bool = field(default=False, metadata=LATER)
     cut_short: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
+    cleared_from: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    no_hooks: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
 
     @property
     def is_stopping(self) -> bool:
@@ -259,6 +263,8 @@ class SessionFacts:
     opened: bool = False
     cut_off: bool = False
     guarded_again: bool = False
+    cleared_from: str = ""
+    no_hooks: str = ""
 
 
 class UsageFields(TypedDict):
@@ -333,6 +339,8 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         cut_off=facts.cut_off,
         guarded_again=facts.guarded_again,
         cut_short=_cut_short(facts),
+        cleared_from=text(facts.cleared_from, "session") or "",
+        no_hooks=facts.no_hooks,
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
@@ -545,6 +553,8 @@ def fleet_row(
         **({"turn_goes_on": True} if body.turn_goes_on else {}),
         **({"guarded_again": True} if body.guarded_again else {}),
         **({"cut_short": one_line(body.cut_short, 16)} if body.cut_short else {}),
+        **({"cleared_from": one_line(body.cleared_from, 64)} if body.cleared_from else {}),
+        **({"no_hooks": one_line(body.no_hooks, 16)} if body.no_hooks else {}),
         **({"role": one_line(body.role.name, 32)} if body.role else {}),
     }
 

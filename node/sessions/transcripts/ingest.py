@@ -102,7 +102,7 @@ class Transcripts:
         self._left_out: dict[str, str] = {}
         self._reported: dict[str, str] = {}
         self._stale: set[Key] = set()
-        self._outdated: set[str] = set()
+        self._outdated = set(store.misfiled(database.reader))
         self._old_files = 0
         self.progress: tuple[int, int] | None = (0, 0)
         self.arrived_ms: Mapping[Key, int] = {}
@@ -227,6 +227,8 @@ class Transcripts:
                 before = store.position_of(self._database.reader, found.path.removesuffix(".zst"))
             if before is not None and not self._scan.stands(before.path, before.inode):
                 position = before
+        if position is not None and not position.helper and found.session not in ("", position.session):
+            return replace(position, head=b"")  # It is read again from its start, for its true session.
         return position
 
     def _read_batch(

@@ -235,12 +235,18 @@ def _salvaged(parse: Callable[[bytes], Sequence[Row]], line: bytes) -> Sequence[
     return ()
 
 
-def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
+def time_in(line: bytes) -> int:
+    """Return the first time that a line states; 0 if it has none."""
+    stamp = _STAMP.search(line)
+    return (parse_rfc3339_ms(stamp[1].decode(errors="replace")) or 0) if stamp else 0
+
+
+def last_rows(agent: str, path: str, bytes_max: int, end_bytes: int = sys.maxsize) -> list[Row]:
     """Read the events in the last bytes of a transcript, oldest first and not redacted; empty if it cannot be read."""
     form = sessions_of(agent)
     if form.database_name:
         return database_of(agent, path).last_rows(path, bytes_max)
-    data = read_end(path, bytes_max)
+    data = read_end(path, bytes_max, end_bytes)
     rows: list[Row] = []
     for line in data.splitlines()[len(data) == bytes_max :]:
         try:
@@ -250,7 +256,7 @@ def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
     return list({row.message_id or at: row for at, row in enumerate(rows)}.values()) if form.rewrites else rows
 
 
-def each_line(path: str, offsets: Iterable[int] | None = None) -> Iterator[tuple[int, bytes]]:
+def each_line(path: str, offsets: Iterable[int] | None = None, *, start: int = 0) -> Iterator[tuple[int, bytes]]:
     """Yield the lines of a transcript file with their offsets, all or those at some ascending offsets; lines that are
     too long are left out.
 
@@ -265,6 +271,7 @@ def each_line(path: str, offsets: Iterable[int] | None = None) -> Iterator[tuple
         if offsets is not None:
             yield from ((lines.seek(one), lines.readline(LINE_BYTES_MAX)) for one in offsets)
             return
+        offset = lines.seek(start)
         while offset < end and (line := lines.readline(LINE_BYTES_MAX)):
             if is_start and len(line) < LINE_BYTES_MAX:
                 yield offset, line
@@ -374,14 +381,15 @@ def open_transcript(path: str) -> Iterator[BinaryIO | None]:
             raise BadLine(f"the compressed file is damaged: {error}") from None
 
 
-def read_end(path: str, bytes_max: int) -> bytes:
-    """Read the last bytes of a transcript; empty if it cannot be read."""
+def read_end(path: str, bytes_max: int, end_bytes: int = sys.maxsize) -> bytes:
+    """Read the last bytes of a transcript, or of its first ``end_bytes``; empty if it cannot be read."""
     try:
         with open_transcript(path) as file:
             if file is None:
                 return b""
             end = file.seek(PACKED_BYTES_MAX) if isinstance(file, zstd.ZstdFile) else file.seek(0, os.SEEK_END)
-            return _at(file, max(0, end - bytes_max), bytes_max)
+            start = max(0, min(end, end_bytes) - bytes_max)
+            return _at(file, start, min(bytes_max, end_bytes - start))
     except (OSError, BadLine):
         return b""
 

@@ -302,6 +302,25 @@ def known_files(connection: Connection) -> Iterator[tuple[str, int, int, int]]:
     return ((_restored(path), *rest) for path, *rest in rows)
 
 
+def misfiled(connection: Connection) -> list[str]:
+    """List the files that versions up to 0.7.0 took for sessions of their own, by the second id in their name."""
+    rows = connection.execute(
+        "SELECT path FROM files WHERE gone_ms IS NULL AND NOT helper AND instr(path, '_' || session || '.jsonl')"
+    )
+    return [_restored(path) for (path,) in rows]
+
+
+def sessions_with_file(connection: Connection, prefix: str, limit: int) -> list[SessionRow]:
+    """List the sessions that have a file whose second id has a prefix; those versions printed it as the session's."""
+    rows = connection.execute(
+        "SELECT DISTINCT agent, session, sessions.last_ms, helpers, sessions.bad FROM files JOIN sessions "
+        "USING(agent, session) WHERE id IN (SELECT id FROM files INDEXED BY sqlite_autoindex_files_1 "
+        "WHERE instr(path, '_' || ?1)) AND instr(path, session || '_' || ?1) LIMIT ?2",
+        (prefix, limit),
+    )
+    return [SessionRow(*row) for row in rows]
+
+
 def main_position(connection: Connection, agent: str, session: str) -> ReadPosition | None:
     """Return the read position of a session's own transcript: an existing one if possible, else the newest.
 
@@ -489,6 +508,12 @@ def _put_file(connection: Connection, reading: FileReading) -> list[_Reply]:
     )
     connection.execute(_PUT_FILE, values)
     file_id = old[0] if old else connection.last_insert_rowid()
+    if old and old[2] != position.session:
+        connection.execute(
+            "DELETE FROM sessions WHERE agent=?1 AND session=?2 "
+            "AND NOT EXISTS(SELECT 1 FROM files WHERE agent=?1 AND session=?2)",
+            old[1:3],
+        )
     _count_session(
         connection,
         position.agent,

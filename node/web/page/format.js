@@ -59,7 +59,7 @@ export function sessionTitle(/** @type {Session} */ row) {
   if (!rowsByTitle.has(state.sessions)) rowsByTitle.set(state.sessions, Map.groupBy(state.sessions, ownTitle));
   const title = ownTitle(row);
   if (!title) return `${agentName(row) ?? "Session"} ${shortId(sessionId(row))}`;
-  const isShared = rowsByTitle.get(state.sessions).get(title)?.some((other) => sessionId(other) !== sessionId(row));
+  const isShared = rowsByTitle.get(state.sessions).get(title)?.some((other) => sessionId(other) !== sessionId(row) && other.session !== row.cleared_from);
   return isShared ? `${shortId(sessionId(row))} ${title}` : title;
 }
 

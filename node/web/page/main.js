@@ -82,7 +82,7 @@ function banners() {
     state.me?.kind === "device" && phoneUpkeep(),
     stopOutcome(),
     holdBanner(holds),
-    ...[...new Set(state.status?.warnings)].map((text) => !(holds.length && text.includes("is on hold")) && banner("amber", "Warning", text)),
+    ...[...new Set(state.status?.warnings)].filter((text) => !state.status.inbox_warnings?.includes(text)).map((text) => !(holds.length && text.includes("is on hold")) && banner("amber", "Warning", text)),
   ].filter(Boolean);
   return h("div.banners", { role: "group", "aria-label": "Notices", tabindex: found.length > 0 && 0 }, found);
 }

@@ -42,6 +42,9 @@ export const agentName = (/** @type {Session | Task | InboxItem | Step} */ row) 
 export const belongsTo = (/** @type {InboxItem} */ item, /** @type {Session} */ row) =>
   item.node === row.node && ((Boolean(item.session) && item.session === row.session) || (Boolean(item.task) && [row.task, row.terminal].includes(item.task)));
 
+/** The session that `/clear` has begun in place of another. */
+export const successorOf = (node, id) => id && state.sessions.find((row) => row.node === node && row.cleared_from === id);
+
 /** A row's machine, with its suffix and state only if another machine has the same name. */
 export function machineName(/** @type {Session | Task | InboxItem | Job | Step | Peer} */ row) {
   const namesakes = [state.status?.node, ...(state.peers ?? [])].filter((machine) => machine && machine.name === row.name && (machine.state !== "expelled" || machine.node === row.node));

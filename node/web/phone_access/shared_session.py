@@ -61,7 +61,7 @@ def view_of(row: replies.Session | None, turns: Sequence[Row]) -> dict[str, obje
         {
             "role": turn["role"],
             "at": turn["at"],
-            "parts": [{name: part[name] for name in _PART} for part in turn["parts"]],
+            "parts": [{name: part[name] for name in (*_PART, "rewound") if name in part} for part in turn["parts"]],
         }
         for turn in turns
     ]

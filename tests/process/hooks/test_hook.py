@@ -34,10 +34,7 @@ ENV = {"PATH": "/usr/bin:/bin"}
 def home(tmp_path):
     home = find_home(str(tmp_path / "it's a home"), {})
     write_rules_file(
-        home,
-        SimpleNamespace(
-            rules_in_force=RULES, danger="ask", tools="on", sessions_answer_from=(), undo_space={}, dialog_wait_s=2
-        ),
+        home, SimpleNamespace(rules_in_force=RULES, danger="ask", tools="on", undo_space={}, dialog_wait_s=2)
     )
     return home
 

@@ -25,10 +25,7 @@ RULES = ['deny command="git reset --merge"', 'ask command="git clean"', 'allow c
 def home(tmp_path):
     home = find_home(str(tmp_path / "home"), {})
     write_rules_file(
-        home,
-        SimpleNamespace(
-            rules_in_force=RULES, danger="ask", tools="on", sessions_answer_from=(), undo_space={}, dialog_wait_s=0
-        ),
+        home, SimpleNamespace(rules_in_force=RULES, danger="ask", tools="on", undo_space={}, dialog_wait_s=0)
     )
     return home
 

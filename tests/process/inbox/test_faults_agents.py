@@ -51,6 +51,7 @@ IN_FULL = [
     ("claude", "work", "restart"),
     ("claude", "prompt", "kill"),
     ("codex", "work", "freeze"),
+    ("codex", "work", "kill"),
     ("codex", "prompt", "529"),
     ("codex", "work", "stall"),
     ("claude", "work", "login page"),
@@ -163,6 +164,9 @@ def pass_node_fault(run: Run, state: str, fault: str, steps: list[str]) -> None:
     with run.site.node_fault(fault):
         if before is None:
             models.release(run.folder.name)
+            if fault == "freeze":  # The stored count is fresh, and far below the limit.
+                run.window.until("the call passes", (run.folder / "made").exists)
+                return
             run.window.wait("cannot be checked")
     item = run.item()
     assert not (run.folder / "made").exists(), "only a person allows the call"
@@ -275,7 +279,8 @@ def test_after_midnight_a_session_waits_for_its_own_yes(tmp_path: Path, agent: s
         item = run.item()
         assert "a limit that no longer holds" in item["what"]
         assert (site.is_called_done("night"), site.agents.models.heard(GO_ON_AFTER_LIMIT)) == (False, False)
-        assert "over now" in site.laptop.run("fleet", "report", "--since", "3d").out
+        stopped = site.laptop.ask("fleet", "report", "--since", "3d")["stopped"]
+        assert [item["why"] for item in stopped] == ["a limit cut its turn short"]
         site.laptop.run("wait", item["session"], code=1)
         assert "[cut short]" in site.laptop.run("fleet").out
         run.say_yes(item)
@@ -347,3 +352,67 @@ def test_a_plan_of_codex_outlasts_a_restart_and_keeps_its_approvals(site: Site, 
     [rollout] = site.laptop.user.glob(f".codex/sessions/**/*{item['session']}.jsonl")
     assert re.findall(r'"collaboration_mode_kind":"(\w+)"', rollout.read_text()) == ["default", "plan", "default"]
     run.window.close()
+
+
+@pytest.mark.parametrize("choice", ["1", "2"])
+def test_an_approved_plan_runs_once_whatever_its_open_dialog_gets(site: Site, choice: str) -> None:
+    folder, models = repository(site.laptop, f"once{choice}"), site.agents.models
+    run = Run(site, folder, site.agents.terminal("codex", folder))
+    models.scripts["Implement the plan."] = models.scripts["Read the approved plan"] = "DO echo ran >>log\nSAY made"
+    models.scripts["Make it shorter."] = f"SAY PLAN Make it short {choice}"
+    run.window.enter_plan_mode()
+    run.window.prompt("SAY PLAN Make it")
+    site.laptop.run("deny", run.item()["id"], "--reason", "Make it shorter.")
+    [item] = run.window.until("it asks anew", lambda: [one for one in run.items() if "short" in one["command"]])
+    site.laptop.run("allow", item["id"])
+    run.window.until("the work is done", lambda: site.is_called_done(folder.name))
+    run.window.wait("Implement this plan?")
+    run.window.press_until(choice, lambda: "already approved" in run.window.screen())
+    assert "Implement this plan?" not in run.window.screen()
+    assert (folder / "log").read_text() == "ran\n"
+    run.window.prompt("Implement the plan.")
+    run.window.until("it runs again on purpose", lambda: (folder / "log").read_text() == "ran\nran\n")
+    run.window.close()
+
+
+@pytest.mark.parametrize("then", ["interrupt", "go on"])
+def test_a_call_that_missed_its_count_leaves_no_card_and_no_warning(site: Site, then: str) -> None:
+    folder, models = repository(site.laptop, f"missed-{then[:2]}"), site.agents.models
+    run = Run(site, folder, site.agents.terminal("codex", folder, "-m", "gpt-5-codex"))
+    steps = (f"HOLD {folder.name}", "DO mkdir missed", f"HOLD {folder.name}-on", "DO mkdir later", "SAY finished")
+    run.window.prompt("DO mkdir begun", *steps)
+    run.window.until("it works", lambda: folder.name in models.holding)
+    with site.node_fault("freeze" if then == "interrupt" else "restart"):
+        models.release(folder.name)
+        if then == "interrupt":
+            run.window.until("its hook waits", lambda: "PreToolUse" in str(site.agents.processes()))
+            run.window.press_until("Escape", lambda: "interrupted" in run.window.screen())
+        else:
+            run.window.wait("cannot be checked")
+    if then == "go on":
+        assert "could not be checked in time" in run.item()["effect"]
+    else:
+        run.window.prompt("DO mkdir later", "SAY finished")
+    models.release(f"{folder.name}-on")
+    run.window.wait_said("finished")
+    run.window.until("the report has it", lambda: site.is_called_done(folder.name) and not run.items())
+    assert [row["health"] for row in verb(site.laptop, "fleet") if row["project"] == folder.name] == [[]]
+    assert not (folder / "missed").exists()
+    run.window.close()
+
+
+def test_a_session_that_was_open_during_the_setup_is_told_to_restart_and_is_not_called_paused(tmp_path: Path) -> None:
+    with open_terminal_network(tmp_path) as network, open_agents(laptop := network.node("laptop")) as agents:
+        agents.skip_offer_of_auto_mode()
+        claude = agents.terminal("claude", repository(laptop), "--allowedTools", "Bash")
+        claude.prompt("DO sleep 1.5", "SAY early")
+        claude.wait_said("early")
+        laptop.up().run("init", "--yes")
+        [row] = until("it is marked", lambda: [row for row in verb(laptop, "fleet") if row.get("no_hooks") == "setup"])
+        stopped = laptop.run("stop", row["session"])
+        assert "is not stopped" in stopped.out + stopped.err
+        assert "is paused" not in stopped.out + stopped.err
+        assert laptop.ask("stop", row["session"])[0]["no_hooks"]
+        claude.prompt("DO touch made", "SAY late")
+        [item] = until("the inbox says so", lambda: verb(laptop, "inbox"))
+        assert item["command"].startswith("Restart this session")

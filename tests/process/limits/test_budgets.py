@@ -6,6 +6,7 @@ import json
 import signal
 from pathlib import Path
 
+from node.base.storage.checksummed import read_object, write_object
 from tests.features.limits.test_budgets import item_of, session, started, verdict
 from tests.process.budgets import items
 from tests.process.nodes import open_network, until
@@ -52,3 +53,24 @@ def test_init_sets_replaces_and_removes_the_weekly_cap(tmp_path: Path):
         node.run("init", "--yes", "--weekly-usd", "0")
         assert node.ask("rules") == []
         until("nothing is left", lambda: not items(node, "") and not (node.home / "gate/limits.json").exists())
+
+
+def test_a_slow_node_lets_calls_pass_only_on_a_fresh_count_far_below_the_limit(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        node = started(network, "laptop")
+        node.run("rules", "add", "limit usd=3 per=session then=pause")
+        far, near = session(node, "shop").spend(100_000), session(node, "shop").spend(850_000)
+        for one in (far, near):
+            verdict(one, "none")
+        path = node.home / "gate/limits.json"
+        until("both counts are stored", lambda: len((read_object(str(path)) or {}).get("counted", ())) == 2)
+        node.process.send_signal(signal.SIGSTOP)
+        try:
+            assert far.spend(1).call()[0] == "none"
+            word, reason = near.spend(1).call()
+            assert (word, "this machine is busy" in reason, "up -d" in reason) == ("ask", True, False)
+            stored = read_object(str(path)) or {}
+            write_object(str(path), stored | {"spare_ms": stored["spare_ms"] - 60_000})
+            assert far.spend(1).call()[0] == "ask"
+        finally:
+            node.process.send_signal(signal.SIGCONT)

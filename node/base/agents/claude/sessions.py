@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Collection, Sequence
 
+from mesh.base.clock import parse_rfc3339_ms
 from node.base.agents.claude import transcript
-from node.base.agents.parts.sessions import LeftOut, SessionsPart, Skimming
-from node.base.agents.transcript import Row, TokenUsage
+from node.base.agents.parts.sessions import LeftOut, PromptLink, SessionsPart, Skimming
+from node.base.agents.transcript import Row, TokenUsage, load_object_untrusted, word
 from node.base.system.process_table import ProcessTable
+
+_OWN_USER_LINE = re.compile(rb'\{"parentUuid":(?:null|"[^"]+"),"isSidechain":false,"promptId":"[^"]+","type":"user"')
+"""Start of a prompt or of a call's result, outside sub-agents."""
 
 
 class _Sessions(SessionsPart):
     roots = ("projects",)
     sidecar_suffix = transcript.SIDECAR_SUFFIX
+    rewinds_in_file = True
     gate_ends_silently = True
     version_start = rb'"sessionId":"[^"]{1,128}","version":"'
     unsaved_option = "--no-session-persistence"
@@ -30,6 +36,15 @@ class _Sessions(SessionsPart):
     parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
     lacks_prose = staticmethod(transcript.lacks_prose)
     parse_status = staticmethod(transcript.parse_note_untrusted)
+
+    def prompt_link(self, line: bytes) -> PromptLink | None:
+        # The only trace of a rewind (2.1.357) is a second prompt that follows the same line.
+        if not _OWN_USER_LINE.match(line) or b'"tool_use_id"' in line[:1_024]:
+            return None
+        row = load_object_untrusted(line)
+        at_ms = parse_rfc3339_ms(word(row.get("timestamp")) or "")
+        own = word(row.get("uuid"))
+        return PromptLink(word(row.get("parentUuid")) or "", own, at_ms) if own and at_ms else None
 
     def parse(self, line: bytes) -> Sequence[Row]:
         row = transcript.parse_line_untrusted(line)

@@ -13,6 +13,10 @@ if TYPE_CHECKING:
 
     from node.base.agents.parts.hook import Json
 
+_PLAN_FILE = "Read the approved plan at "
+_PLAN_TEXT = "A previous agent produced the plan below"
+"""Start of that prompt in older versions."""
+
 
 class _Hook(HookPart):
     events = (
@@ -41,6 +45,18 @@ class _Hook(HookPart):
 
     def encode(self, reply: Reply) -> Json:
         return {"systemMessage": reply.text} if reply.act == "advise" else common_form(reply)
+
+    def plan_started_by(self, prompt: str) -> str | None:
+        if prompt == "Implement the plan.":
+            return ""
+        if prompt.startswith(_PLAN_TEXT):
+            return prompt.partition("\n\n")[2] or None
+        if not prompt.startswith(_PLAN_FILE):
+            return None
+        from node.base.system.files import read_plain
+
+        path = prompt.removeprefix(_PLAN_FILE).removesuffix(" and implement it.")
+        return (read_plain(path, 8 << 20) or b"").decode(errors="replace") or None
 
     def is_headless(self, words: Sequence[str]) -> bool:
         return "exec" in words or "e" in words[:1]

@@ -22,6 +22,8 @@ from node.base.system.files import open_plain, read_plain
 
 FORKS_MAX = 32
 """Forks of forks whose history is read from their parents' files (Codex); a deeper one is not moved."""
+_NAMED_LAST = ("sessions/*/*/*/rollout-*{session}.jsonl*", "archived_sessions/rollout-*{session}.jsonl*")
+"""The one file whose name ends with an id; after a rewind, a session goes on in ``rollout-TIME-SESSION_OTHER``."""
 _SETTINGS_BYTES_MAX = 4 << 20
 _PATCHED = re.compile(rb'\*\*\* (?:Add File|Update File|Move to): ([^"\\]+)')
 
@@ -29,7 +31,7 @@ _PATCHED = re.compile(rb'\*\*\* (?:Add File|Update File|Move to): ([^"\\]+)')
 class CodexFolders(AgentFolders):
     """The folders of Codex."""
 
-    _transcripts = ("sessions/*/*/*/rollout-*{session}.jsonl*", "archived_sessions/rollout-*{session}.jsonl*")
+    _transcripts = (*_NAMED_LAST, "sessions/*/*/*/rollout-*{session}_*", "archived_sessions/rollout-*{session}_*")
     _names = UUID
 
     def _other_files(self, session: str, main: Path, helpers: Iterable[str]) -> dict[str, Path]:
@@ -61,7 +63,7 @@ class CodexFolders(AgentFolders):
         ):
             if depth >= FORKS_MAX:
                 raise too_large(f"it is a fork of more than {FORKS_MAX} forks")
-            yield from self.read(self._plain(parent), end, depth + 1)
+            yield from self.read(self._plain(parent, _NAMED_LAST), end, depth + 1)
         yield from lines
 
     def is_loaded(self, session: str) -> bool:

@@ -11,7 +11,7 @@ from node.base.agents.transcript import mapping
 _PROMPT = (
     "Implement the plan.\n(Approved in the HiveMesh inbox. If this window still asks about the plan, press Escape.)"
 )
-"""The server cannot close that dialog, in which Enter would start the work a second time."""
+"""The server cannot close that dialog, but the hook refuses a yes in it (:mod:`node.hooks.approved_plans`)."""
 
 
 async def carry_out_plan(folder: Path, session: str) -> None:

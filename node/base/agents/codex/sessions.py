@@ -8,14 +8,14 @@ import uuid
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from node.base.agents.codex import transcript
+from node.base.agents.codex import rewind, transcript
 from node.base.agents.parts.sessions import IdleSession, ProcessRole, SessionsPart
 from node.base.agents.transcript import Row
 
 _HOOKED = frozenset({"Bash", "exec_command", "shell", "shell_command", "apply_patch"})
 """Tools that fire a hook in every version; scripts, plans and searches do not."""
 _HELPERS = ("codex-code-mode", "codex-linux-san")
-_ID = re.compile(r"([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}(?=(\.jsonl)?\Z)")
+_ID = re.compile(r"([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}(?=(_[0-9a-f-]{36})?(\.jsonl)?\Z)")
 _HEAD = re.compile(
     r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: "
     r"0|Script \w+)\n)+Output:\n*)+"
@@ -27,7 +27,8 @@ class _Sessions(SessionsPart):
     id_chars = 13  # An id begins with the time.
     quota_outlasts_replies = True
     infers_answers = True
-    starts_with_prompt = True
+    spans_files = True
+    starts_with_prompt = reloads_silently = True
     writes_end_after_stop = True
     polls_during_hooks = True
     version_start = rb'"cli_version":"'
@@ -44,6 +45,7 @@ class _Sessions(SessionsPart):
     owner_of = staticmethod(transcript.owner_of)
     sidecar_of = staticmethod(transcript.sidecar_of)
     parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
+    history_base = staticmethod(rewind.history_base)
     command_mark = b'_call"'
     lacks_prose = staticmethod(transcript.lacks_prose)
 

@@ -43,7 +43,9 @@ from node.base.agents.transcript import (
     word,
 )
 
-_ROLLOUT = re.compile(r"rollout-.*?([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})?\.jsonl(?:\.zst)?\Z")
+_UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
+_ROLLOUT = re.compile(rf"rollout-.*?(?:({_UUID})(?:_{_UUID})?)?\.jsonl(?:\.zst)?\Z")
+"""The first id is the session's. A second one names the file in which it goes on after a rewind."""
 _RECORD = b'{"timestamp"'
 _HEAD_BYTES = 400
 _TYPES = re.compile(rb'"type" ?: ?"([a-z_]+)"')
@@ -263,10 +265,9 @@ def _output(call_id: str, output: Any, at_ms: int | None) -> Row:
     runs = _STILL_RUNS.search(output[:400]) if type(output) is str else None
     dropped = text.startswith(_NOT_RUN)
     failed = stopped or dropped or _FAILED.match(text) is not None
-    # Hooks are called for the tools in a script, and not for the script.
-    result = ToolResult(
-        call_id, "deny" if stopped else None, failed, text, ran=not (dropped or text.startswith("Script "))
-    )
+    # Hooks are called for the tools in a script, and not for the script. An aborted call may have been in its hook.
+    ran = not (dropped or stopped or text.startswith("Script "))
+    result = ToolResult(call_id, "deny" if stopped else None, failed, text, ran=ran)
     result.output, result.complete = text_of(output, LINE_BYTES_MAX), not (runs or dropped or _REFUSED.match(text))
     return Row(Kind.RESULTS, at_ms, results=(result,), ran_ms=int(float(runs[1]) * 1000) if runs else None)
 

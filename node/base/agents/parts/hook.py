@@ -96,6 +96,14 @@ class HookPart:
         stated = fields.get("interactive")
         return stated if isinstance(stated, bool) else None
 
+    def plan_started_by(self, prompt: str) -> str | None:
+        """Recognise the prompt that a yes in the agent's dialog about a plan sends.
+
+        Returns:
+            The plan, if it starts in a new session; an empty text for the session's own plan; None for other prompts.
+        """
+        return None
+
     def open_dialog(self, report: Json) -> str | None:
         """Return a text that lasts as long as the session's open dialog: empty without one, None if that is unknown."""
         return "open" if self.ends_hook_with_dialog and report["interactive"] else None

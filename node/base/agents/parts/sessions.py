@@ -103,6 +103,30 @@ class ProcessRole(NamedTuple):
     standalone: bool = False
 
 
+class HistoryBase(NamedTuple):
+    """The history with which a file begins, and which lies in an earlier one.
+
+    Attributes:
+        at_ms: Time at which the file began.
+        is_rewind: It continues the same session. Otherwise it is a fork.
+        patterns: Glob patterns of the earlier file; none if no history is kept.
+        end_bytes: Length of the part of that file which is kept.
+    """
+
+    at_ms: int
+    is_rewind: bool
+    patterns: tuple[str, ...]
+    end_bytes: int
+
+
+class PromptLink(NamedTuple):
+    """A prompt's own id, and that of the line which it follows; empty for the first."""
+
+    parent: str
+    own: str
+    at_ms: int
+
+
 class IdleSession(NamedTuple):
     """A session that is to be woken.
 
@@ -133,6 +157,8 @@ class SessionsPart:
     """A line replaces earlier ones with the same message id."""
     spans_files = False
     """A conversation can go on in another file. Otherwise further files of a session are copies."""
+    rewinds_in_file = False
+    """After a rewind the same file goes on; see :meth:`prompt_link`."""
     sidecar_suffix = ""
     """Ending of a sidecar that is named after its transcript, and may be written later."""
     id_chars = 8
@@ -172,6 +198,14 @@ class SessionsPart:
         """Return a glob pattern of the files whose first line names the session of a file that names none."""
         return None
 
+    def history_base(self, path: str, first_line: bytes) -> HistoryBase | None:
+        """Read where a file has its history; None if it has none. Raises BadLine."""
+        return None
+
+    def prompt_link(self, line: bytes) -> PromptLink | None:
+        """Read the place of a prompt in its conversation; None for any other line. Raises BadLine."""
+        return None
+
     def lacks_prose(self, line: bytes) -> bool:
         """Tell cheaply that a line has no prompt, reply or title, to speed up a search; False if that is not sure."""
         return False
@@ -196,6 +230,8 @@ class SessionsPart:
 
     starts_with_prompt = False
     """``SessionStart`` is fired only as part of the first turn."""
+    reloads_silently = False
+    """A rewind or a resumption fires ``SessionEnd``, and then only a new line shows that the session goes on."""
     writes_end_after_stop = False
     """The transcript gets the end of a turn only after all hooks of ``Stop`` have let it end."""
     stop_joins_replies = False

@@ -168,6 +168,9 @@ def _pause_fields(console: Console, state: replies.Session) -> Iterator[tuple[st
 
 def _print_turns(console: Console, args: Mapping[str, object]) -> None:
     turns: Any = call(console.home, "session.turns", args)
+    for part in (part for turn in turns for part in turn["parts"] if console.verbose and "output" in part):
+        whole: Any = call(console.home, "session.turns", {**args, "output": part.pop("output")})
+        part["result"] = whole[0]["parts"][0]["result"]
     if console.as_json:
         console.json(turns)
     elif turns:

@@ -42,7 +42,8 @@ def _print_found(console: Console, found: Any) -> None:
             )
         facts = (hit["session"][:ID_CHARS], local_time(hit["at"]), hit["name"], hit["project"], hit["title"])
         head = shown("  ".join(filter(None, facts)))
-        said = shown(f"  {'you' if hit['role'] == 'user' else hit['agent']}: {hit['snippet']}")
+        speaker = ("you" if hit["role"] == "user" else hit["agent"]) + " (rewound)" * ("rewound" in hit)
+        said = shown(f"  {speaker}: {hit['snippet']}")
         if at >= exact and not sys.stdout.isatty():  # To a script, an empty output means that there is no hit.
             console.note(f"{head}\n{said}", quotes=True)
             continue

@@ -52,6 +52,8 @@ def turn_lines(
                 (cut(line, width) if width and not unfolded else line, code)
                 for line, code in _call(part, brief=brief, whole=unfolded)
             ]
+        if part.get("rewound"):
+            label, body = "rewound", [(line, _DIM) for line, _ in body]
         head = f"{clock:<5}  " + painted(f"{label:<8}", _RED if label == "failed" else _DIM, colour)
         for number, (line, code) in enumerate(body):
             yield ((_MARGIN if number else head) + painted(line, code, colour)).rstrip()
@@ -67,7 +69,10 @@ def _call(part: Mapping[str, Any], *, brief: bool, whole: bool) -> Iterator[tupl
         return
     for line in _folded(_lines(part["diff"] or ""), DIFF_LINES, whole=whole):
         yield f"  {line}", _DIFF_COLOURS.get(line[:1], _DIM)
-    for line in _folded(_lines(part["result"] or ""), RESULT_LINES, whole=whole):
+    result = _lines(part["result"] or "")
+    if not whole and len(result) > RESULT_LINES + 1:  # A failure stands at the end.
+        result = [result[0], f"… {counted(len(result) - RESULT_LINES, 'more line')}", *result[1 - RESULT_LINES :]]
+    for line in result:
         yield f"  > {line}", _DIM
 
 

@@ -297,6 +297,8 @@ def _notes(row: replies.Session) -> str:
 
 def _flags(row: replies.Session, without: Sequence[str] = ()) -> str:
     words = [word for word in row["health"] if word not in without] + unfinished(row)
+    if row.get("no_hooks") == "setup":
+        words = ["restart this session", *(word for word in words if word != "unguarded")]
     if row.get("guarded_again"):
         words = ["was unguarded" if word == "unguarded" else word for word in words]
     return f"[{', '.join(words)}] " if words else ""

@@ -71,7 +71,7 @@ def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key], colu
     for at, (key, part) in enumerate(parts.items()):
         if part["role"] == "user":
             yield from [Line(item=key)] * bool(at)
-            yield Line(f"prompt  {local_time(part['at'])}", CYAN, item=key)
+            yield Line(f"prompt  {local_time(part['at'])}{' · rewound' * ('rewound' in part)}", CYAN, item=key)
         if part["tool"] is not None:
             yield from _call_lines(key, part, unfolded=key in unfolded)
         elif part["role"] == "user":
@@ -129,6 +129,7 @@ class ConversationPane(Pane):
         self._callers: list[tuple[str | None, dict[Key, Part] | None, Key]] = []
         self._parts: dict[Key, Part] | None = None
         self._unfolded: set[Key] = set()
+        self._outputs: dict[Key, str] = {}
         self._search: dict[str, Any] | None = subject.get("search")
         self._from_task: dict[str, Any] | None = subject.get("from_task")
         self._wanted_s = seconds(subject.get("at")) if self._search else None
@@ -146,7 +147,8 @@ class ConversationPane(Pane):
                 replies.FLEET, {"watch": True, "all": True, "node": self.subject["node"]}
             ) as exchange:
                 async for event, _ in exchange.events():
-                    row = next(filter(self._is_subject, event.get("fleet", ())), None)
+                    rows = event.get("fleet", ())
+                    row = next(filter(self._is_successor, rows), None) or next(filter(self._is_subject, rows), None)
                     # A sub-agent writes without a change of the row.
                     if row and (state != (now := [row.get(name) for name in CHANGING]) or row["status"] == "working"):
                         self.subject, state = row, now
@@ -168,6 +170,11 @@ class ConversationPane(Pane):
     def _is_subject(self, row: replies.Session) -> bool:
         name: Final = "terminal" if self.subject.get("terminal") else "session"
         return bool(row.get(name) == self.subject[name])
+
+    def _is_successor(self, row: replies.Session) -> bool:
+        """Follow a session that is cleared while it is shown."""
+        was_running = self.subject.get("status") not in (None, "ended") and not (self._search or self._subagent)
+        return was_running and row.get("cleared_from", "") == self.subject["session"]
 
     def _named(self) -> dict[str, Any]:
         return {name: self.subject[name] for name in ("node", "agent", "session")}
@@ -257,7 +264,9 @@ class ConversationPane(Pane):
             if row["session"]
             else "no agent's session runs in this terminal"
         )
-        lines = list(conversation_lines(self._parts or {}, self._unfolded, self.view.columns))
+        parts = dict(self._parts or {})
+        parts |= {key: parts[key] | {"result": text} for key, text in self._outputs.items() if key in parts}
+        lines = list(conversation_lines(parts, self._unfolded, self.view.columns))
         self.view.show(lines or [Line(empty, DIM)])
 
     @property
@@ -284,8 +293,16 @@ class ConversationPane(Pane):
 
     def _fold(self, at: Key) -> None:
         self._unfolded ^= {at}
+        self._outputs.pop(at, None)
         self.draw()
         self.view.go_to(at)
+        if at in self._unfolded and (output := (self._parts or {}).get(at, {}).get("output")):
+            self.start_reading(partial(self._read_output, at, output))
+
+    async def _read_output(self, at: Key, output: str) -> None:
+        turns = await self.client.call("session.turns", self._named() | {"subagent": self._subagent, "output": output})
+        self._outputs[at] = turns[0]["parts"][0]["result"]
+        self.draw()
 
     def _enter(self, at: Key, subagent: str) -> None:
         self._callers.append((self._subagent, self._parts, at))

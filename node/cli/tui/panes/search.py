@@ -29,6 +29,7 @@ def hit_lines(at: int, hit: Mapping[str, Any]) -> Iterator[Line]:
         hit["name"],
         hit["project"],
         "you" if hit["role"] == "user" else title_of(hit["agent"]),
+        "rewound" if "rewound" in hit else None,
     )
     yield Line(hit["title"] or short_session(hit["session"]), BOLD, item=at, one_row=True)
     yield Line(" · ".join(filter(None, facts)), DIM, "  ", one_row=True)

@@ -150,6 +150,8 @@ class LapseWatch:
             body = state.body
             if "unguarded" not in body.health or not (missed := self._watcher.missed_call(body.agent, body.session)):
                 continue
+            if missed.is_restored:  # The record has it, or it was dismissed.
+                continue
             lapse = Lapse("unguarded", body.session, missed.at_ms, body.project, body.cwd or "")
             if missed.call_id or body.status == "ended":
                 self._add(body.agent, lapse)
@@ -178,9 +180,14 @@ class LapseWatch:
 
     def _make_item(self, agent: str, lapse: Lapse) -> OpenItem:
         sentences = [_TEXTS[lapse.kind].format(shown_time(lapse.at_ms))]
-        if lapse.kind == "unguarded":
+        action, bodies = _ACTIONS[lapse.kind], (state.body for state in self._watcher.listed())
+        was_open = any(body.session == lapse.session and body.no_hooks == "setup" for body in bodies)
+        if lapse.kind == "unguarded" and was_open:
+            action = "needs a restart"
+            sentences.insert(0, "Restart this session: it was open during the setup, so it has no hooks.")
+        elif lapse.kind == "unguarded":
             sentences.append(f"Likely causes: {likely_causes(agent)}.")
-        text = CallText(_ACTIONS[lapse.kind], "text", " ".join([*sentences, _LATER]))
+        text = CallText(action, "text", " ".join([*sentences, _LATER]))
         request = SessionRequest(PROBLEM, agent, "" if lapse.project == NO_PROJECT else lapse.project, lapse.folder)
         # The id follows from the lapse, so that it outlives a restart.
         subject = f"{agent} {lapse.kind} {lapse.session} {self._record(agent).dismissed_ms}"

@@ -42,6 +42,16 @@ export function ownMessage(text) {
   return text.split(ATTACHED).map((piece, at) => (at % 2 ? file(piece) : piece && h("p.words", piece)));
 }
 
+/** A call's result. The middle of a long one is fetched when it is asked for. */
+function result(part, /** @type {Session} */ row) {
+  const fetching = action(`output ${row.session} ${part.output}`);
+  const fetchAll = () => fetching.run(async () => {
+    const [turn] = await get(`${path("sessions", row.session, "turns")}?${new URLSearchParams({ output: part.output })}`);
+    return turn.parts[0].result;
+  });
+  return [unwrapped(fetching.result ?? part.result), part.output && !fetching.result && button("Show all output", fetchAll, { class: "quiet" }), problem(fetching.error)];
+}
+
 function call(part, /** @type {Session} */ row, isWaiting) {
   const word = isWaiting ? "waiting" : part.outcome !== "ok" && part.outcome;
   const isFile = isFileTool(part.tool);
@@ -51,7 +61,7 @@ function call(part, /** @type {Session} */ row, isWaiting) {
   const line = [part.ok ? h("span.opener", { "aria-hidden": true }) : dot(word || (row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h(toolName(part.tool) === "Question" ? "span" : "code.line", cut(brief, 300)), word && badge(word)];
   return [
     h("details.call", h("summary", line), isPlan ? markdown(subject) : h("pre", subject),
-      part.diff && h("pre", fileDiff(part.diff, subject)), (part.ok || part.plain == null) && part.result && unwrapped(part.result)),
+      part.diff && h("pre", fileDiff(part.diff, subject)), (part.ok || part.plain == null) && part.result && result(part, row)),
     part.plain && !isWaiting && h("p.hint.cause", part.plain),
   ];
 }
@@ -78,10 +88,11 @@ function waitingCalls(parts, /** @type {Session} */ row) {
 function item(part, before, /** @type {Session} */ row, isHit, isWaiting) {
   const role = part.role === "user" && part.plain ? "notice" : part.role;
   const begins = role === "user" || (role !== "notice" && before?.role !== role);
-  const look = [begins, isHit, isWaiting, row.stale].join();
+  const fetched = part.output && action(`output ${row.session} ${part.output}`);
+  const look = [begins, isHit, isWaiting, row.stale, fetched?.result?.length, fetched?.error?.message].join();
   if (drawn.get(part)?.look !== look) {
-    const head = begins && meta(role === "user" ? "You" : agentName(row), part.at && dayAndClock(part.at));
-    const props = { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)} ${isHit}`, class: `${role}${isHit ? " found" : ""}`, created: isHit && ((one) => one.scrollIntoView({ block: "center" })) };
+    const head = begins && meta(role === "user" ? "You" : agentName(row), part.at && dayAndClock(part.at), part.rewound && "rewound");
+    const props = { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)} ${isHit}`, class: `${role}${isHit ? " found" : ""}${part.rewound ? " rewound" : ""}`, created: isHit && ((one) => one.scrollIntoView({ block: "center" })) };
     drawn.set(part, { look, item: h("li.turn", props, head, body(part, row, isWaiting)) });
   }
   return drawn.get(part).item;

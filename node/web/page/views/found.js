@@ -14,7 +14,7 @@ function hitRow(hit, chosen) {
   return h("li", { key: `${hit.node} ${hit.session}` },
     h("a.row.task.hit", { href: sessionLink(hit, hit.at), "data-row": true, "aria-current": hit.session === chosen && "true" },
       dot(""),
-      h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(projectName(hit), hit.role === "user" ? "you" : agentName(hit))),
+      h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(projectName(hit), hit.role === "user" ? "you" : agentName(hit), hit.rewound && "rewound")),
       h("span.dim", machineName(hit)),
       h("span.dim.number", age(hit.at))));
 }

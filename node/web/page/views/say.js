@@ -44,7 +44,7 @@ export function recipient(kind, id, /** @type {Session} */ row) {
   }
   // A file goes to the terminals of the session's machine, which may be closed.
   const filesTo = kind === "sessions" && refusal(row, "open") === "" && id;
-  return { name: `${kind} ${id}`, send, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
+  return { name: `${kind} ${id}`, formerName: row?.cleared_from && `${kind} ${row.cleared_from}`, send, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
 }
 
 const filesOf = (to) => attached.get(to.name) ?? [];
@@ -99,6 +99,16 @@ function keepDraft(name) {
   stored(() => (kept.size ? storage().setItem(DRAFTS, JSON.stringify([...kept].slice(-DRAFTS_MAX))) : storage().removeItem(DRAFTS)));
 }
 
+/** Bring along what was written to the session that this one has replaced. Its attached files stay behind. */
+function inheritDraft(to) {
+  const [former, name] = [boxName({ name: to.formerName }), boxName(to)];
+  keepDraft(former);
+  if (!draft(former) || draft(name)) return;
+  drafts.set(name, draft(former));
+  drafts.delete(former);
+  [former, name].forEach(keepDraft);
+}
+
 // For browsers without `field-sizing`; the others fit the box exactly.
 const rowsFor = (text) => text.split("\n").reduce((rows, line) => rows + 1 + Math.floor(line.length / (Math.min(innerWidth, 800) / 10)), 0);
 
@@ -109,6 +119,7 @@ export function sayBox(to, request) {
   const name = boxName(to);
   const holdsTurn = ["dialog", "there"].includes(request?.mode) && !request.wakes;
   keepDraft(name);
+  if (to.formerName) inheritDraft(to);
   const saying = action(name);
   const said = saying.result && outcome(saying.result);
   if (to.refused !== "") return [said, to.refused].map((hint) => hint && h("p.hint", hint));

@@ -4,7 +4,7 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, clock, compact, dollars, healthOf, link, sessionLink, sessionTitle, statusOf } from "../format.js";
 import { resource } from "../resource.js";
-import { agentName, belongsTo, machineName, may, projectName, redraw } from "../state.js";
+import { agentName, belongsTo, machineName, may, projectName, redraw, successorOf } from "../state.js";
 import { action, badge, button, changedLines, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
 import { applyControls, branchButton } from "./apply.js";
 import { conversation } from "./conversation.js";
@@ -71,7 +71,8 @@ function endButton(/** @type {Session} */ row) {
 
 /** The session's first request. One that is over stays for a moment, so that a second tap does not answer the next. */
 function docked(requests, to) {
-  const waiting = requests.filter((place) => place.overAt === undefined);
+  // A call that was put off holds nothing up, so it must not hide a request that does.
+  const waiting = requests.filter((place) => place.overAt === undefined).toSorted((a, b) => Number(a.item.mode === "pass") - Number(b.item.mode === "pass"));
   const first = requests.find((place) => performance.now() - place.overAt < SWAP_MS) ?? waiting[0] ?? requests[0];
   return first && h("div.requests.docked", request(first, "h3", true, to.refused === "" && boxName(to)),
     waiting.length > 1 && h("a.hint", { href: "#/inbox" }, `${waiting.length - 1} more in the inbox`));
@@ -101,8 +102,10 @@ export function sessionDetail(listedRow, id, part, searching) {
   const said = () => (row.task ? [h("p.hint", h("a", { href: link("tasks", row.task) }, "Show the task and its output")), conversation(row, Date.parse(part))]
     : row.session ? conversation(row, Date.parse(part)) : row.agent !== "shell" && row.status !== "ended" ? empty("No conversation yet", "The agent is starting, or waits for a first prompt in its terminal.")
     : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
+  const heir = successorOf(row.node, row.session);
   const talk = () => [
     said(),
+    heir && h("div.tools", h("span.hint.grow", "This conversation was cleared."), h("a.button.primary", { href: sessionLink(heir) }, "Open the new session")),
     !row.stale && docked(requests, to),
     !(row.stale && to.refused) && sayBox(to, requests.find((place) => place.overAt === undefined)?.item),
     row.status === "ended" && row.session && !row.task && !row.shared_by && may("start") && continueBox(row),
@@ -115,6 +118,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top, look: "of-session" },
     row.stale && h("p.banner.grey", `${row.name} is asleep or out of reach. This is the last that was heard of it.`),
     !row.stale && (row.findings ?? []).map((finding) => h("p.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text)),
+    row.no_hooks === "setup" && !requests.some(({ item }) => item.kind === "problem") && h("p.banner.amber", "Restart this session: it was open during the setup, so it cannot be answered or stopped from here."),
     row.session && backgroundLine(row),
     started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
     shown === "conversation" && talk(),

@@ -5,7 +5,7 @@ import { briefCall } from "../calls.js";
 import { h } from "../dom.js";
 import { age, dollars, healthOf, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
 import { resource } from "../resource.js";
-import { agentName, away, belongsTo, machineName, may, projectName, redraw, state, waitingCount } from "../state.js";
+import { agentName, away, belongsTo, machineName, may, projectName, redraw, state, successorOf, waitingCount } from "../state.js";
 import { BOLD } from "../text.js";
 import { isUnread } from "../unread.js";
 import { badge, button, changedLines, dot, draft, empty, heading, lazy, loading, matching, meta, paged, problem, search, unheard } from "../widgets.js";
@@ -20,6 +20,7 @@ const newSession = lazy("start", "newSession");
 const foundView = lazy("found", "foundView", (text) => text);
 const overview = lazy("overview", "overview", () => h("div.pane.overview"));
 let withEnded = false;
+let watched = null;
 
 wide.addEventListener("change", redraw);
 
@@ -41,9 +42,15 @@ function says(/** @type {Session & {item?: InboxItem}} */ row) {
   return row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
 }
 
+/** For a narrow list, which has no column for it. */
+const ownBranch = (/** @type {Session} */ row) => row.branch && !["main", "master"].includes(row.branch) && h("span.branch", row.branch);
+
 function sessionRow(/** @type {Session & {item?: InboxItem}} */ row, chosen) {
-  // Two badges for one cause would leave no room for the title.
-  const alarms = healthOf(row).filter((word) => !NO_ALARM.includes(word) && !(word === "paused" && row.health.includes("at_limit"))).slice(0, 2);
+  // One cause gets one badge, and a limit of all sessions only its inbox item.
+  const isAtLimit = row.health.includes("at_limit");
+  const isInInbox = isAtLimit && state.inbox.some((item) => item.raises_limit && !item.project);
+  const needless = [...NO_ALARM, isAtLimit && "paused", ...(isInInbox ? ["at_limit", "stopped"] : []), row.no_hooks === "setup" && "unguarded"];
+  const alarms = [row.no_hooks === "setup" && "restart it", ...healthOf(row)].filter((word) => word && !needless.includes(word)).slice(0, 2);
   const href = row.item && !row.session ? link("inbox", row.item.id) : sessionLink(row);
   return h("li", { key: `${row.node} ${sessionId(row)}` },
     h("a.row.session", { href, "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
@@ -55,7 +62,7 @@ function sessionRow(/** @type {Session & {item?: InboxItem}} */ row, chosen) {
           row.stale && badge("machine away"),
           alarms.map((word) => badge(word, "red")),
           h("span.sums", row.git?.added + row.git?.removed > 0 && changedLines(row.git), h("span.age.dim.number", age(row.since)))),
-        h("span.second", h("span.says.line", { class: row.item && "toned amber" }, says(row)), meta(row.role, projectName(row), machineName(row)))),
+        h("span.second", h("span.says.line", { class: row.item && "toned amber" }, says(row)), meta(row.role, projectName(row), ownBranch(row), machineName(row)))),
       h("span.extra.what.dim", h("span.line", agentName(row)), h("span.line.hint", row.branch)),
       h("span.extra.what", h("span.cost.number", dollars(row.cost_usd)), row.context_pct != null && contextMeter(row.context_pct))));
 }
@@ -98,9 +105,17 @@ function onRelay() {
     empty("This machine only relays", `It cannot see your sessions. Open the dashboard on ${members.join(" or ") || "one of your other machines"}.`);
 }
 
+/** A session that is cleared while it is open gives way to its successor. Later it only links to it. */
+function followClear(node, id) {
+  const heir = successorOf(node, id);
+  if (heir && watched === id) location.replace(sessionLink(heir));
+  watched = heir ? null : id;
+}
+
 export function sessionsView(node, id, part) {
   const isChosen = (/** @type {Session} */ row) => row.node === node && [row.session, row.terminal].includes(id);
   const present = state.sessions.map(withRequests);
+  followClear(node, id);
   const everything = () => resource("ended", () => get(`${path("sessions")}?all=1`), { version: state.sessions.length, maxAgeMs: 30_000 });
   const /** @type {Fetched<Session[]>} */ older = withEnded || (id && !state.sessions.some(isChosen)) ? everything() : {};
   const live = new Set(state.sessions.map((row) => `${row.node} ${sessionId(row)}`));

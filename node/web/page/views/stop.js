@@ -82,6 +82,9 @@ export const resumeAllButton = () =>
   state.hold?.holds.some((hold) => hold.scope !== "project") &&
   control("Resume all", path("resume"), "Resume all sessions, and let tasks start?", { "data-key": "U" });
 
+// The session's own view has the button "End command…".
+const isNeeded = (line) => !(may("manage") && line.includes(": kill -TERM "));
+
 /** What the last stop or resume has done, and what it could not do. */
 export function stopOutcome() {
   // After a resume on another screen, the report of a stop is no longer true.
@@ -90,6 +93,6 @@ export function stopOutcome() {
   wasHeld = isHeld;
   const { result, error } = action(shown);
   return (result || error) && h("div.banner.with-button.grey", { role: "status" },
-    h("div", problem(error), result?.lines.map((line) => h("p.sentence", line)), result?.warnings.map((line) => h("p.red", h("strong", "Warning"), line))),
+    h("div", problem(error), result?.lines.filter(isNeeded).map((line) => h("p.sentence", line)), result?.warnings.map((line) => h("p.red", h("strong", "Warning"), line))),
     button(icon("close"), () => ((shown = null), redraw()), { class: "quiet", "aria-label": "Dismiss" }));
 }

@@ -19,7 +19,7 @@ function diffLine(line) {
 }
 
 function drawPart(part) {
-  if (!part.tool) return element("p", "", part.text);
+  if (!part.tool) return element("p", "", part.rewound ? `(rewound) ${part.text}` : part.text);
   const input = Object.entries(part.input ?? {});
   const failed = part.ok === false;
   return element(

@@ -32,15 +32,7 @@ def home(tmp_path_factory):
     home = find_home(str(tmp_path_factory.mktemp("h")), {})
     home.run_dir.mkdir()
     write_rules_file(
-        home,
-        SimpleNamespace(
-            rules_in_force=(),
-            danger="ask",
-            tools="on",
-            sessions_answer_from=("mini",),
-            undo_space={},
-            dialog_wait_s=600,
-        ),
+        home, SimpleNamespace(rules_in_force=(), danger="ask", tools="on", undo_space={}, dialog_wait_s=600)
     )
     return home
 

@@ -50,6 +50,7 @@ def _headed(parts: Iterable[Part]) -> Iterator[tuple[str, Part]]:
     role = None
     for part in parts:
         at = f", {part['at'][:10]} {part['at'][11:16]} UTC" if part["at"] else ""
+        at += ", rewound" * ("rewound" in part)
         yield ("Prompt" + at if part["role"] == "user" else "Agent" + at if part["role"] != role else ""), part
         role = part["role"]
 

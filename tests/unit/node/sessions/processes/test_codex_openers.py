@@ -40,7 +40,8 @@ def test_the_terminal_is_waited_for_then_read_and_never_chosen_among_two(tmp_pat
     assert openers.read(LOOK, CREATED_MS + 2_500) == {SESSION: 11}
     log(tmp_path, 12, 90)
     assert Openers({"codex": [tmp_path]}).read(LOOK, CREATED_MS + 2_500) == {SESSION: 0}
-    assert openers.read(ProcessLook(LOOK.found, terminals=TERMINALS[:1]), CREATED_MS) == {}
+    assert openers.read(ProcessLook(LOOK.found, terminals=TERMINALS[:1]), CREATED_MS) == {SESSION: 11}
+    assert openers.read(ProcessLook(LOOK.found), CREATED_MS) == {}
 
 
 def test_clear_in_one_of_two_terminals_replaces_the_session_of_that_terminal():

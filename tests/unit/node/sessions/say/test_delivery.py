@@ -54,7 +54,9 @@ class Machine:
 
     def listed(self) -> list[Any]:
         bodies = (
-            SimpleNamespace(agent=agent, session="s", project="shop", status=self.status, turn_status=self.status)
+            SimpleNamespace(
+                agent=agent, session="s", project="shop", status=self.status, turn_status=self.status, cleared_from=""
+            )
             for agent in ("claude", "codex", "other")
         )
         return [SimpleNamespace(body=body, source="transcript") for body in bodies]

@@ -21,13 +21,19 @@ from node.base.agents.calls import tool_call
 from node.base.agents.claude import transcript as claude
 from node.base.agents.codex import transcript as codex
 from node.base.agents.transcript import Kind, Row, ToolResult
-from node.base.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX
+from node.base.messages.sessions import (
+    ARGUMENT_BYTES_MAX,
+    PARTS_MAX,
+    RESULT_BYTES_MAX,
+    SESSION_MESSAGES,
+    TURNS_BYTES_MAX,
+)
 from node.cli.commands.session.turns import turn_lines
 from node.hooks.event import HookEvent
 from node.sessions.conversations import Conversations
 from node.sessions.handlers import SessionHandlers
 from node.sessions.show import hook_rows
-from node.sessions.show.turns import last_parts, turns_json
+from node.sessions.show.turns import GAP, last_parts, turns_json, whole_output
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
 from tests.fakes.transcripts import Claude
@@ -270,3 +276,42 @@ def test_answers_and_arguments_are_worded() -> None:
     ):
         assert call_turns(tool, {}, result)[-1]["parts"][0]["plain"] == 'Answered: Red; a "b"'
     assert call_turns("drop", {"table": "a", "rows": [1]})[-1]["parts"][0]["brief"] == "table: a, rows"
+
+
+def _call_with(output: str) -> list[Row]:
+    result = ToolResult("call-1", failed=True, text=output[:2_000], output=output)
+    call = tool_call("call-1", "Bash", {"command": "pytest"})
+    return [Row(Kind.REPLY, 1, calls=(call,)), Row(Kind.RESULTS, 2, results=(result,))]
+
+
+def test_a_long_output_shows_its_start_and_its_end_and_is_whole_on_request():
+    output = "".join(f"test_cart.py::test_größe_{number} PASSED\n" for number in range(150)) + "FAILED test_total"
+    [part] = last_parts(_call_with(output), {}, redact, count=9, open_state="done")
+    start, _, end = (part.result or "").partition(GAP)
+    assert len((part.result or "").encode()) <= RESULT_BYTES_MAX
+    assert output.startswith(f"{start}\n")
+    assert output.endswith(f"\n{end}")
+    assert min(start.count("PASSED"), end.count("PASSED")) > 10
+    pieces = whole_output(_call_with(output), part.output_id or "", redact)
+    assert "".join(piece.result or "" for piece in pieces) == output
+
+
+def test_the_longest_output_fits_into_an_answer_to_another_machine():
+    pieces = whole_output(_call_with("\N{HONEYBEE} line\n" * 100_000), "call-1", redact)
+    assert GAP in "".join(piece.result or "" for piece in pieces)
+    assert len(pieces) <= PARTS_MAX
+    assert sum(len(SESSION_MESSAGES.encode(piece)) for piece in pieces) <= TURNS_BYTES_MAX
+
+
+@pytest.mark.parametrize("colour", ["", "\x1b[32m" * 40])
+def test_no_cut_of_an_output_leaves_a_piece_of_a_secret(colour: str):
+    body = "".join(
+        f"MIIEvQ{number:02}IBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8c\n" for number in range(48)
+    )
+    key = f"-----BEGIN RSA {'PRIVATE'} KEY-----\n{body}-----END RSA {'PRIVATE'} KEY-----"
+    for secret, mark in ((TOKEN, "D4e5F6"), (key, "BAQEFAASC")):
+        for shift in range(0, 2_100, 23):
+            near, far = (f"{colour}passed\n" * 400)[:shift], "passed\n" * 3_000
+            for output in (f"{near} {secret}\n{far}", f"{far}{secret} {near}"):
+                [part] = last_parts(_call_with(output), {}, redact, count=9, open_state="done")
+                assert mark not in (part.result or "")
