@@ -7,8 +7,9 @@ from __future__ import annotations
 import argparse
 import os
 import shlex
+from contextlib import suppress
 
-from mesh.base.errors import Usage
+from mesh.base.errors import MeshError, Usage
 from node.base.operations.protocol import TREE_QUESTIONS
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown, size
@@ -131,10 +132,11 @@ def agrees_to_folder(task: replies.Task, args: dict[str, object], console: Conso
     where = _file_arguments(args)
     if not (where["typed"] and args.get("may_ask_as_me") and args["tree"]):
         return False
-    offers: Any = call(console.home, "run.offers", where | {"later": True, "failed": True})
-    if not offers.get("folder") or task["node"] not in offers["folder"]["machines"]:
-        return False
-    return _ask_for_folder(offers["folder"], ". Run this again that way, and all from now on?", where, console)
+    with suppress(MeshError):  # The run's exit code must stand, also where the offer is refused, as to an agent.
+        offers: Any = call(console.home, "run.offers", where | {"later": True, "failed": True})
+        if offers.get("folder") and task["node"] in offers["folder"]["machines"]:
+            return _ask_for_folder(offers["folder"], ". Run this again that way, and all from now on?", where, console)
+    return False
 
 
 def agrees_to_as_me(args: dict[str, object], console: Console) -> bool:

@@ -53,7 +53,9 @@ class Worker(_Machine, total=False):
 
 UnclaimedTask = TypedDict("UnclaimedTask", {"task": str, "node": str, "name": str, "what": str, "here": bool})
 Unclaimed = TypedDict("Unclaimed", {"tasks": list[UnclaimedTask], "total": int, "unheard": list[str]})
-CopiedWork = TypedDict("CopiedWork", {"task": str, "folder": str, "has_changes": bool})
+CopiedWork = TypedDict(
+    "CopiedWork", {"task": str, "folder": str, "has_changes": bool, "later": list[str], "left_out": list[str]}
+)
 KeptLessons = TypedDict("KeptLessons", {"imported": int})
 
 

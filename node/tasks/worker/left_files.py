@@ -173,9 +173,10 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
 
 def _marked_folders(folder: Path, roots: set[str], kept: Found) -> list[str]:
     """List the ignored folders of which nothing is kept, since the command has marked them as caches."""
-    tags = find_states(folder / "tree", (f"{root}/CACHEDIR.TAG" for root in roots - folders_of(kept)))
-    marked = (path.removesuffix("CACHEDIR.TAG") for path in sizes_since(tags, _started_ns(folder) - 1))
-    return [path for path in marked if not is_environment(f"{folder}/tree/{path[:-1]}")]
+    # The paths start above the tree, which a killed run's workspace has taken along by now.
+    tags = find_states(folder, (f"tree/{root}/CACHEDIR.TAG" for root in roots - folders_of(kept)))
+    marked = map(os.path.dirname, sizes_since(tags, _started_ns(folder) - 1))
+    return [f"{path.removeprefix('tree/')}/" for path in marked if not is_environment(f"{folder}/{path}")]
 
 
 def _make_room(folder: Path, inside: Found, outside: Found) -> list[str]:
