@@ -55,9 +55,14 @@ def ordered_host(home: Home, settings: Settings) -> str:
     """Return the host that the server serves with a certificate from an authority, or an empty text."""
     if settings.query_serve is None or settings.query_certificate != str(ordered_file(home)):
         return ""
+    return stated_host(settings) or settings.query_serve.host
+
+
+def stated_host(settings: Settings) -> str:
+    """Return the name or address in ``query.host``, which may be a URL; empty if there is no valid one."""
     try:
-        return urlsplit("//" + settings.query_host.rpartition("//")[2]).hostname or settings.query_serve.host
-    except ValueError:  # The server does not start with such a name.
+        return (urlsplit("//" + settings.query_host.rpartition("//")[2]).hostname or "")[:253]
+    except ValueError:
         return ""
 
 

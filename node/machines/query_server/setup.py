@@ -33,7 +33,15 @@ from node.machines.certificates.orders import Answer, Certificates
 from node.machines.certificates.wording import parse_host
 from node.machines.mesh import MESH
 from node.machines.query_server.feature import QUERY_SERVER, grants_to_serve
-from node.machines.query_server.places import SHARED_HOST_REVISION, cure, free_port, in_url, ordered_file, ordered_host
+from node.machines.query_server.places import (
+    SHARED_HOST_REVISION,
+    cure,
+    free_port,
+    in_url,
+    ordered_file,
+    ordered_host,
+    stated_host,
+)
 from query.server.address import is_served, read_address
 
 LOOK_S = 60.0
@@ -94,13 +102,13 @@ class ServerSetup:
         recorded = read_address(self._node.home.grants_db.parent)
         if recorded and is_served(self._node.home.grants_db.parent):
             return ServerPlan(url=recorded.url)
-        has_links = bool(recorded and grants_to_serve(self._node))
-        keeps = bool(has_links and recorded and recorded.fingerprint)
-        earlier = urlsplit(recorded.url if recorded and has_links else f"//{settings.query_host.rpartition('//')[2]}")
+        in_links = recorded if grants_to_serve(self._node) else None
+        keeps = bool(in_links and in_links.fingerprint)
+        earlier = urlsplit(in_links.url if in_links else "")
         has_own = settings.query_certificate not in ("", str(self._file))
         return ServerPlan(
-            host=earlier.hostname or "",
-            port=(has_links and earlier.port) or free_port(),
+            host=earlier.hostname or stated_host(settings),
+            port=earlier.port or free_port(),
             authority="" if keeps or has_own else settings.phone_acme_directory,
             keeps_self_signed=keeps,
             phone_machines=len(self._phone_machines()),
