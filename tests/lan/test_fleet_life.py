@@ -61,7 +61,7 @@ def test_the_commands_and_answers_for_three_machines_and_a_replacement(life: Fle
     assert count() == 2
     life.wipe(laptop)
     life.pair(life.install("laptop"), replaces=laptop)
-    assert count() <= 6
+    assert count() == 6
     assert [row["name"] for row in ask(life.admin, "peers", members=True)] == ["laptop", "nas"]
     [root] = [check for check in ask(life.admin, "doctor") if check["check"] == "root"]
     assert "no further admin can be made" in root["found"]

@@ -236,3 +236,11 @@ def test_ended_memberships_push_no_member_out_of_the_quota(network: Network, mon
 
 def test_the_first_hour_of_1970_has_a_tag() -> None:
     assert discovery_tag(bytes(32), Now(-1, 0)) == discovery_tag(bytes(32), Now(0, 0))
+
+
+def test_a_person_is_asked_about_shared_memory_once_and_a_pipe_never(paired: list[Node]) -> None:
+    laptop, _ = paired
+    words = ["lesson", "memory", "--project", "shop"]
+    assert "?" not in laptop.run(*words).err
+    typed(laptop, words, ("[y/N]", "n\n"))
+    assert "[y/N]" not in typed(laptop, words)

@@ -35,8 +35,10 @@ def test_with_approve_a_person_on_the_issuer_s_screen_decides(tmp_path: Path, sa
     with open_network(tmp_path) as network:
         studio, mini = two(network)
         with Terminal(studio.words("invite", "--code", "--approve"), studio.environ) as screen:
+            screen.until("c to choose]")
+            screen.say("\n")
             screen.until("without this command nobody can join")
-            code = screen.text.splitlines()[0].strip()
+            code = screen.text.partition("c to choose]")[2].split()[0]
             joining = mini.begin("--json", "join", code)
             screen.until("asks to join. Let it in? [y/N] ")
             assert "mini at 127.0.0.1:" in screen.text

@@ -41,7 +41,9 @@ def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, m
     (mini.home / ".bashrc").write_text("echo hello; printf 'a line without an end'\n")
     first = laptop.run("invite", "--ssh", "mini", timeout_s=180)
     assert first.out.startswith("mini~")
-    steps = [line.split()[0] for line in first.err.splitlines() if not line.startswith(" ")]
+    rights, *lines = first.err.splitlines()
+    assert rights.startswith("A member reads")
+    steps = [line.split()[0] for line in lines if not line.startswith(" ")]
     assert steps == ["connecting", "it", "copying", "installing", "terminals", "starting", "joining", "tasks", "to"]
     until("the machines are linked", lambda: laptop.peer("mini").get("link") == "direct")
     assert laptop.ask("invite", "list") == []
