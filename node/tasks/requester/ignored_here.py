@@ -26,15 +26,13 @@ _SETTINGS = re.compile(
 )
 _SETTINGS_FORMATS = (".cfg", ".ini", ".toml", ".yml", ".yaml", ".json", ".properties", ".mk", ".tfvars")
 
-Kind = Literal["secret", "dependency"]
-
 
 @dataclass(frozen=True, slots=True)
 class OfferedPath:
     """A file or folder that could be sent with ``--with``; its path is relative to the top of the work tree."""
 
     path: str
-    kind: Kind
+    kind: Literal["secret", "dependency"]
     size_bytes: int
 
 

@@ -40,7 +40,6 @@ _OF_BUILD = re.compile(
     r"|\.deps/|\.libs/|\.dirstamp)$"
 )
 _NO_BUILD = re.compile(r"(^|/)(vendor|coverage|htmlcov|Pods|bower_components)/|\.log$")
-_OBJECTS = (".o", ".obj", ".a")
 
 
 @dataclass(slots=True)
@@ -125,7 +124,7 @@ def _breaks_build(part: Part, reason: str) -> bool:
     if reason in (INSTALLED, NESTED) or (reason == BOUND and part.root.endswith("/")):
         return False  # It stands by itself.
     if reason == FOREIGN:
-        return part.root.endswith(("/", *_OBJECTS))
+        return part.root.endswith(("/", ".o", ".obj", ".a"))
     return bool(reason) or not {SECRET, UNREADABLE}.isdisjoint(part.left_out.values())
 
 
