@@ -42,8 +42,5 @@ def count_by_state(connection: Connection) -> Counter[tuple[str, str]]:
 
 def count_stored_bytes(connection: Connection, requester: NodeId) -> int:
     """Return the size of all output and results that this worker stores for a requester."""
-    row = connection.execute(
-        "SELECT total(output_bytes + result_bytes) FROM task WHERE side = ? AND requester = ?", (WORKED, requester)
-    ).fetchone()
-    assert row is not None
-    return int(row[0])
+    query = "SELECT total(output_bytes + result_bytes) FROM task WHERE side = ? AND requester = ?"
+    return int(connection.execute(query, (WORKED, requester)).get)

@@ -59,6 +59,14 @@ class Transition:
     actions: tuple[Action, ...] = ()
 
 
+def _settle(
+    task: Task, state: str, now_ms: int, reason: str, detail: str, *, exit_code: int | None = None
+) -> Transition:
+    """End a task in a final state, and have it settled."""
+    over = with_end(task, state, now_ms, exit_code=exit_code, reason=reason, detail=detail)
+    return Transition(over, (Action.SETTLE,))
+
+
 def apply_requester_event(task: Task, event: RequesterEvent, now_ms: int) -> Transition:
     """Apply an event to a task at its requester.
 
@@ -80,20 +88,16 @@ def apply_requester_event(task: Task, event: RequesterEvent, now_ms: int) -> Tra
         case OfferUnsent():
             return Transition(_undo_sending(task))
         case TaskLost():
-            return Transition(
-                with_end(task, "lost", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
-            )
+            return _settle(task, "lost", now_ms, event.reason, event.detail)
         case OfferRefused():
-            return Transition(
-                with_end(task, "refused", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
-            )
+            return _settle(task, "refused", now_ms, event.reason, event.detail)
         case GaveUp():
             return _give_up(task, event.cause, now_ms)
         case Superseded():
             detail = (
                 f"the machine was unreachable and attempt {event.attempt} replaced this one, whose result is ignored"
             )
-            return Transition(with_end(task, "lost", now_ms, reason="superseded", detail=detail), (Action.SETTLE,))
+            return _settle(task, "lost", now_ms, "superseded", detail)
         case CancelAsked():
             return _cancel_request(task, now_ms)
 
@@ -182,27 +186,13 @@ def _give_up(task: Task, cause: str, now_ms: int) -> Transition:
     """Give up a task that certainly never reached the worker; any other one is followed until its end is known."""
     if task.state != "queued":
         return Transition(task)
-    over = with_end(
-        task,
-        "failed",
-        now_ms,
-        reason="unreachable",
-        detail=f"nothing was started, because {cause or 'the machine could not be reached in time'}",
-    )
-    return Transition(over, (Action.SETTLE,))
+    detail = f"nothing was started, because {cause or 'the machine could not be reached in time'}"
+    return _settle(task, "failed", now_ms, "unreachable", detail)
 
 
 def _cancel_request(task: Task, now_ms: int) -> Transition:
     if task.state == "queued":
-        over = with_end(
-            task,
-            "cancelled",
-            now_ms,
-            exit_code=CANCELLED_CODE,
-            reason="cancelled",
-            detail="cancelled before it was sent",
-        )
-        return Transition(over, (Action.SETTLE,))
+        return _settle(task, "cancelled", now_ms, "cancelled", "cancelled before it was sent", exit_code=CANCELLED_CODE)
     return Transition(dataclasses.replace(task, cancel_asked=True), (Action.SEND_CANCEL,))
 
 
@@ -233,9 +223,7 @@ def apply_worker_event(task: Task, event: WorkerEvent, now_ms: int) -> Transitio
         case Started():
             return _start(task, event, now_ms)
         case CannotStart():
-            return Transition(
-                with_end(task, "failed", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
-            )
+            return _settle(task, "failed", now_ms, event.reason, event.detail)
         case CancelAsked():
             return _cancel_work(task, now_ms, "", "cancelled before it was started")
         case RequesterUnreachable() | Overspent():
@@ -248,10 +236,7 @@ def _apply_policy(task: Task, event: PolicyDecided, now_ms: int) -> Transition:
     if task.state != "offered":
         return Transition(task)
     if isinstance(event.verdict, Deny):
-        return Transition(
-            with_end(task, "refused", now_ms, reason=event.verdict.reason, detail=event.verdict.detail),
-            (Action.SETTLE,),
-        )
+        return _settle(task, "refused", now_ms, event.verdict.reason, event.verdict.detail)
     task = dataclasses.replace(task, caps=event.verdict.caps)
     if isinstance(event.verdict, Allow):
         return Transition(with_state(task, "accepted", now_ms), (Action.QUEUE,))

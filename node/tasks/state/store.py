@@ -223,29 +223,6 @@ def put_starting(connection: Connection, task: Task, names: Sequence[str]) -> Ho
     return hold or put_tasks(connection, [task])
 
 
-def put_agreed_setup(connection: Connection, setup: bytes) -> None:
-    """Record that the user agreed to the content of a setup script."""
-    connection.execute("INSERT INTO agreed_setup (id) VALUES (?) ON CONFLICT DO NOTHING", (setup,))
-
-
-def replace_agreed_setups(connection: Connection, old: Sequence[bytes], new: Sequence[bytes]) -> None:
-    """Forget some of the user's answers about setups, and record others."""
-    connection.executemany("DELETE FROM agreed_setup WHERE id = ?", [(id_,) for id_ in old])
-    for id_ in new:
-        put_agreed_setup(connection, id_)
-
-
-def is_agreed_setup(connection: Connection, setup: bytes) -> bool:
-    """Return whether the user agreed to exactly this content of a setup script."""
-    return connection.execute("SELECT 1 FROM agreed_setup WHERE id = ?", (setup,)).fetchone() is not None
-
-
-def agreed_setups(connection: Connection, start: bytes) -> list[bytes]:
-    """List the user's answers about setups that begin with some bytes."""
-    rows = connection.execute("SELECT id FROM agreed_setup WHERE id >= ? AND id < ?", (start, start + b"\xff"))
-    return [id_ for (id_,) in rows]
-
-
 def forget_tasks(connection: Connection, keys: list[Key]) -> None:
     """Delete tasks with their transitions."""
     connection.executemany(
@@ -254,32 +231,21 @@ def forget_tasks(connection: Connection, keys: list[Key]) -> None:
     )
 
 
+def _select(connection: Connection, clauses: str, *values: bytes | int | str) -> list[Task]:
+    """Read the tasks that the clauses after ``FROM task`` select."""
+    return [_task(connection, row) for row in connection.execute(f"SELECT {_COLUMNS} FROM task {clauses}", values)]
+
+
 def read_task(connection: Connection, key: Key) -> Task | None:
     """Read a task."""
-    rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE side = ? AND requester = ? AND task = ? AND attempt = ?",
-        (key.side, key.requester, key.task, key.attempt),
-    )
-    return next((_task(connection, row) for row in rows), None)
-
-
-def attempts_of(connection: Connection, key: Key) -> list[Task]:
-    """Read every attempt at a task on one side, first one first; at most a hundred."""
-    rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE side = ? AND requester = ? AND task = ? ORDER BY attempt",
-        (key.side, key.requester, key.task),
-    )
-    return [_task(connection, row) for row in rows]
+    clauses = "WHERE side = ? AND requester = ? AND task = ? AND attempt = ?"
+    return next(iter(_select(connection, clauses, key.side, key.requester, key.task, key.attempt)), None)
 
 
 def find_tasks(connection: Connection, prefix: str) -> list[Task]:
     """Read the newest tasks, at most twenty, whose id starts with a prefix of base32 characters."""
-    rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE text_id >= ? AND text_id < ? AND spec_digest <> ? ORDER BY created_ms "
-        "DESC LIMIT 20",
-        (prefix, prefix + "{", _EARLY_CANCEL),
-    )
-    return [_task(connection, row) for row in rows]
+    clauses = "WHERE text_id >= ? AND text_id < ? AND spec_digest <> ? ORDER BY created_ms DESC LIMIT 20"
+    return _select(connection, clauses, prefix, prefix + "{", _EARLY_CANCEL)
 
 
 def recorded_folders(connection: Connection, names: Sequence[str]) -> set[str]:
@@ -292,21 +258,6 @@ def recorded_folders(connection: Connection, names: Sequence[str]) -> set[str]:
     return {folder_name(Key(side, requester, task, attempt)) for requester, task, attempt, side in rows}.intersection(
         names
     )
-
-
-def task_by_request(connection: Connection, request: bytes) -> Task | None:
-    """Read the task with an approval request."""
-    rows = connection.execute(f"SELECT {_COLUMNS} FROM task WHERE request = ? AND request <> x''", (request,))
-    return next((_task(connection, row) for row in rows), None)
-
-
-def asked_tasks(connection: Connection, job: str) -> list[Task]:
-    """Read the tasks that had to be approved here and whose specification contains a job's id."""
-    rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task INDEXED BY task_request WHERE request <> x'' AND instr(spec, ?) LIMIT 100",
-        (job.encode(),),
-    )
-    return [_task(connection, row) for row in rows]
 
 
 def live_tasks(connection: Connection, side: str) -> list[Task]:
@@ -330,12 +281,8 @@ def live_tasks(connection: Connection, side: str) -> list[Task]:
 
 def terminal_tasks(connection: Connection, side: str) -> list[Task]:
     """Read the terminals of one side that were opened and not removed, oldest first."""
-    rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task INDEXED BY task_terminal WHERE side = ? AND terminal <> x'' ORDER BY "
-        "created_ms, attempt",
-        (side,),
-    )
-    return [_task(connection, row) for row in rows]
+    clauses = "INDEXED BY task_terminal WHERE side = ? AND terminal <> x'' ORDER BY created_ms, attempt"
+    return _select(connection, clauses, side)
 
 
 def task_origins(connection: Connection) -> dict[str, str]:
@@ -371,42 +318,6 @@ def tasks_with_kept_result(connection: Connection) -> list[Task]:
     return [task for key in keys if (task := read_task(connection, key))]
 
 
-def ended_tasks(connection: Connection, reasons: Sequence[str]) -> list[Task]:
-    """Read the newest requested tasks that have ended for one of some reasons, at most a thousand."""
-    rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE side = 'requested' AND final = 1"
-        f" AND reason IN ({', '.join('?' * len(reasons))}) ORDER BY created_ms DESC LIMIT ?",
-        (*reasons, LISTED_MAX),
-    )
-    return [_task(connection, row) for row in rows]
-
-
-def agent_tasks(connection: Connection, caller: bytes) -> list[Task]:
-    """Read the tasks that an agent submitted."""
-    rows = connection.execute(f"SELECT {_COLUMNS} FROM task WHERE agent_caller = ? AND agent_caller <> x''", (caller,))
-    return [_task(connection, row) for row in rows]
-
-
-def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
-    """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first; those of unfinished jobs stay.
-
-    Args:
-        connection: Connection for reading.
-        before_ms: Tasks must have ended before this time, and their results must have been fetched before it.
-        unfetched_ms: Tasks with an unfetched result must have ended before this time.
-        skip: Number of the oldest such tasks that are left out.
-    """
-    rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1"
-        " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
-        " AND NOT EXISTS (SELECT 1 FROM job_task JOIN job ON job.id = job_task.job WHERE job_task.task = text_id AND "
-        "job.ended_ms IS NULL)"
-        " ORDER BY ended_ms LIMIT ?3 OFFSET ?4",
-        (before_ms, unfetched_ms, EXPIRED_MAX, skip),
-    )
-    return [_task(connection, row) for row in rows]
-
-
 def mark_fetched(connection: Connection, key: Key, now_ms: int) -> None:
     """Record when the requester had stored a result; later calls change nothing."""
     connection.execute(
@@ -433,12 +344,8 @@ def put_early_cancel(connection: Connection, task: Task, *, before_ms: int, coun
         "DELETE FROM task WHERE side = ? AND requester = ? AND spec_digest = ? AND created_ms < ?",
         (WORKED, requester, _EARLY_CANCEL, before_ms),
     )
-    row = connection.execute(
-        "SELECT count(*) FROM task WHERE side = ? AND requester = ? AND spec_digest = ?",
-        (WORKED, requester, _EARLY_CANCEL),
-    ).fetchone()
-    assert row is not None
-    if row[0] >= count_max:
+    query = "SELECT count(*) FROM task WHERE side = ? AND requester = ? AND spec_digest = ?"
+    if connection.execute(query, (WORKED, requester, _EARLY_CANCEL)).get >= count_max:
         return False
     put_task(connection, task)
     return True
@@ -593,24 +500,36 @@ class TaskStore:
 
     async def agree_setup(self, setup: bytes) -> None:
         """Record that the user agreed to the content of a setup script; returns once it is on disk."""
-        await self._database.write(lambda connection: put_agreed_setup(connection, setup))
+        await self.replace_agreed_setups((), [setup])
 
     async def replace_agreed_setups(self, old: Sequence[bytes], new: Sequence[bytes]) -> None:
         """Replace the user's answer about the automatic setup of a clone; returns once it is on disk."""
-        await self._database.write(lambda connection: replace_agreed_setups(connection, old, new))
+
+        def replace(connection: Connection) -> None:
+            connection.executemany("DELETE FROM agreed_setup WHERE id = ?", [(id_,) for id_ in old])
+            for id_ in new:
+                connection.execute("INSERT INTO agreed_setup (id) VALUES (?) ON CONFLICT DO NOTHING", (id_,))
+
+        await self._database.write(replace)
 
     def has_agreed_setup(self, setup: bytes) -> bool:
         """Return whether the user agreed to exactly this content of a setup script."""
-        return self._database.read(lambda connection: is_agreed_setup(connection, setup))
+        query = "SELECT 1 FROM agreed_setup WHERE id = ?"
+        return self._database.read(lambda connection: connection.execute(query, (setup,)).fetchone() is not None)
 
     def agreed_setups(self, start: bytes) -> list[bytes]:
         """List the user's answers about setups that begin with some bytes."""
-        return self._database.read(lambda connection: agreed_setups(connection, start))
+        query = "SELECT id FROM agreed_setup WHERE id >= ? AND id < ?"
+        bounds = start, start + b"\xff"
+        return self._database.read(lambda connection: [id_ for (id_,) in connection.execute(query, bounds)])
 
     async def forget(self, keys: list[Key]) -> None:
         """Delete tasks that have ended."""
         async with self._database.upkeep:
             await self._database.write(lambda connection: forget_tasks(connection, keys))
+
+    def _select(self, clauses: str, *values: bytes | int | str) -> list[Task]:
+        return self._database.read(lambda connection: _select(connection, clauses, *values))
 
     def get(self, key: Key) -> Task | None:
         """Read a task. Its followers ask for each piece of output, so the last answer is reused until a commit."""
@@ -620,8 +539,9 @@ class TaskStore:
         return self._last_read[1]
 
     def attempts(self, key: Key) -> list[Task]:
-        """Read every attempt at a task on its side, first one first."""
-        return self._database.read(lambda connection: attempts_of(connection, key))
+        """Read every attempt at a task on its side, first one first; at most a hundred."""
+        clauses = "WHERE side = ? AND requester = ? AND task = ? ORDER BY attempt"
+        return self._select(clauses, key.side, key.requester, key.task)
 
     def find(self, text: str) -> list[Task]:
         """Read the tasks whose id starts with the given text; case and dashes are ignored."""
@@ -638,11 +558,11 @@ class TaskStore:
 
     def by_request(self, request: bytes) -> Task | None:
         """Read the task with an approval request."""
-        return self._database.read(lambda connection: task_by_request(connection, request))
+        return next(iter(self._select("WHERE request = ? AND request <> x'' LIMIT 1", request)), None)
 
     def asked(self, job: str) -> list[Task]:
-        """Read the tasks that may be those of a job that had to be approved here."""
-        return self._database.read(lambda connection: asked_tasks(connection, job))
+        """Read the tasks that had to be approved here and whose specification contains a job's id."""
+        return self._select("INDEXED BY task_request WHERE request <> x'' AND instr(spec, ?) LIMIT 100", job.encode())
 
     def live(self, side: str) -> list[Task]:
         """Read the unfinished tasks of one side, oldest first, without open terminals."""
@@ -661,8 +581,10 @@ class TaskStore:
         return self._database.read(tasks_with_kept_result)
 
     def ended_for(self, reasons: Sequence[str]) -> list[Task]:
-        """Read the newest requested tasks that have ended for one of some reasons."""
-        return self._database.read(lambda connection: ended_tasks(connection, reasons))
+        """Read the newest requested tasks that have ended for one of some reasons, at most a thousand."""
+        marks = ", ".join("?" * len(reasons))
+        clauses = f"WHERE side = 'requested' AND final = 1 AND reason IN ({marks}) ORDER BY created_ms DESC LIMIT ?"
+        return self._select(clauses, *reasons, LISTED_MAX)
 
     def submitted_by(self, caller: bytes) -> list[Task]:
         """Read the tasks that an agent on this machine submitted.
@@ -670,15 +592,28 @@ class TaskStore:
         Args:
             caller: The agent's id, as in ``Task.agent_caller``.
         """
-        return self._database.read(lambda connection: agent_tasks(connection, caller))
+        return self._select("WHERE agent_caller = ? AND agent_caller <> x''", caller)
 
     async def mark_fetched(self, key: Key, now_ms: int) -> None:
         """Record that the requester has stored the result of a task."""
         await self._database.write(lambda connection: mark_fetched(connection, key, now_ms))
 
     def expired(self, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
-        """Read tasks that may be deleted; see :func:`expired_tasks`."""
-        return self._database.read(lambda connection: expired_tasks(connection, before_ms, unfetched_ms, skip))
+        """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first; those of unfinished jobs stay.
+
+        Args:
+            before_ms: Tasks must have ended before this time, and their results must have been fetched before it.
+            unfetched_ms: Tasks with an unfetched result must have ended before this time.
+            skip: Number of the oldest such tasks that are left out.
+        """
+        clauses = (
+            "WHERE final = 1 AND terminal = x'' AND ended_ms < ?1"
+            " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
+            " AND NOT EXISTS (SELECT 1 FROM job_task JOIN job ON job.id = job_task.job"
+            " WHERE job_task.task = text_id AND job.ended_ms IS NULL)"
+            " ORDER BY ended_ms LIMIT ?3 OFFSET ?4"
+        )
+        return self._select(clauses, before_ms, unfetched_ms, EXPIRED_MAX, skip)
 
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
