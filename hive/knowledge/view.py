@@ -8,7 +8,7 @@ one step.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from operator import attrgetter
 from typing import Any
 
@@ -70,13 +70,6 @@ class View:
     def _unindex(self, old: Contribution, group: dict[NodeId, Contribution]) -> None:
         if all(other.owner != old.owner for other in group.values()):
             self.wildcards.discard(old)
-
-    def replace(self, contributions: Iterable[Contribution]) -> None:
-        """Replace all units."""
-        new = View(self.me, self._now_ms, self._name_of)
-        for contribution in contributions:
-            new.put(contribution)
-        self._topics, self.wildcards = new._topics, new.wildcards
 
     def viewpoint(self) -> Viewpoint:
         """Fix the clock, the names and the trust for one reading."""

@@ -137,14 +137,11 @@ def taught_patterns(tool: str, subject: str, *, folder: str = "", denied: bool =
     return list(dict.fromkeys(filter(None, found)))
 
 
-def covering_patterns(tool: str, subject: str, *, folder: str = "", denied: bool = False) -> list[list[str]]:
+def covering_patterns(tool: str, subject: str, *, folder: str = "") -> list[list[str]]:
     """List, for each command of a line, the learned patterns that cover it, the narrowest first; empty if it cannot be
     split.
     """
-    found = (
-        (pattern_of(tool, _text(part), denied=denied), _wide_pattern(part))
-        for part in _separate_parts(tool, subject, folder)
-    )
+    found = ((pattern_of(tool, _text(part)), _wide_pattern(part)) for part in _separate_parts(tool, subject, folder))
     return [list(dict.fromkeys(filter(None, patterns))) for patterns in found]
 
 

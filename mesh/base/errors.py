@@ -1,4 +1,4 @@
-"""Error classes of the whole product: one base class, its families, and a table of exit, HTTP and close codes.
+"""Error classes of the whole product: one base class, its families, and a table of exit and HTTP codes.
 
 An error's message is shown to the user: one line with what is wrong. Its ``hint`` contains what to do next.
 Packages subclass the families. A programming mistake is an assertion, never one of these errors.
@@ -56,34 +56,22 @@ class PortTaken(OurFault):
 
 
 class PeerFault(MeshError):
-    """The peer broke the protocol. At most its own connection is closed.
-
-    Args:
-        peer: The peer, as far as it is known: a short name, an address, or empty.
-    """
+    """The peer broke the protocol. At most its own connection is closed."""
 
     kind = "peer_fault"
-
-    def __init__(self, message: str, *, peer: str = "", hint: str = "") -> None:
-        super().__init__(message, hint=hint)
-        self.peer = peer
 
 
 class Unreachable(MeshError):
     """A machine cannot be reached now.
 
     Args:
-        retry_after_s: After how many seconds a retry makes sense.
         node: Id of the machine to which a link is missing; a command's hint then says why.
     """
 
     kind = "unreachable"
 
-    def __init__(
-        self, message: str, *, retry_after_s: float = 5.0, hint: str = "", node: bytes = b"", reason: str = ""
-    ) -> None:
+    def __init__(self, message: str, *, hint: str = "", node: bytes = b"", reason: str = "") -> None:
         super().__init__(message, hint=hint, reason=reason)
-        self.retry_after_s = retry_after_s
         self.node = node
 
 
@@ -127,33 +115,32 @@ class NotRunning(MeshError):
 
 
 class Outside:
-    """The codes that report an error family outside the process: exit status, HTTP status and websocket close code."""
+    """The codes that report an error family outside the process: exit status and HTTP status."""
 
-    __slots__ = ("close_code", "exit_code", "http_status")
+    __slots__ = ("exit_code", "http_status")
 
-    def __init__(self, exit_code: int, http_status: int, close_code: int) -> None:
+    def __init__(self, exit_code: int, http_status: int) -> None:
         self.exit_code = exit_code
         self.http_status = http_status
-        self.close_code = close_code
 
 
 EXIT_OF_RUN_FAULT = 125
 """Exit status of ``run``, ``delegate``, ``wait`` and ``logs --follow`` for an error of hivemesh, not of the command."""
 
 OUTSIDE: dict[type[MeshError], Outside] = {
-    OurFault: Outside(1, 500, 1011),
-    PeerFault: Outside(1, 502, 1002),
-    Damaged: Outside(1, 500, 1011),
-    Usage: Outside(2, 400, 1008),
-    NotRunning: Outside(3, 503, 1013),
-    Unreachable: Outside(4, 504, 1013),
-    Refused: Outside(5, 403, 1008),
-    MeshError: Outside(1, 500, 1011),
+    OurFault: Outside(1, 500),
+    PeerFault: Outside(1, 502),
+    Damaged: Outside(1, 500),
+    Usage: Outside(2, 400),
+    NotRunning: Outside(3, 503),
+    Unreachable: Outside(4, 504),
+    Refused: Outside(5, 403),
+    MeshError: Outside(1, 500),
 }
 
 
 def outside(error: MeshError) -> Outside:
-    """Look up an error's exit status, HTTP status and close code by its nearest family.
+    """Look up an error's exit status and HTTP status by its nearest family.
 
     Args:
         error: Any :class:`MeshError`.

@@ -163,7 +163,6 @@ class Session:
     peer_public_key: bytes
     peer_certificate: bytes
     peer_boot: bytes
-    peer_counter: int
     statement: Statement
     send_key: bytes
     receive_key: bytes
@@ -200,7 +199,7 @@ def _check_proof_untrusted(
     initiator = context is Context.LINK_INITIATOR
     statement = Statement(initiator, transcript, proof.boot, proof.counter, proof.signature)
     if not statement.is_signed_by(certified.public_key, credentials.mesh):
-        raise PeerFault("the peer does not hold the key of its certificate", peer=certified.name)
+        raise PeerFault("the peer does not hold the key of its certificate")
     return statement, certified
 
 
@@ -221,7 +220,6 @@ def _session(
         certified.public_key,
         certified.wire,
         statement.boot,
-        statement.counter,
         statement,
         forth if initiator else back,
         back if initiator else forth,

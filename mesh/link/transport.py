@@ -321,7 +321,7 @@ class Pipe:
             if kind == BINARY:
                 return body
             if kind == TEXT:
-                raise PeerFault("the peer sent a text message where only binary ones are allowed", peer=self.remote)
+                raise PeerFault("the peer sent a text message where only binary ones are allowed")
             if kind == PING:
                 # The answer is sent with the next message, so that the reader never waits for the peer; only the newest
                 # PING is answered.

@@ -15,7 +15,7 @@ from contextlib import suppress
 import trio
 
 from mesh.base.clock import Now, version_ms
-from mesh.base.codec import Malformed
+from mesh.base.codec import Malformed, encode
 from mesh.base.db import Database
 from mesh.base.errors import MeshError, OurFault, Unreachable
 from mesh.base.names import NodeId, suffix
@@ -28,7 +28,6 @@ from mesh.records.clone_proof import (
     Statement,
     boot_start_ms,
     cloned_nodes,
-    encode_proof,
     sign_of,
 )
 from mesh.records.kinds import COPY_PROOF, DAY_MS, KINDS, Category, rule_of
@@ -301,7 +300,7 @@ class CloneGuard:
 
     async def _publish(self, node: NodeId, proof: ProofBody) -> None:
         try:
-            await self._replica.publish(COPY_PROOF, node, encode_proof(proof))
+            await self._replica.publish(COPY_PROOF, node, encode(proof))
         except MeshError as fault:
             log.error("the proof of a cloned identity was not published: %s", fault.message)
 

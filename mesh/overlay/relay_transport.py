@@ -84,10 +84,10 @@ class CircuitPipe:
     def _take_untrusted(self, piece: bytes) -> bool:
         """Add one piece; returns whether the message is complete."""
         if len(piece) < 2 or piece[:1] not in (_LAST, _MORE):
-            raise PeerFault("the peer sent data that is not a piece of a message", peer=self.remote)
+            raise PeerFault("the peer sent data that is not a piece of a message")
         self._parts_bytes += len(piece) - 1
         if self._parts_bytes > MESSAGE_BYTES_MAX:
-            raise PeerFault("the peer sent an overlong message", peer=self.remote)
+            raise PeerFault("the peer sent an overlong message")
         self._parts.append(piece[1:])
         return piece[:1] == _LAST
 

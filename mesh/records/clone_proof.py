@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted
 from mesh.base.crypto import SIGNATURE_BYTES, Context, Entropy, verify
 from mesh.base.names import MeshId, NodeId, node_id
 from mesh.records.kinds import COPY_PROOF, PRESENCE
@@ -264,11 +264,6 @@ def _is_presence_of(record: Record, public_key: bytes, mesh: MeshId) -> bool:
         return False
     head, signature = record.wire[:-SIGNATURE_BYTES], record.wire[-SIGNATURE_BYTES:]
     return verify(public_key, Context.RECORD, mesh, head, signature)
-
-
-def encode_proof(proof: ProofBody) -> bytes:
-    """Encode a proof as the body of its record."""
-    return encode(proof)
 
 
 def cloned_nodes(records: Iterable[Record], mesh: MeshId) -> dict[NodeId, int]:

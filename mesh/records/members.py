@@ -225,11 +225,11 @@ class Members:
                 self.hidden |= followers
         self.frozen |= self.contested
 
-    def _is_issued_for_owner(self, certified: Certified, issuer: Certified | None = None) -> bool:
+    def _is_issued_for_owner(self, certified: Certified) -> bool:
         """Return whether the root, or an admin machine of the certificate's owner, issued it."""
         if certified.issuer == self.root:
             return True
-        issuer = self.certificates.get(NodeId(certified.issuer), issuer)
+        issuer = self.certificates.get(NodeId(certified.issuer))
         return issuer is not None and issuer.owner_proven and issuer.owner == certified.owner
 
     def _settle_owners(self) -> None:

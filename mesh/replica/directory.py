@@ -232,11 +232,6 @@ class MemberDirectory:
         """The newest presence of every machine that has published one."""
         return self._newest
 
-    def boot_of(self, node: NodeId) -> bytes | None:
-        """Return the boot id in a machine's newest presence; None if there is none."""
-        heard = self._newest.get(node)
-        return None if heard is None else heard.presence.boot
-
 
 _name_key = lru_cache(maxsize=8192)(name_key)
 _clean_name = lru_cache(maxsize=8192)(clean_name)

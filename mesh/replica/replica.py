@@ -185,10 +185,6 @@ class Replica:
         """The newest presence of every machine that has published one."""
         return self._directory.heard
 
-    def boot_of(self, node: NodeId) -> bytes | None:
-        """Return the boot id in a machine's newest presence; None if there is none."""
-        return self._directory.boot_of(node)
-
     @property
     def _own(self) -> Certified:
         assert self._own_held is not None, "a settled home holds its own certificate"
@@ -348,7 +344,7 @@ class Replica:
 
     def own_records(self, kind: int) -> list[Record]:
         """List this machine's records of one kind, without tombstones, but with those that have just expired."""
-        return store.own_records(self._reader(kind), self._identity.node_id, (kind,))
+        return store.own_records(self._reader(kind), self._identity.node_id, kind)
 
     def withdrawn(self, kind: int) -> dict[bytes, int]:
         """List the records of one kind that this machine has withdrawn: record key to the version of the tombstone."""
@@ -357,7 +353,7 @@ class Replica:
             r.key: r.version for r, _ in store.records_of(reader, kind, self._read_clock().wall_ms, me) if not r.body
         }
         # A key rotation withdraws everything that the old key published, and the new key publishes it again.
-        return {} if store.own_records(reader, me, (ROTATION,)) else found
+        return {} if store.own_records(reader, me, ROTATION) else found
 
     def changes(self, kinds_wanted: Collection[int]) -> trio.MemoryReceiveChannel[None]:
         """Notify the caller when records of these kinds change; at most one notification waits."""

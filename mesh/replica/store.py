@@ -246,15 +246,10 @@ def drop_later(connection: Connection, ended: Mapping[NodeId, int]) -> None:
         )
 
 
-def own_records(connection: Connection, author: NodeId, kinds: Iterable[int]) -> list[Record]:
-    """List the current records of one author for some kinds, without tombstones."""
-    found = [record for kind in kinds for record in _of_author(connection, author, kind)]
-    return [record for record in found if record.body]
-
-
-def _of_author(connection: Connection, author: NodeId, kind: int) -> list[Record]:
+def own_records(connection: Connection, author: NodeId, kind: int) -> list[Record]:
+    """List the current records of one author and kind, without tombstones."""
     rows = connection.execute("SELECT wire FROM record WHERE author=? AND kind=?", (author, kind))
-    return [record for row in rows if (record := _readable(row[0])) is not None]
+    return [record for row in rows if (record := _readable(row[0])) is not None and record.body]
 
 
 def close_invites(connection: Connection) -> None:

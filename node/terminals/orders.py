@@ -98,7 +98,7 @@ class Orders:
         async with open_order(self.terminals, node, order) as channel:
             reply = await receive_reply(channel)
         if not isinstance(reply, OrderDone):
-            raise PeerFault("the reply to an order is invalid", peer=self.terminals.machine_name(node))
+            raise PeerFault("the reply to an order is invalid")
         return reply
 
     async def run(self) -> None:

@@ -46,7 +46,8 @@ def view_of(*parts: Contribution, machine: int = 0, now_ms: int = NOW_MS, **leve
     view.trust = {
         owner(name): Trust("normal", True) if level == "muted" else Trust(level) for name, level in levels.items()
     }
-    view.replace(parts)
+    for part in parts:
+        view.put(part)
     return view
 
 

@@ -247,7 +247,7 @@ class SimPipe:
         if message is None:
             raise PipeLost
         if len(message) > self._bytes_max:
-            raise PeerFault("the peer sent an overlong message", peer=self.remote)
+            raise PeerFault("the peer sent an overlong message")
         return message
 
     async def aclose(self) -> None:

@@ -50,8 +50,6 @@ class ProposedLine:
     project: str
     tool: str
     pattern: str
-    yeses: int
-    noes: int
     why: str
     lessons: frozenset[bytes]
     repositories: tuple[str, ...] = ()
@@ -82,12 +80,11 @@ def proposed_lines(
         if text is None or any(map(is_forgotten, lessons := _lessons(proposal))):
             continue
         key = _key(action, project, target)
-        yeses = sum(case.yes for case in cases)
         used = (
             repository_of(case.decision.folder, project) for case in reversed(cases) if case.yes and action == "allow"
         )
         repositories = tuple(sorted(list(dict.fromkeys(filter(None, used)))[:REPOSITORIES_MAX]))
-        evidence = (yeses, len(cases) - yeses, _why(proposal, parse_rule_untrusted(text).pairs), lessons, repositories)
+        evidence = (_why(proposal, parse_rule_untrusted(text).pairs), lessons, repositories)
         lines.setdefault(key, ProposedLine(key, text, action, project, target.tool, target.pattern, *evidence))
     return list(lines.values())
 

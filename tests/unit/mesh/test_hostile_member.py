@@ -18,7 +18,7 @@ from mesh.base.codec import encode
 from mesh.base.names import NodeId
 from mesh.records import kinds
 from mesh.records.certificates import EpochBody, Expulsion
-from mesh.records.clone_proof import ProofBody, encode_proof
+from mesh.records.clone_proof import ProofBody
 from mesh.records.kinds import KINDS, UNKNOWN_QUOTA, rule_of
 from mesh.records.presence import LINKS_MAX
 from mesh.records.record import RECORD_BYTES_MAX, Record, make, quota_group
@@ -126,7 +126,7 @@ def writes_about_others(stage: Stage) -> list[Record]:
             stage.sign(
                 kinds.COPY_PROOF,
                 machine.node,
-                encode_proof(ProofBody(machine.key.public, (), (machine.record.wire, machine.record.wire))),
+                encode(ProofBody(machine.key.public, (), (machine.record.wire, machine.record.wire))),
             )
         )
     made.append(stage.sign(kinds.GRANT_REVOCATION, b"g", encode(AboutBody(stage.bens.node, b"not its own"))))

@@ -447,7 +447,7 @@ def test_a_frozen_handshake_is_answered_and_finished():
     assert responder.accept_untrusted(raw(vectors["m1"])) == raw(vectors["m2"])
     session = responder.finish_untrusted(raw(vectors["m3"]))
     assert session.receive_key == raw(vectors["initiator_to_responder_key"])
-    assert (session.peer, session.peer_counter) == (mesh.founder.node, 7)
+    assert (session.peer, session.statement.counter) == (mesh.founder.node, 7)
 
 
 @pytest.mark.parametrize(("name", "mine"), [("pairing_mine", True), ("pairing_other", False)])

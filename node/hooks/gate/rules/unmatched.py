@@ -125,8 +125,8 @@ def _lookalikes(value: str, plain: str) -> Reading:
     return f"has the character {describe(odd)}", [plain]
 
 
-def _plain_words(value: str, *, are_names: bool) -> Reading:
-    return _lookalikes(value, re.sub(r"[^\s/]+", lambda word: plain_spelling(word[0], is_name=are_names), value))
+def _plain_words(value: str) -> Reading:
+    return _lookalikes(value, re.sub(r"[^\s/]+", lambda word: plain_spelling(word[0], is_name=True), value))
 
 
 def _enclosed(value: str) -> Reading:
@@ -224,7 +224,7 @@ def _are_paths(pieces: Iterable[str], form: str) -> bool:
 
 
 def _path(value: str) -> Reading:
-    if reading := _plain_words(value, are_names=True) or _enclosed(value):
+    if reading := _plain_words(value) or _enclosed(value):
         return reading
     if alternatives := _alternatives(value, value):
         return "knows no alternatives", alternatives
@@ -250,7 +250,7 @@ def _path(value: str) -> Reading:
 def _url(value: str) -> Reading:
     authority = value.split("://", 1)[-1].partition("/")[0]
     dashed = value.replace(authority, re.sub(f"[{_DASHES}]", "-", authority), 1)
-    if reading := _lookalikes(value, dashed) or _plain_words(value, are_names=True) or _enclosed(value):
+    if reading := _lookalikes(value, dashed) or _plain_words(value) or _enclosed(value):
         return reading
     if alternatives := _alternatives(value, value):
         return "knows no alternatives", alternatives
@@ -265,7 +265,7 @@ def _url(value: str) -> Reading:
 
 def _branch(value: str) -> Reading:
     dashed = re.sub(f"[{_DASHES}]", "-", value)
-    if reading := _lookalikes(value, dashed) or _plain_words(value, are_names=True) or _enclosed(value):
+    if reading := _lookalikes(value, dashed) or _plain_words(value) or _enclosed(value):
         return reading
     if alternatives := _alternatives(value, value):
         return "knows no alternatives", alternatives

@@ -105,7 +105,7 @@ async def test_a_machine_is_stale_without_a_link_and_live_again_elsewhere(tmp_pa
         async with open_machine(tmp_path / "two", goods) as two:
             await until(lambda: state_of(one, two) == "live" and two.linked(one))
             # A link younger than this is not stated; wait until the stated presence has gone out.
-            await until(lambda: one.replica.boot_of(two.id) is not None)
+            await until(lambda: two.id in one.replica.heard)
             first = two.address
         await until(lambda: state_of(one, two) == "stale")
         async with open_machine(tmp_path / "two") as two:
@@ -181,7 +181,7 @@ async def test_a_machine_of_few_rights_is_linked_and_seen(tmp_path: Path, role: 
     async with open_machine(tmp_path / "one", founder()) as one:
         goods = await one.invited("two", roles=role)
         async with open_machine(tmp_path / "two", goods) as two:
-            await until(lambda: one.linked(two) and one.replica.boot_of(two.id) is not None)
+            await until(lambda: one.linked(two) and two.id in one.replica.heard)
             with pytest.raises(Refused):
                 await learn(two, b"not allowed")
 
@@ -210,7 +210,7 @@ async def test_a_clock_that_jumps_far_ahead_while_linked_stays_within_reach_of_t
     async with open_machine(tmp_path / "one", founder()) as one:
         goods = await one.invited("two")
         async with open_machine(tmp_path / "two", goods, clock=clock) as two:
-            await until(lambda: two.linked(one) and two.replica.boot_of(one.id) is not None)
+            await until(lambda: two.linked(one) and one.id in two.replica.heard)
             clock.shift_ms = 50 * YEAR_MS
             await learn(two, b"ahead")
             (entry,) = two.replica.entries(LESSON) or one.replica.entries(LESSON) or [None]

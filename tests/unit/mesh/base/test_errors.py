@@ -27,7 +27,7 @@ from mesh.records.invite import BadInvite
 EXITS = {
     MeshError("x"): 1,
     OurFault("x"): 1,
-    PeerFault("x", peer="mini"): 1,
+    PeerFault("x"): 1,
     Damaged("x", path="/a"): 1,
     Usage("x"): 2,
     NotRunning("x"): 3,
@@ -48,8 +48,6 @@ def test_every_error_has_the_exit_code_of_its_family(error: MeshError, code: int
     row = outside(error)
     assert row.exit_code == code
     assert 400 <= row.http_status < 600
-    assert 1000 <= row.close_code < 1016
-    assert row.close_code not in (1004, 1005, 1006, 1015), "reserved: never sent in a close frame"
 
 
 def test_a_fault_of_ours_never_looks_like_the_remote_command():
@@ -75,9 +73,7 @@ def test_every_error_has_a_code_for_scripts_and_a_message_for_users():
 
 
 def test_an_error_has_the_codes_of_its_family():
-    assert PeerFault("m", peer="mini", hint="h").peer == "mini"
-    assert PeerFault("m", peer="mini", hint="h").hint == "h"
-    assert Unreachable("m", retry_after_s=2.5).retry_after_s == 2.5
+    assert PeerFault("m", hint="h").hint == "h"
     assert Refused("m", reason="expired").reason == "expired"
     assert Damaged("m", path="/x").path == "/x"
     assert str(MeshError("what is wrong", hint="what to do")) == "what is wrong"

@@ -476,8 +476,8 @@ def test_boot_and_counter_reach_the_other_side():
     responder = two.responder(counter=42)
     closing, mine = initiator.answer_untrusted(responder.accept_untrusted(initiator.hello))
     theirs = responder.finish_untrusted(closing)
-    assert (mine.peer_boot, mine.peer_counter) == (two.there.boot, 42)
-    assert (theirs.peer_boot, theirs.peer_counter) == (two.here.boot, 41)
+    assert (mine.peer_boot, mine.statement.counter) == (two.there.boot, 42)
+    assert (theirs.peer_boot, theirs.statement.counter) == (two.here.boot, 41)
 
 
 def test_an_extra_field_of_a_later_version_does_not_break_the_proof():

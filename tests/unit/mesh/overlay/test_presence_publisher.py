@@ -38,7 +38,7 @@ async def test_addresses_that_do_not_fit_are_left_out_and_nothing_else_suffers(
     async with open_machine(tmp_path / "one", founder(), addresses=addresses) as one:
         goods = await one.invited("two")
         async with open_machine(tmp_path / "two", goods) as two:
-            await until(lambda: one.linked(two) and two.replica.boot_of(one.id) is not None)
+            await until(lambda: one.linked(two) and one.id in two.replica.heard)
             one.overlay.speak()
             assert one.linked(two)
 

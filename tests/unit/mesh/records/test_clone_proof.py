@@ -22,7 +22,6 @@ from mesh.records.clone_proof import (
     boot_start_ms,
     cloned_nodes,
     conflict,
-    encode_proof,
     make_boot,
     make_counter,
     proven_untrusted,
@@ -80,7 +79,7 @@ def alarm(sources: list[Statement | Record], machine: Machine = MINI) -> ProofBo
 
 
 def sound(proof: ProofBody | None) -> bool:
-    return proof is not None and proven_untrusted(encode_proof(proof), MESH.mesh) is not None
+    return proof is not None and proven_untrusted(encode(proof), MESH.mesh) is not None
 
 
 def test_a_boot_id_contains_its_start_time():
@@ -201,9 +200,9 @@ def test_a_clone_proof_cannot_be_made_without_the_key():
 def test_a_clone_proof_is_admitted_from_any_member_but_counts_only_if_valid():
     proof = alarm(SCENE)
     assert proof is not None
-    record = MESH.sign(OTHER, COPY_PROOF, bytes(MINI.node), encode_proof(proof))
+    record = MESH.sign(OTHER, COPY_PROOF, bytes(MINI.node), encode(proof))
     assert MESH.judge(record) is Verdict.ADMIT
-    assert MESH.judge(MESH.sign(OTHER, COPY_PROOF, bytes(OTHER.node), encode_proof(proof))) is Verdict.UNSOUND
+    assert MESH.judge(MESH.sign(OTHER, COPY_PROOF, bytes(OTHER.node), encode(proof))) is Verdict.UNSOUND
     empty = MESH.sign(OTHER, COPY_PROOF, bytes(MINI.node), encode(ProofBody(MINI.key.public, (), ())))
     assert MESH.judge(empty) is Verdict.UNSOUND
     mine = SCENE[0]

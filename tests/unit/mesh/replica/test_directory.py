@@ -32,8 +32,8 @@ async def test_members_are_listed_with_state_owner_and_presence(cast: Cast):
     assert node.replica.me.name == "studio"
     assert node.replica.me.state == "live"
     assert node.replica.member(NodeId(bytes(16))) is None
-    assert node.replica.boot_of(cast.mini.node) == cast.mini.boot
-    assert node.replica.boot_of(NodeId(bytes(16))) is None
+    assert node.replica.heard[cast.mini.node].presence.boot == cast.mini.boot
+    assert NodeId(bytes(16)) not in node.replica.heard
     node.linked = set()
     node.pass_s(400)
     assert {m.state for m in node.replica.members()} == {"gone"}
