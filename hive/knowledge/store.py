@@ -542,8 +542,7 @@ def _next_serial(connection: Connection) -> int:
 
 
 def _read_value(connection: Connection, name: str) -> int:
-    row = connection.execute("SELECT value FROM marks WHERE name=?", (name,)).fetchone()
-    return 0 if row is None else int(row[0])
+    return int(connection.execute("SELECT value FROM marks WHERE name=?", (name,)).get or 0)
 
 
 def _write_value(connection: Connection, name: str, value: int) -> None:

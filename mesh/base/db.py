@@ -653,11 +653,8 @@ def put_stamp(path: Path, number: int) -> None:
 def _on_its_own(path: Path, work: Callable[[Connection], T]) -> T:
     """Run SQL on a new connection that is closed afterwards."""
     try:
-        connection = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)
-        try:
+        with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)) as connection:
             connection.set_busy_timeout(BUSY_TIMEOUT_MS)
             return work(connection)
-        finally:
-            connection.close()
     except apsw.Error as error:
         raise fault_of(error, path) from error

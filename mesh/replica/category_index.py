@@ -108,8 +108,7 @@ class CategoryIndexes:
 
     def size(self, category: Category) -> int:
         """Count the stored records of a category, including those that are not offered to peers now."""
-        row = self._readers[category].execute("SELECT count(*) FROM record WHERE lane=?", (category.value,)).fetchone()
-        return int(row[0]) if row else 0
+        return int(self._readers[category].execute("SELECT count(*) FROM record WHERE lane=?", (category.value,)).get)
 
     def root(self, category: Category, also: Collection[bytes] = ()) -> bytes:
         """Hash the ids of all records of a category that are offered to peers now.
@@ -161,12 +160,8 @@ class CategoryIndexes:
     def _fresh(self, category: Category) -> _Kept:
         kept = self._kept[category]
         stale = self._crossed(category, kept)
-        row = (
-            self._readers[category]
-            .execute("SELECT sum(changes) FROM bucket WHERE lane=?", (category.value,))
-            .fetchone()
-        )
-        total = int(row[0] or 0) if row else 0
+        query = "SELECT sum(changes) FROM bucket WHERE lane=?"
+        total = int(self._readers[category].execute(query, (category.value,)).get or 0)
         if total != kept.total:
             for byte, changes in self._readers[category].execute(
                 "SELECT byte, changes FROM bucket WHERE lane=?", (category.value,)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -116,11 +117,8 @@ def decide_move(data_dir: Path, credentials: JoinCredentials, now_ms: int) -> No
         (moving / KEYS).mkdir(mode=0o700)
         for stem, key in credentials.keys.items():
             write_key(moving / KEYS / f"{stem}.key", key)
-        database = Database(moving / DATABASE, store.SCHEMA)
-        try:
+        with closing(Database(moving / DATABASE, store.SCHEMA)) as database:
             database.write_now(lambda connection: _fill(connection, credentials, now_ms))
-        finally:
-            database.close()
         if (moving / f"{DATABASE}-wal").exists():
             # Closing writes the journal into the file. On a full disk that fails, and the file alone is incomplete.
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

@@ -201,8 +201,7 @@ def register(connection: Connection, author: NodeId, kind: int, key: bytes) -> R
 
 def newest_version(connection: Connection, author: NodeId) -> int:
     """Return the greatest stored version of an author's records, or 0."""
-    row = connection.execute("SELECT max(version) FROM record WHERE author=?", (author,)).fetchone()
-    return int(row[0]) if row and row[0] is not None else 0
+    return int(connection.execute("SELECT max(version) FROM record WHERE author=?", (author,)).get or 0)
 
 
 def sweep(connection: Connection, now_ms: int, now_s: int) -> int:
@@ -260,8 +259,7 @@ def close_invites(connection: Connection) -> None:
 
 def add_invite(connection: Connection, body: InviteBody, *, asks: bool = False) -> bool:
     """Store a new invite, and whether the user must approve its use; False if too many invites are stored."""
-    count = connection.execute("SELECT count(*) FROM invite").fetchone()
-    if count is not None and count[0] >= INVITES_MAX:
+    if connection.execute("SELECT count(*) FROM invite").get >= INVITES_MAX:
         return False
     connection.execute(
         "INSERT INTO invite (id,body,uses_left,expires_s,asks) VALUES (?,?,?,?,?)",
@@ -355,8 +353,7 @@ def code_of_invite(connection: Connection, invite_id: bytes) -> HeldCode | None:
 
 def burned_codes(connection: Connection, now_s: int) -> int:
     """Count the short codes that wrong attempts have invalidated, and that would not have expired yet."""
-    row = connection.execute("SELECT count(*) FROM code WHERE state='burned' AND expires_s>=?", (now_s,)).fetchone()
-    return int(row[0]) if row else 0
+    return int(connection.execute("SELECT count(*) FROM code WHERE state='burned' AND expires_s>=?", (now_s,)).get)
 
 
 def begin_guess(connection: Connection, slot: int, now_s: int, tries_max: int) -> HeldCode | None:

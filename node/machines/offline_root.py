@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from mesh.base.clock import read_clock
@@ -47,15 +47,12 @@ def open_replica(home: Home) -> Iterator[tuple[Identity, Database, Replica]]:
             reason="no_mesh",
             hint="run hivemesh up -d, or choose another home with --home",
         )
-    database = Database(home.mesh_db, store.SCHEMA)
-    try:
+    with closing(Database(home.mesh_db, store.SCHEMA)) as database:
         identity = read_identity(Path(home.data_dir), database)
         replica = Replica(
             database, identity, read_clock, tuple, lambda: replica.members_now.certificates[identity.node_id].name
         )
         yield identity, database, replica
-    finally:
-        database.close()
 
 
 def shown(database: Database, replica: Replica) -> tuple[bytes, ...]:

@@ -200,7 +200,7 @@ def _is_random(value: str) -> bool:
     value = trimmed if len(trimmed) >= _WHOLE_CHARS_MIN else value
     if len(value) < 12 or _PLACEHOLDER.search(value) or _CODE_WORD.match(value):
         return False
-    if not re.search(r"[0-9]", value) or not re.search(r"[A-Za-z]", value):
+    if not _is_mixed(value):
         return False
     counts = Counter(value)
     bits = -sum(n / len(value) * math.log2(n / len(value)) for n in counts.values())

@@ -221,11 +221,8 @@ def log_end(at: int) -> int:
     starts = _starts(at)
     if not starts:
         return 0
-    reader = LogReader(at, starts[-1])
-    try:
+    with closing(LogReader(at, starts[-1])) as reader:
         for _ in range(2 * SEGMENT_BYTES_MAX // READ_BYTES):
             if not reader.read():
                 break
-    finally:
-        reader.close()
     return reader.offset
