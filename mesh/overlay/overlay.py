@@ -20,6 +20,7 @@ from mesh.base.db import Database
 from mesh.base.errors import MeshError, Unreachable
 from mesh.base.names import NodeId, suffix
 from mesh.base.ports import NOT_SERVED, Channel, Incoming, Member
+from mesh.link.handshake import Responder
 from mesh.link.link import Link
 from mesh.link.messages import CIRCUIT_PURPOSE
 from mesh.link.ticks import next_tick
@@ -29,7 +30,7 @@ from mesh.overlay.dial_policy import MOVED, InboundLimit, LinkFacts, newer_wins
 from mesh.overlay.dial_scheduler import DialScheduler, Initiators
 from mesh.overlay.peer_selection import may_enter
 from mesh.overlay.presence_publisher import LocalPresence, PresencePublisher
-from mesh.overlay.relay import RelayService, RelaySettings, Responder
+from mesh.overlay.relay import RelayService, RelaySettings
 from mesh.overlay.relay_routes import Route
 from mesh.records.certificates import certificate_body_untrusted
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LEAVING, PRESENCE, ROTATION

@@ -22,7 +22,7 @@ from mesh.base.names import NodeId, suffix
 from mesh.base.ports import Channel, Incoming
 from mesh.link.channel import LinkChannel
 from mesh.link.dial import HandshakeInitiator
-from mesh.link.handshake import Session
+from mesh.link.handshake import Responder
 from mesh.link.link import Link, confirm_link, run_link
 from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.link.ticks import next_tick
@@ -76,18 +76,6 @@ METER_REVISION = 4
 """From this revision on, a machine limits the bulk data that it has in flight on a circuit."""
 
 log = logging.getLogger(__name__)
-
-
-class Responder(Protocol):
-    """The accepting side of a handshake; implemented by :class:`mesh.link.handshake.Responder`."""
-
-    def accept_untrusted(self, hello: bytes) -> bytes:
-        """Process the initiator's first handshake message (1); returns the answer (2)."""
-        ...
-
-    def finish_untrusted(self, closing: bytes) -> Session:
-        """Process the initiator's last handshake message (3); returns the session."""
-        ...
 
 
 class RelaySettings(Protocol):

@@ -18,14 +18,11 @@ from mesh.base.codec import Count, Malformed, Size, decode_untrusted, encode
 from mesh.base.crypto import KEY_BYTES, SigningKey
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import MeshId, NodeId, node_id
-from mesh.records.certificates import CertificateBody, Certified, Expulsion, issue, open_untrusted
+from mesh.records.certificates import KEEP_MAX, CertificateBody, Certified, Expulsion, issue, open_untrusted
 from mesh.records.kinds import CERTIFICATE, EXPULSION, Role
 from mesh.records.record import RECORD_BYTES_MAX, Record, make, parse_untrusted
 
 WORDS = 24
-KEEP_MAX = 48
-"""Maximum number of certificates issued by an expelled machine that stay valid; those of further
-machines must be issued again."""
 RECORDS_MAX = 8
 """Maximum number of records one file signed by the root key can contain."""
 FILE_BYTES_MAX = 49_152
