@@ -70,8 +70,7 @@ from node.machines.hole_punch import HOLE_PUNCH
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION, UNCLAIMED
 from node.machines.mesh import MESH, open_mesh
 from node.machines.port_mapping.feature import PORT_MAPPING
-from node.machines.query_server.feature import QUERY_SERVER
-from node.machines.query_server.setup_feature import SERVER_SETUP
+from node.machines.query_server.feature import QUERY_SERVER, SERVER_SETUP
 from node.machines.space.feature import ENDED_SESSIONS, SPACE
 from node.machines.ssh.feature import PIPES, SSH_ROUTES
 from node.machines.trust import own_admins

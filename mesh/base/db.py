@@ -11,7 +11,7 @@ import os
 import stat
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from functools import cached_property
 from pathlib import Path
@@ -202,6 +202,21 @@ def sync(path: Path) -> None:
         sync_to_disk(handle)
     finally:
         os.close(handle)
+
+
+def replace_private(path: Path, parts: Iterable[bytes], *, durable: bool = True) -> None:
+    """Replace a file atomically with one that only its owner can read; raises OSError."""
+    aside = path.with_name(f".{path.name}.{os.getpid()}.new")
+    try:
+        with open(aside, "wb", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW, 0o600)) as file:
+            file.writelines(parts)
+        if durable:
+            sync(aside)
+        os.replace(aside, path)
+        if durable:
+            sync(path.parent)
+    finally:
+        aside.unlink(missing_ok=True)
 
 
 def _too_new(path: Path, known: int, *, durable: bool) -> Refused:

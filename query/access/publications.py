@@ -38,6 +38,12 @@ class Publication(NamedTuple):
     pin: str = ""
 
 
+def taken(one: Publication) -> Refused:
+    """Return the refusal of a second publication of a project."""
+    message = f"{one.project} is published {'by' if one.state == 'hosted' else 'to'} {one.name} already"
+    return Refused(message, reason="taken", hint=f"end that first: hivemesh share index unpublish {one.project}")
+
+
 def refuse_hosted(one: Publication | None) -> None:
     """Raise ``Refused`` for a hosted project, whose index and tokens only its source may make."""
     if one and one.state == "hosted":

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from mesh.base.clock import Now
 from mesh.base.codec import encode
-from mesh.base.disk import sync_to_disk
+from mesh.base.db import replace_private
 from mesh.base.errors import OurFault
 from query.access.grant_store import Register
 from query.access.messages import Ending, RotationBody, ending_from_untrusted
@@ -52,8 +52,7 @@ def merge_revocation_file(register: Register, path: Path, now: Now) -> None:
             }
             register.apply_endings(kept, now)
             if (after := _content(kept | register.endings())) != before:
-                _replace(path, after)
-                sync_to_disk(folder)
+                replace_private(path, [after])
         finally:
             os.close(folder)
     except OSError as error:
@@ -69,12 +68,3 @@ def _content(endings: dict[Ending, int]) -> bytes:
     ordered = sorted(endings, key=lambda end: end.rotated_ms if isinstance(end, RotationBody) else 0)
     last = {(end.grant, type(end)): (endings[end], encode(end).hex()) for end in ordered}
     return "".join(f"{expires_ms} {text}\n" for expires_ms, text in sorted(last.values())[-LINES_MAX:]).encode()
-
-
-def _replace(path: Path, content: bytes) -> None:
-    part = path.with_name(f"{path.name}.part")
-    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
-        file.write(content)
-        file.flush()
-        sync_to_disk(file.fileno())
-    os.replace(part, path)

@@ -9,10 +9,11 @@ import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from mesh.base.db import sync
+from mesh.base.db import replace_private
 from mesh.base.errors import write_fault
 from query.search.instruction_files import outsiders_path
 from query.search.stale import file_states, stamp_path
@@ -65,7 +66,7 @@ class ProjectFiles:
         try:
             for folder in (self.index_dir, self._private):
                 folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with open(self._private / f"{self.project}.lock", "wb", opener=_private) as lock:
+            with open(self._private / f"{self.project}.lock", "wb", opener=partial(os.open, mode=0o600)) as lock:
                 try:
                     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 except BlockingIOError:
@@ -102,18 +103,5 @@ def write_json(path: Path, value: object, *, durable: bool = False) -> None:
     """Replace a private file atomically; ``durable`` waits for the disk, which a file that can be made again does not
     need.
     """
-    aside = path.with_name(f".{path.name}.{os.getpid()}.new")
-    try:
-        with open(aside, "w", encoding="ascii", opener=_private) as file:
-            file.write(json.dumps(value, separators=(",", ":"), check_circular=False))
-        if durable:
-            sync(aside)
-        os.replace(aside, path)
-        if durable:
-            sync(path.parent)
-    finally:
-        aside.unlink(missing_ok=True)
-
-
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)
+    text = json.dumps(value, separators=(",", ":"), check_circular=False)
+    replace_private(path, [text.encode()], durable=durable)

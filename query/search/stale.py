@@ -44,16 +44,18 @@ def stamp_path(index_dir: Path, project: str) -> Path:
     return index_dir / f"{project}.head"
 
 
+def file_state(path: str | Path) -> str:
+    """Return a text that changes when a file is written or replaced; empty for a missing one."""
+    try:
+        found = os.stat(path)
+    except (OSError, ValueError):
+        return ""
+    return f"{found.st_ino}:{found.st_mtime_ns}:{found.st_size}"
+
+
 def file_states(paths: Iterable[str | Path]) -> dict[str, str]:
-    """Return for each file a text that changes when it is written or replaced; empty for a missing one."""
-    states = {}
-    for path in paths:
-        try:
-            found = os.stat(path)
-            states[str(path)] = f"{found.st_ino}:{found.st_mtime_ns}:{found.st_size}"
-        except (OSError, ValueError):
-            states[str(path)] = ""
-    return states
+    """Return the state of each file."""
+    return {str(path): file_state(path) for path in paths}
 
 
 def read_stamp(index_dir: Path, project: str) -> Stamp | None:

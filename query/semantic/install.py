@@ -11,12 +11,13 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from mesh.base.db import replace_private
 from mesh.base.errors import Damaged, OurFault, Unreachable, Usage, write_fault
 from mesh.base.printable import one_line
 from mesh.base.readonly_db import remove_leftovers
 from mesh.base.tls_roots import client_context
 from query.semantic.libraries import import_libraries
-from query.semantic.model_files import FILES, ModelFile, models_dir, replace_file, stored_path
+from query.semantic.model_files import FILES, ModelFile, models_dir, stored_path
 
 HUB = "https://huggingface.co"
 SILENCE_S_MAX = 60
@@ -105,7 +106,7 @@ def store(index_dir: Path, contents: Mapping[ModelFile, bytes]) -> None:
     try:
         models_dir(index_dir).mkdir(mode=0o700, exist_ok=True)
         for file, data in contents.items():
-            replace_file(stored_path(index_dir, file), [data])
+            replace_private(stored_path(index_dir, file), [data])
     except OSError as error:
         raise write_fault(models_dir(index_dir), error, hint="check its permissions and the disk") from error
 

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-from mesh.base.db import sync
 from mesh.base.errors import Damaged
 
 INSTALL_HINT = "run: hivemesh share index semantic install"
@@ -95,16 +93,3 @@ def read_model(index_dir: Path, role: str) -> bytes:
     if data is None:
         raise Damaged(f"{path} is missing or damaged", path=str(path), hint=INSTALL_HINT)
     return data
-
-
-def replace_file(path: Path, parts: Iterable[bytes]) -> None:
-    """Replace a private file atomically and durably; raises OSError."""
-    aside = path.with_name(f".{path.name}.{os.getpid()}.new")
-    try:
-        with open(aside, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-            file.writelines(parts)
-        sync(aside)
-        os.replace(aside, path)
-        sync(path.parent)
-    finally:
-        aside.unlink(missing_ok=True)

@@ -15,11 +15,11 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from mesh.base.db import Connection
+from mesh.base.db import Connection, replace_private
 from mesh.base.errors import Damaged
 from mesh.base.readonly_db import WholeFile, remove_leftovers
 from query.search.index import index_path
-from query.semantic.model_files import FILES, INSTALL_HINT, replace_file
+from query.semantic.model_files import FILES, INSTALL_HINT
 from query.semantic.models import PASSAGE_TOKENS_MAX
 from query.semantic.passage import PASSAGE_VERSION, is_latin, passage
 
@@ -160,4 +160,4 @@ def _save(path: Path, mark: bytes, keys: Mapping[int, bytes], known: Mapping[byt
             )
             yield _BLOCK.pack(len(block) // RECORD.size, zlib.crc32(block, 1)) + block
 
-    replace_file(path, parts())
+    replace_private(path, parts())

@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from mesh.base.disk import sync_to_disk
+from mesh.base.db import replace_private
 from mesh.base.errors import write_fault
 
 FOLDER = "serve"
@@ -110,13 +110,8 @@ def replace_file(path: Path, content: bytes) -> None:
     Raises:
         OurFault: It cannot be written.
     """
-    aside = path.with_name(f"{path.name}.{os.getpid()}")
     try:
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        with os.fdopen(os.open(aside, os.O_CREAT | os.O_TRUNC | os.O_WRONLY, 0o600), "wb") as file:
-            file.write(content)
-            file.flush()
-            sync_to_disk(file.fileno())
-        os.replace(aside, path)
+        replace_private(path, [content])
     except OSError as error:
         raise write_fault(path, error) from error

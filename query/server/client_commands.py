@@ -47,13 +47,6 @@ AGENTS = (
 )  # fmt: skip
 
 
-class SetupStep(NamedTuple):
-    """A sentence for the outsider, and the shell commands that go with it."""
-
-    text: str
-    commands: str
-
-
 def url_from(text: str) -> str:
     """Check the value of ``--url``, and return it without a final slash.
 
@@ -103,16 +96,16 @@ def read_certificate(path: str | None) -> str:
     return ""
 
 
-def setup_steps(commands: Mapping[str, str], certificate: str) -> list[SetupStep]:
-    """List what an outsider pastes, for the page and for the owner's ``--verbose``."""
-    steps = [SetupStep(agent.title, commands[agent.field]) for agent in AGENTS if agent.field in commands]
-    steps.append(SetupStep("curl", commands["curl"]))
+def setup_steps(commands: Mapping[str, str], certificate: str) -> dict[str, str]:
+    """Return the commands that an outsider pastes, by their titles, for the page and for the owner's ``--verbose``."""
+    steps = {agent.title: commands[agent.field] for agent in AGENTS if agent.field in commands}
+    steps["curl"] = commands["curl"]
     if not certificate:
         return steps
     trust = [f"echo '{certificate}' >> {_TRUSTED_FILE}"]
     trust += [f"export {agent.roots_variable}={_TRUSTED_FILE}" for agent in AGENTS]
     why = "The agents first need this self-signed certificate. If you use these variables already, add it to your file"
-    return [SetupStep(why, "\n".join(trust)), *steps]
+    return {why: "\n".join(trust), **steps}
 
 
 def commands_for(address: PublicAddress, project: str, scopes: Collection[str], token: str) -> dict[str, str]:

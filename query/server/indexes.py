@@ -15,7 +15,7 @@ from mesh.base.readonly_db import READ_STEPS
 from query.search.index import Index, NoIndex, Reranker, index_path
 from query.search.instruction_files import outsiders_path, withheld_files
 from query.search.question import BadQuestion
-from query.search.stale import is_stale
+from query.search.stale import file_state, is_stale
 from query.server.operations import OPERATIONS, Call, Caller, Result
 
 IDLE_INDEXES_MAX = 8
@@ -24,8 +24,6 @@ QUICK_SPANS_MAX = 10_000
 """Spans of an index in which most searches take a few milliseconds; a larger one is searched only in threads."""
 
 _LOG = logging.getLogger(__name__)
-_Version = tuple[int, ...]
-"""Identity of an index file: device, inode, modification time, size. Empty for a missing file."""
 
 
 class Indexes:
@@ -43,7 +41,7 @@ class Indexes:
         self._path_of = lru_cache(IDLE_INDEXES_MAX)(partial(index_path, folder))
         self._reranker = reranker
         self._lock = threading.Lock()
-        self._idle: list[tuple[_Version, Index]] = []
+        self._idle: list[tuple[str, Index]] = []
         self._is_small: dict[str, bool] = {}
 
     def close(self) -> None:
@@ -88,11 +86,11 @@ class Indexes:
                 if len(self._idle) > IDLE_INDEXES_MAX:
                     self._idle.pop(0)[1].close()
 
-    def _take(self, project: str) -> tuple[_Version, Index]:
+    def _take(self, project: str) -> tuple[str, Index]:
         """Take an open index whose file has not been replaced, or open the current file."""
         path = self._path_of(project)
-        version = _version_of(path)
-        if version and self._for_outsiders and (of_copy := _version_of(outsiders_path(path))):
+        version = file_state(path)
+        if version and self._for_outsiders and (of_copy := file_state(outsiders_path(path))):
             path = outsiders_path(path)
             version = of_copy
         with self._lock:
@@ -129,11 +127,3 @@ class Indexes:
 def _interrupt_when(index: Index, is_late: Callable[[], bool] | None) -> None:
     """Set or remove a second progress handler, beside that of the index's own time limit."""
     index.read(lambda connection: connection.set_progress_handler(is_late, READ_STEPS, id=_interrupt_when))
-
-
-def _version_of(path: Path) -> _Version:
-    try:
-        found = path.stat()
-    except OSError:
-        return ()
-    return found.st_dev, found.st_ino, found.st_mtime_ns, found.st_size

@@ -11,12 +11,10 @@ from urllib.parse import urlencode
 from query.access.token import SCOPE_DOCS, SCOPE_QUERY
 from query.search.question import QUESTION_BYTES_MAX
 from query.search.rank.priors import path_classes
-from query.server.client_commands import SetupStep
 from query.server.operations import Result
-from query.server.page_excerpt import best_lines
 from query.server.page_form import TICKET_LIFE_S, Submission
 from query.server.page_script import SCRIPT
-from query.server.page_text import escaped, quoted, searched_words
+from query.server.page_text import best_lines, escaped, quoted, searched_words
 
 _STYLE = """
 :root { color-scheme: light dark; --back: #fcfcfa; --card: #f1f1ed; --text: #1c1d1f; --soft: #5c6066; --line: #cfd0cc; --link: #0b57b0; --warn: #8a4600 }
@@ -158,9 +156,9 @@ def result_page(project: str, form: Submission, result: Result, scopes: tuple[st
     return _frame(project, form, "".join(parts), footer, may_ask=SCOPE_QUERY in scopes, setup=setup)
 
 
-def agent_setup(steps: list[SetupStep], url: str) -> str:
+def agent_setup(steps: dict[str, str], url: str) -> str:
     """Show the commands with which the reader connects an agent to the server at ``url``."""
-    blocks = "".join(f"<p>{escaped(step.text)}:</p><pre>{escaped(step.commands)}</pre>" for step in steps)
+    blocks = "".join(f"<p>{escaped(title)}:</p><pre>{escaped(commands)}</pre>" for title, commands in steps.items())
     return (
         f'<details id="setup" data-url="{html.escape(url)}"><summary>Use in your agent</summary>'
         "<p>In a shell, type <code>TOKEN=</code> and your token, which follows <code>token=</code> in your link. "

@@ -7,20 +7,33 @@ import re
 from collections.abc import Iterator
 from itertools import groupby
 from operator import itemgetter
+from typing import NamedTuple
 
 from query.search.bigrams import is_run
 from query.search.question import folded, terms_of
 
+SEEN_CHARS = 130
+"""Characters that a phone shows of a folded quote; the searched words are counted in these."""
+EXCERPT_CHARS = 400
+"""Characters that are sent, which fill the folded lines of a wide screen."""
+
+_TITLE = re.compile(r"\A\s*(?:[#=]{1,6} .*\n|(?:\W{3,}\n)?.+\n[-=~^*#`\"'+]{3,}[ \r]*\n)\s*(?=\S)")
+_BETWEEN_SENTENCES = re.compile(r"(?<=[^\d.][.!?])\s+|(?<=\u3002)|\n\s*\n|\n(?=\s*(?:[-*+|]|\d+\.) )")
 _INVISIBLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\U000e0000-\U000e007f]")
 _ENDING = "(?:ing|ie[sd]|e[sd]?|s|y)"
 _LETTER = "[A-Za-z\u00c0-\u052f]"
-FENCE = re.compile(r"\s*(`{3,}+(?!.*`)|~{3,})")
+_FENCE = re.compile(r"\s*(`{3,}+(?!.*`)|~{3,})")
 _BORDER = re.compile(r"(?<!\\)\|")
 _DASHES = re.compile(":?-+:?")
 _OWN_LINE = re.compile(r"\s*(?:[-*+>#=~^|<]|```|:[\w ]+:\s|\.\. |\d+[.)] )")
 """Beginning of a line that continues no sentence: an item of a list, a heading, an underline or a directive."""
 _OPENS_CODE = re.compile(r"\s*(?:\.\. (?:code|code-block|sourcecode)::.*|(?!\.\. ).*::)\s*")
 _INLINE_CODE = re.compile(r"((?<!`)`++[^`]++`+)")
+
+
+class _Piece(NamedTuple):
+    is_code: bool
+    text: str
 
 
 def searched_words(question: str) -> re.Pattern[str] | None:
@@ -48,11 +61,8 @@ def escaped(text: str, words: re.Pattern[str] | None = None) -> str:
 
 def quoted(text: str, path: str, words: re.Pattern[str] | None, *, is_code: bool = False) -> str:
     """Show a quote with all its characters: code as it is laid out, prose in paragraphs, Markdown's tables as grids."""
-    lines = text.split("\n")
-    kinds = line_kinds(lines, path, is_code=is_code)
     parts = []
-    for kind, group in groupby(zip(kinds, lines, strict=True), itemgetter(0)):
-        block = [line for _, line in group]
+    for kind, block in _blocks(text, path, is_code=is_code):
         if kind == "table":
             parts.append(_table(block, words))
         elif kind == "prose":
@@ -62,17 +72,65 @@ def quoted(text: str, path: str, words: re.Pattern[str] | None, *, is_code: bool
     return "".join(parts)
 
 
-def line_kinds(lines: list[str], path: str, *, is_code: bool) -> list[str]:
+def best_lines(text: str, path: str, words: re.Pattern[str] | None, *, is_code: bool) -> str:
+    """Show a quote from the sentence or line on that is followed by the most different words of the question."""
+    pieces = _pieces(text if is_code else _TITLE.sub("", text), path, is_code=is_code)  # The page shows the heading.
+
+    def rank(start: int) -> tuple[float, bool]:
+        if words is None:
+            return 0, False
+        seen = " ".join(piece.text for piece in pieces[start : start + 20])[:SEEN_CHARS]
+        stems = {word.lower()[:5] for word in words.findall(seen)}
+        # The middle of an example says less than the sentence above it.
+        return len(stems) - 0.5 * pieces[start].is_code, bool(words.search(pieces[start].text))
+
+    shown = ""
+    follows_code = False
+    room = EXCERPT_CHARS
+    for piece in pieces[max(range(len(pieces)), key=rank, default=0) :]:
+        if room <= 0:
+            break
+        part = piece.text[:room]
+        shown += "<br>" if follows_code and piece.is_code else " "
+        shown += f"<code>{escaped(part, words)}</code>" if piece.is_code else _with_inline_code(part, words)
+        follows_code = piece.is_code
+        room -= len(piece.text)
+    return shown.lstrip()
+
+
+def _pieces(text: str, path: str, *, is_code: bool) -> list[_Piece]:
+    pieces = []
+    for kind, block in _blocks(text, path, is_code=is_code):
+        if kind == "code":
+            pieces += [_Piece(True, line.strip()) for line in block if not _FENCE.match(line)]
+        else:
+            pieces += [_Piece(False, sentence.strip()) for sentence in _BETWEEN_SENTENCES.split("\n".join(block))]
+    return [piece for piece in pieces if piece.text]
+
+
+def _blocks(text: str, path: str, *, is_code: bool) -> Iterator[tuple[str, list[str]]]:
+    lines = text.split("\n")
+    for kind, group in groupby(zip(_line_kinds(lines, path, is_code=is_code), lines, strict=True), itemgetter(0)):
+        yield kind, [line for _, line in group]
+
+
+def _line_kinds(lines: list[str], path: str, *, is_code: bool) -> list[str]:
     """Tell for each line of a quote whether it is ``code``, ``prose``, or a row of a ``table``."""
     if is_code or path.lower().endswith((".json", ".yaml", ".yml")):
         return ["code"] * len(lines)
     kinds = list(_find_code(lines, is_rst=path.lower().endswith(".rst")))
     if not path.lower().endswith((".md", ".mdx", ".markdown", ".ipynb")):
         return kinds
-    return ["table" if is_row else kind for kind, is_row in zip(kinds, _find_rows(lines), strict=True)]
+    # A quote may begin in a long table, below its header.
+    is_row = lines[0].startswith("|") and lines[0].rstrip().endswith("|")
+    for at, below in enumerate([*lines[1:], ""]):
+        is_row = kinds[at] == "prose" and "|" in lines[at] and (is_row or _is_delimiter(below))
+        if is_row:
+            kinds[at] = "table"
+    return kinds
 
 
-def with_inline_code(prose: str, words: re.Pattern[str] | None) -> str:
+def _with_inline_code(prose: str, words: re.Pattern[str] | None) -> str:
     """Escape prose, and set what stands between backticks as code, with the backticks."""
     pieces = (escaped(piece, words) for piece in _INLINE_CODE.split(prose))
     return "".join(f"<code>{piece}</code>" if at % 2 else piece for at, piece in enumerate(pieces))
@@ -89,7 +147,7 @@ def _find_code(lines: list[str], *, is_rst: bool) -> Iterator[str]:
             code_indent = 0
         if not is_rst and not fence and not above.strip() and indent >= 4 and not _OWN_LINE.match(line):
             code_indent = 4
-        found = None if is_rst else FENCE.match(line)
+        found = None if is_rst else _FENCE.match(line)
         yield "code" if fence or found or code_indent else "prose"
         if found and found[1].startswith(fence):
             fence = "" if fence else found[1]
@@ -113,18 +171,8 @@ def _prose(lines: list[str], words: re.Pattern[str] | None) -> str:
                 items[-1] += f"\n{line}"
         for number, item in enumerate(items):
             apart = "" if number else ' class="apart"'
-            shown += f'<p dir="auto"{apart}>{with_inline_code(item, words)}</p>'
+            shown += f'<p dir="auto"{apart}>{_with_inline_code(item, words)}</p>'
     return shown
-
-
-def _find_rows(lines: list[str]) -> Iterator[bool]:
-    """Tell for each line whether it is a row of a table. A quote may begin in a long table, below its header."""
-    fence, is_row = "", lines[0].startswith("|") and lines[0].rstrip().endswith("|")
-    for line, below in zip(lines, [*lines[1:], ""], strict=True):
-        if (found := FENCE.match(line)) and found[1].startswith(fence):
-            fence = "" if fence else found[1]
-        is_row = not fence and "|" in line and (is_row or _is_delimiter(below))
-        yield is_row
 
 
 def _is_delimiter(line: str) -> bool:

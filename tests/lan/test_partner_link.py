@@ -16,6 +16,8 @@ from pathlib import Path
 
 import pytest
 
+from node.base.home.paths import Home
+from node.machines.upkeep.purge import own_paths
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.browser import needs_browser, open_browser
 from tests.fakes.phones import run_in
@@ -160,7 +162,14 @@ def test_one_command_gives_a_link_that_clients_trust_beside_a_phone(world: World
     first = fingerprint(client)
     vps.kill()
     vps.up()
-    until("the certificate is renewed", lambda: client.is_served() and fingerprint(client) != first, LIFE_S)
+
+    def is_renewed() -> bool:
+        try:
+            return fingerprint(client) != first
+        except OSError:  # The server restarts to take the new certificate.
+            return False
+
+    until("the certificate is renewed", is_renewed, LIFE_S)
     run_in(world.partner.namespace, lambda: use_as_partner(world, link, is_trusted=True))
     assert (world.status_of(link), world.status_of(ended)) == (200, 404)
 
@@ -174,6 +183,10 @@ def test_one_command_gives_a_link_that_clients_trust_beside_a_phone(world: World
     assert FACT.encode() not in vps.bytes_at_rest()
     assert {row["state"] for row in laptop.ask("share", "list", "--outsider")} == {"revoked"}
     assert cookie_logs_in()
+    left = {path.name for path in (vps.home / "serve").iterdir()}
+    assert left >= {"ordered.pem", "account.pem", "orders.json", "opened.json"}
+    home = Home(str(vps.home), str(vps.home), str(vps.home / "log"), one_folder=True)
+    assert vps.home / "serve" in own_paths(home), "an uninstall would leave the keys behind"
 
 
 @needs_browser

@@ -521,6 +521,10 @@ PARTS = (
             DataFile("mail/*.txt", "", REWRITE),
             DataFile("serve/address.json", "", REWRITE),
             DataFile("serve/lock", "", REWRITE),
+            DataFile("serve/ordered.pem", "", REWRITE),
+            DataFile("serve/account.pem", "", REWRITE),
+            DataFile("serve/orders.json", "checksum", RENEW, "the pause before the next order of a certificate"),
+            DataFile("serve/opened.json", "checksum", RENEW, "the order to close the server with its last project"),
         ),
     ),
 )

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Annotated
+from dataclasses import asdict, dataclass, field
+from typing import Annotated, cast
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 from node.base import replies
 from query.access.messages import EXPIRES_S_MAX, GRANTS_MAX
@@ -21,11 +21,14 @@ USES_MAX = 2 * GRANTS_MAX
 @dataclass(frozen=True, slots=True)
 class PublishRequest:
     """Opens a channel; ``action`` is ``grants``, ``index`` or ``remove``, and from revision 8 on ``accept``, ``plan``,
-    ``order`` or ``open``.
+    ``order`` or ``open``. The last two name the server's place, and whether its certificate is an authority's.
     """
 
     project: Annotated[str, Size(1, PROJECT_BYTES_MAX)]
     action: Annotated[str, Size(1, 16)]
+    host: Annotated[str, Size(0, 256)] = field(default="", metadata=LATER)
+    port: Annotated[int, Range(0, 65_535)] = field(default=0, metadata=LATER)
+    is_ordered: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,36 +92,19 @@ class HostState:
 
 
 @dataclass(frozen=True, slots=True)
-class ServerPlace:
-    """Follows ``plan``, ``order`` and ``open``; ``is_ordered`` chooses the certificate from an authority."""
-
-    host: Annotated[str, Size(0, 256)] = ""
-    port: Annotated[int, Range(0, 65_535)] = 0
-    is_ordered: bool = False
-
-
-@dataclass(frozen=True, slots=True)
 class ServerPlan:
-    """The reply to these three, with the fields of :class:`node.base.replies.machine.ServerPlan`."""
+    """The reply to ``plan``, ``order`` and ``open``; see :class:`node.base.replies.machine.ServerPlan`."""
 
     url: Annotated[str, Size(0, 512)] = ""
     host: Annotated[str, Size(0, 256)] = ""
     port: Annotated[int, Range(0, 65_535)] = 0
     authority: Annotated[str, Size(0, 4_096)] = ""
     keeps_self_signed: bool = False
-    phone_machines: Annotated[int, Range(0, 65_535)] = 0
+    has_phones: bool = False
 
     def as_reply(self, machine: str) -> replies.ServerPlan:
         """Return it as the reply of an operation."""
-        return {
-            "machine": machine,
-            "url": self.url or None,
-            "host": self.host or None,
-            "port": self.port or None,
-            "authority": self.authority or None,
-            "keeps_self_signed": self.keeps_self_signed,
-            "phone_machines": self.phone_machines,
-        }
+        return cast("replies.ServerPlan", {"machine": machine, **asdict(self)})
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,8 +129,7 @@ PUBLISHING_MESSAGES = Registry(
         374: IndexChunk,
         375: HostState,
         376: HostRefusal,
-        377: ServerPlace,
-        378: ServerPlan,
+        377: ServerPlan,
     }
 )
 """Messages on channels with purpose 262 only."""

@@ -71,9 +71,9 @@ class ServerPlan(TypedDict):
     """A machine's server for outsiders: the one that runs, or else the one that would."""
 
     machine: Annotated[str, "The machine's name."]
-    url: Annotated[str | None, "The address of the server, if it runs."]
-    host: Annotated[str | None, "The name or address that is proposed."]
-    port: Annotated[int | None, "The port that is proposed."]
-    authority: Annotated[str | None, "The ACME directory, if a certificate can be ordered."]
+    url: Annotated[str, "The address of the server; empty unless it runs."]
+    host: Annotated[str, "The name or address that is proposed, or empty."]
+    port: Annotated[int, "The port that is proposed."]
+    authority: Annotated[str, "The ACME directory; empty if no certificate can be ordered."]
     keeps_self_signed: Annotated[bool, "Active links rely on its self-signed certificate."]
-    phone_machines: Annotated[int, "Machines whose phones it forwards."]
+    has_phones: Annotated[bool, "It forwards phones."]

@@ -1,8 +1,5 @@
 """MCP messages: turns a client's line into a reply or a call of a tool, and the node's line into a result; without I/O
 or state.
-
-The revision 2026-07-28 names its version in every request; older ones begin with ``initialize``.
-``query.server.mcp.protocol`` reads the same revisions, but loads too much for a process that every session has.
 """
 
 from __future__ import annotations
@@ -12,6 +9,8 @@ from node.base.operations import protocol as control
 from node.base.system.fast_json import dumps, loads
 from node.hooks.mcp.tools import INSTRUCTIONS, SERVER, TOOLS
 from node.hooks.protocol import CALLER_SANDBOX, CALLER_SESSION
+from query.server.mcp import envelope
+from query.server.mcp.envelope import INVALID_PARAMS, INVALID_REQUEST, META, REVISIONS, error, is_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,23 +18,11 @@ if TYPE_CHECKING:
     from typing import Any
 
     from node.hooks.mcp.tools import Tool
+    from query.server.mcp.envelope import Json
 
-    Json = dict[str, Any]
-
-REVISIONS = ("2026-07-28", "2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05")
 MESSAGE_BYTES_MAX = 1 << 20
 """Bytes of a client's message; a longer one gets an error."""
-NAME_CHARS_MAX = 128
-"""Characters of a request's id and of a session's id; a longer one is invalid."""
-PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS, UNSUPPORTED_VERSION = (
-    -32700,
-    -32600,
-    -32601,
-    -32602,
-    -32022,
-)
 
-_META = "io.modelcontextprotocol/"
 _SERVER = {"name": SERVER, "version": VERSION}
 _TYPES = {"string": (str,), "integer": (int,), "number": (int, float), "boolean": (bool,), "array": (list,)}
 _CACHED = {"ttlMs": 0, "cacheScope": "private"}
@@ -50,9 +37,7 @@ class Request:
 
     def reply(self, result: Json) -> Json:
         """Build the reply with a result."""
-        if self.is_current:
-            result = {"resultType": "complete", **result, "_meta": {f"{_META}serverInfo": _SERVER}}
-        return {"jsonrpc": "2.0", "id": self.id, "result": result}
+        return envelope.result(self.id, result, _SERVER, is_current=self.is_current)
 
     def tool_reply(self, text: str, *, is_error: bool) -> Json:
         """Build the reply to a tool call."""
@@ -80,23 +65,6 @@ class Cancellation:
         self.id = number
 
 
-def error(number: int | str | None, code: int, message: str, data: object = None) -> Json:
-    """Build an error of JSON-RPC."""
-    return {
-        "jsonrpc": "2.0",
-        "id": number,
-        "error": {"code": code, "message": message, **({"data": data} if data else {})},
-    }
-
-
-def _is_name(value: object) -> bool:
-    return isinstance(value, str) and len(value) <= NAME_CHARS_MAX and value.isprintable()
-
-
-def _is_id(value: object) -> bool:
-    return _is_name(value) or (type(value) is int and abs(value) < 1 << 64)
-
-
 def parse_message_untrusted(
     line: bytes, instructions: str = INSTRUCTIONS, tools: Mapping[str, Tool] = TOOLS, *, is_off: bool = False
 ) -> Json | ToolCall | Cancellation | None:
@@ -115,35 +83,26 @@ def parse_message_untrusted(
     try:
         message = loads(line)
     except ValueError:
-        return error(None, PARSE_ERROR, "the message is not JSON")
+        return error(None, envelope.PARSE_ERROR, "the message is not JSON")
     if not isinstance(message, dict):
-        return error(None, INVALID_REQUEST, "a message must be one JSON object; batches are not supported")
-    method, number = message.get("method"), message["id"] if _is_id(message.get("id")) else None
-    params = {} if message.get("params") is None else message["params"]
-    if method is None and ("result" in message or "error" in message):
-        return None
-    if message.get("jsonrpc") != "2.0" or not isinstance(method, str):
-        return error(number, INVALID_REQUEST, 'a message needs "jsonrpc": "2.0" and a method')
-    if "id" not in message:
-        cancels = method == "notifications/cancelled" and isinstance(params, dict) and _is_id(params.get("requestId"))
-        return Cancellation(params["requestId"]) if cancels else None
-    if number is None:
-        return error(
-            None, INVALID_REQUEST, f"an id must be a whole number or a text of at most {NAME_CHARS_MAX} characters"
-        )
-    if not isinstance(params, dict):
-        return error(number, INVALID_PARAMS, "params must be an object")
-    return _answer(number, method, params, instructions, tools, is_off=is_off)
+        return error(None, INVALID_REQUEST, envelope.NO_BATCHES)
+    request = envelope.read_request(message)
+    if isinstance(request, tuple):
+        return _answer(*request, instructions, tools, is_off=is_off)
+    params = message.get("params")
+    if request is None and message.get("method") == "notifications/cancelled" and isinstance(params, dict):
+        return Cancellation(params["requestId"]) if envelope.is_id(params.get("requestId")) else None
+    return request
 
 
 def _answer(
     number: int | str, method: str, params: Json, instructions: str, tools: Mapping[str, Tool], *, is_off: bool
 ) -> Json | ToolCall:
     meta = params["_meta"] if isinstance(params.get("_meta"), dict) else {}
-    revision = meta.get(f"{_META}protocolVersion", REVISIONS[0 if method == "server/discover" else 1])
+    revision = meta.get(f"{META}protocolVersion", REVISIONS[0 if method == "server/discover" else 1])
     if revision not in REVISIONS:
-        named = {"supported": REVISIONS, "requested": revision if _is_name(revision) else ""}
-        return error(number, UNSUPPORTED_VERSION, "Unsupported protocol version", named)
+        named = {"supported": REVISIONS, "requested": revision if is_name(revision) else ""}
+        return error(number, envelope.UNSUPPORTED_VERSION, "Unsupported protocol version", named)
     request = Request(number, is_current=revision == REVISIONS[0])
     about = {"capabilities": {"tools": {}}, **({} if is_off else {"instructions": instructions})}
     cached = _CACHED if request.is_current else {}
@@ -162,7 +121,9 @@ def _answer(
         )
     if method == "server/discover":
         return request.reply({"supportedVersions": REVISIONS, **about, **cached})
-    return request.reply({}) if method == "ping" else error(number, METHOD_NOT_FOUND, "there is no such method")
+    if method == "ping":
+        return request.reply({})
+    return error(number, envelope.METHOD_NOT_FOUND, "there is no such method")
 
 
 def _call(request: Request, tools: Mapping[str, Tool], name: object, given: object, meta: Json) -> Json | ToolCall:
@@ -184,7 +145,7 @@ def _call(request: Request, tools: Mapping[str, Tool], name: object, given: obje
         CALLER_SESSION: meta.get("threadId"),
         CALLER_SANDBOX: turn.get("sandbox_mode") if isinstance(turn, dict) else None,
     }
-    arguments = tool.operation_arguments(given) | {name: value for name, value in stated.items() if _is_name(value)}
+    arguments = tool.operation_arguments(given) | {name: value for name, value in stated.items() if is_name(value)}
     line = dumps({"v": control.VERSION, "verb": tool.operation, "args": arguments}).encode()
     if len(line) > control.REQUEST_BYTES_MAX:
         return request.failure("the arguments are too long", "Put the text into a file, and name that.")

@@ -16,16 +16,15 @@ from node.base.operations.protocol import VERSION, peer_of
 from node.base.system.fast_json import dumps, loads
 from node.base.system.optional_calls import open_pidfd
 from node.hooks.mcp.protocol import (
-    INVALID_REQUEST,
     MESSAGE_BYTES_MAX,
     Cancellation,
     Request,
     ToolCall,
-    error,
     parse_answer_untrusted,
     parse_message_untrusted,
 )
 from node.hooks.mcp.tools import INSTRUCTIONS, TOOLS
+from query.server.mcp.envelope import INVALID_REQUEST, error
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -97,7 +97,6 @@ class AcmeClient:
             raise self._failure(
                 f"could not check the address: {details[0] if details else 'it gave no reason'}",
                 "open TCP port 80 in the relay's firewall; a name must point to the relay",
-                "unchecked",
             )
 
     @contextmanager
@@ -126,10 +125,10 @@ class AcmeClient:
     def _note_wait(self, response: Any, **_: object) -> None:
         self.wait_ms = retry_after_ms_untrusted(response.headers.get("Retry-After", ""), read_clock().wall_ms)
 
-    def _failure(self, what: str, hint: str = "see: hivemesh help phone", reason: str = "certificate") -> Refused:
+    def _failure(self, what: str, hint: str = "see: hivemesh help phone") -> Refused:
         plain = "".join(char if char.isprintable() else " " for char in what[:DETAIL_CHARS_MAX])
         message = f"the certificate authority {urlsplit(self._url).hostname} {plain}"
-        return Refused(message, reason=reason, hint=hint)
+        return Refused(message, reason="certificate", hint=hint)
 
 
 def _new_order(acme: client.ClientV2, key: bytes, host: str) -> Any:

@@ -97,16 +97,6 @@ class Certificate:
     is_trusted: bool
 
 
-def stamp_of(*paths: str) -> tuple[object, ...]:
-    """Return a value that changes when one of some files is written or replaced."""
-    stamp: list[object] = list(paths)
-    for path in paths:
-        with suppress(OSError):
-            status = os.stat(os.path.expanduser(path))
-            stamp.append((status.st_ino, status.st_ctime_ns, status.st_size))
-    return tuple(stamp)
-
-
 def load_certificate(certificate_file: str, key_file: str) -> Certificate:
     """Read a certificate and its key, which may stand in the same file; this blocks.
 

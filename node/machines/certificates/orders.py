@@ -9,42 +9,33 @@ from dataclasses import asdict, replace
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
 import msgspec
 import trio
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from mesh.base.clock import read_clock, rfc3339
-from mesh.base.errors import OurFault, Refused, write_fault
+from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import require_own_files
-from node.base.system.disk import replace_file
 from node.base.system.files import read_plain
 from node.machines.certificates.certificate import FILE_BYTES_MAX, Certificate, claims_untrusted, load_certificate
-from node.machines.certificates.renewal import ADVICE_MS, MINUTE_MS, Attempts, renewal_ms
+from node.machines.certificates.renewal import ADVICE_MS, MINUTE_MS, Attempts, Subject, renewal_ms
+from query.server.address import replace_file
 
+LOOK_S = 60.0
+"""Longest time between two looks at the clock, which jumps after a sleep."""
 REQUEST_BYTES_MAX = 8_192
 REQUEST_S = 10.0
 """Size and time within which the authority's request for a challenge must arrive."""
 
 Answer = Callable[[trio.SocketStream, str], Awaitable[None]]
+"""Serves one connection, given the IP address from which it comes."""
 ChallengePort = Callable[[Answer], AbstractAsyncContextManager[object]]
 """Keeps the host's port 80 open for the time of a block, and has each connection answered."""
 
 _log = logging.getLogger(__name__)
-
-
-class Subject(Protocol):
-    """What a certificate is ordered for."""
-
-    @property
-    def host(self) -> str:
-        """A name or an IP address."""
-
-    @property
-    def authority(self) -> str:
-        """URL of the ACME directory."""
 
 
 async def answer_challenge(answers: Mapping[bytes, bytes], stream: trio.abc.Stream, _: str) -> None:
@@ -73,18 +64,12 @@ async def _import_client() -> Any:
         ) from None
 
 
-def _write(path: Path, content: bytes) -> None:
-    try:
-        replace_file(path, content, durable=True)
-    except OSError as error:
-        raise write_fault(path, error, hint="check the disk") from None
-
-
 class Certificates:
     """The certificate in a file, and the account beside it. Making it blocks.
 
     Attributes:
         current: The stored certificate, which may have expired.
+        fault: Why the last order failed.
     """
 
     def __init__(self, file: Path) -> None:
@@ -94,6 +79,7 @@ class Certificates:
         )
         self._advised_ms: int | None = None
         self._advice_due_ms = 0
+        self.fault: MeshError | None = None
         self.current: Certificate | None = None
         with suppress(Refused):
             self.current = load_certificate(str(self._file), "")
@@ -127,11 +113,19 @@ class Certificates:
             _log.info("no advice on renewal: %s", error.message)
         self._advice_due_ms = now_ms + max(client.wait_ms or ADVICE_MS, MINUTE_MS)
 
-    async def renewal_in_s(self, subject: Subject) -> float:
-        """Return the seconds until the node may renew unasked, with the authority's advice and the pauses."""
-        await self.read_advice(subject)
-        attempts = self.attempts(subject)
-        return (max(self.due_ms(subject), attempts.retry_ms, attempts.blocked_ms) - read_clock().wall_ms) / 1000
+    async def renew_if_due(self, subject: Subject, open_port: ChallengePort) -> float:
+        """Renew by the authority's advice and the pauses; returns the seconds until the next look."""
+        try:
+            await self.read_advice(subject)
+            attempts = self.attempts(subject)
+            left_ms = max(self.due_ms(subject), attempts.retry_ms, attempts.blocked_ms) - read_clock().wall_ms
+            if left_ms > 0:
+                return min(left_ms / 1000, LOOK_S)
+            await self.order(subject, open_port)
+        except MeshError as error:
+            self.fault = error
+            return LOOK_S
+        return 0
 
     async def order(self, subject: Subject, open_port: ChallengePort) -> None:
         """Get a new certificate; the old one stays after an error. The caller makes one order at a time.
@@ -159,9 +153,10 @@ class Certificates:
                     raise _blocked(attempts) from None
                 raise
         with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(_write, self._file, pem)
+            await trio.to_thread.run_sync(replace_file, self._file, pem)
             self.current = await trio.to_thread.run_sync(load_certificate, str(self._file), "")
             now_ms = read_clock().wall_ms
+            self.fault = None
             self._advised_ms, self._advice_due_ms = None, now_ms + ADVICE_MS
             await self._attempts.save(attempts.succeeded(now_ms, claims.until_ms - claims.from_ms))
 
@@ -170,7 +165,7 @@ class Certificates:
         try:
             load_pem_private_key(key, None)
         except (ValueError, TypeError):
-            _write(self._account_file, key := new_key)
+            replace_file(self._account_file, key := new_key)
         return key
 
 

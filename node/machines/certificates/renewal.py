@@ -12,6 +12,14 @@ ADVICE_MS = 6 * HOUR_MS
 
 
 @dataclass(frozen=True, slots=True)
+class Subject:
+    """The public name or IP address for which a certificate is ordered, and the URL of the ACME directory."""
+
+    host: str
+    authority: str
+
+
+@dataclass(frozen=True, slots=True)
 class Attempts:
     """The orders for one host at one authority. They are stored, so that a restart does not shorten a pause.
 

@@ -24,6 +24,14 @@ def parse_host(text: str, example: str = "--host phone.example.org") -> str:
     )
 
 
+def is_public_host(host: str) -> bool:
+    """Return whether an authority could check a name or an IP address."""
+    try:
+        return ip_address(host.strip("[]")).is_global
+    except ValueError:
+        return "." in host and not host.endswith((".local", ".lan", ".internal", ".home.arpa"))
+
+
 def describe_order(machine: str, directory_url: str) -> str:
     """Say what the authority learns, and what the person accepts."""
     authority, terms = urlsplit(directory_url).hostname or "", ""

@@ -23,6 +23,7 @@ from node.base.peers.asking import ask_all, open_channel
 from node.base.peers.member_changes import PRESENCES_CAME
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_INVITES
+from node.machines.certificates.wording import is_public_host
 from node.machines.reachability import STATED_BYTES_MAX
 
 ASKED_MAX = 4
@@ -150,8 +151,5 @@ def _parse(address: str) -> Address | None:
 
 def is_public(address: str) -> bool:
     """Return whether an address fits into an invite and has the same meaning in every network."""
-    if (found := _parse(address)) is None:
-        return False
-    if found.ip is not None:
-        return found.ip.is_global
-    return "." in found.host and not found.host.endswith((".local", ".lan", ".internal", ".home.arpa"))
+    found = _parse(address)
+    return found is not None and is_public_host(found.host)

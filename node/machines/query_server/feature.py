@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
-
-import trio
+from typing import Any
 
 from mesh.base.clock import read_clock
 from mesh.base.names import base32
+from mesh.base.printable import first_few
 from mesh.discovery.interfaces import read_addresses
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
+from node.base.operations.operation import Operation
 from node.base.operations.server import OperationHandler
 from node.base.supervisor import Supervisor
+from node.base.system.build import IS_TRIAL
 from node.machines.mesh import MESH
 from node.machines.query_server.dead_links import known_url, lost_address, may_answer
+from node.machines.query_server.places import ordered_file, ordered_host
 from node.machines.query_server.process import NAME, ServerProcess
 from query.access.grants import GrantRow
 from query.server.address import is_served, read_address, read_former
@@ -26,23 +30,11 @@ NAMED_MAX = 3
 """Projects or links that a warning names."""
 
 
-@dataclass(frozen=True, slots=True)
-class QueryServer:
-    """The server's process, and the turn at port 80, which its orders of certificates share with those for phones."""
-
-    process: ServerProcess
-    challenge_turn: trio.Lock = field(default_factory=trio.Lock)
-
-
 def grants_to_serve(node: Node) -> list[GrantRow]:
     """Return the grants for which outsiders need a server on this machine."""
     register = node.get(MESH).grants
     published = {name for name, one in register.publications().items() if one.state == "published"}
     return [row for row in register.active(read_clock()) if row.project not in published]
-
-
-def _some(names: list[str]) -> str:
-    return ", ".join(names[:NAMED_MAX]) + ", ..." * (len(names) > NAMED_MAX)
 
 
 def _dead_links(node: Node) -> list[str]:
@@ -69,8 +61,8 @@ def _dead_links(node: Node) -> list[str]:
     if not dead:
         return []
     return [
-        f"outsiders' earlier links are dead ({_some(dead)}), because the server has moved to {recorded.url}; "
-        "their tokens still work there; for a new link: hivemesh share rotate GRANT"
+        f"outsiders' earlier links are dead ({first_few(dead, NAMED_MAX)}), because the server has moved to "
+        f"{recorded.url}; their tokens still work there; for a new link: hivemesh share rotate GRANT"
     ]
 
 
@@ -84,7 +76,7 @@ def _warnings(node: Node, server: ServerProcess) -> list[str]:
     if not projects or is_served(node.home.grants_db.parent):
         return []
     return [
-        f"{NAME} is not running, but grants for {_some(projects)} are active; "
+        f"{NAME} is not running, but grants for {first_few(projects, NAMED_MAX)} are active; "
         "to fix it: hivemesh config set query.serve 0.0.0.0:8787"
     ]
 
@@ -104,12 +96,23 @@ async def _set_and_wait(node: Node, server: ServerProcess, change: OperationHand
     return found
 
 
-def _open(node: Node, nursery: Supervisor) -> QueryServer:
+def _open(node: Node, nursery: Supervisor) -> ServerProcess:
     server = ServerProcess(node.home, node.live)
     node.warnings.append(partial(_warnings, node, server))
     node.wrap("config.set", partial(_set_and_wait, node, server))
     nursery.keep_running(NAME, server.run)
-    return QueryServer(server)
+    return server
 
 
-QUERY_SERVER: Feature[QueryServer] = Feature(NAME, _open)
+def _resume_renewal(node: Node, nursery: Supervisor) -> None:
+    if not IS_TRIAL and (ordered_file(node.home).exists() or ordered_host(node.home, node.live.current)):
+        node.load_soon(SERVER_SETUP)
+
+
+QUERY_SERVER: Feature[ServerProcess] = Feature(NAME, _open)
+SERVER_SETUP: Feature[Any] = Feature(
+    "the certificate for outsiders",
+    "node.machines.query_server.setup:ServerSetup",
+    operations=(Operation(replies.QUERY_SERVER, "prepare_here", agents="refused", command="share add --outsider"),),
+    prepare=_resume_renewal,
+)

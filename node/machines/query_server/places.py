@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from ipaddress import ip_address
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -14,31 +14,18 @@ from query.server.address import FOLDER
 
 PORTS = range(8787, 8797)
 """Ports of which the first free one is proposed."""
-SHARED_HOST_REVISION = 8
-"""First revision whose members refuse a phone's cookie on a host that also serves outsiders."""
+SETUP_REVISION = 8
+"""First revision that starts its server for a source, and refuses a phone's cookie on a host that serves outsiders."""
 
 
 def free_port() -> int:
     """Return the port to propose."""
-    return next(filter(_is_free, PORTS), PORTS[0])
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
+    for port in PORTS:
+        with socket.socket() as probe, suppress(OSError):
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(("", port))
-        except OSError:
-            return False
-    return True
-
-
-def is_public_host(host: str) -> bool:
-    """Return whether an authority could check a name or an IP address."""
-    try:
-        return ip_address(host.strip("[]")).is_global
-    except ValueError:
-        return "." in host and not host.endswith((".local", ".lan", ".internal", ".home.arpa"))
+            return port
+    return PORTS[0]
 
 
 def in_url(host: str) -> str:
@@ -71,8 +58,7 @@ def cure(reason: str, machine: str) -> str:
     return {
         "port_privileged": f"{web_server_hint(machine, 80)}; otherwise, {allow_port_hint(80)}",
         "port_taken": web_server_hint(machine, 80),
-        "unchecked": f"open TCP port 80 in the firewall of {machine}; a name must point to it",
-        "certificate": "try again later",
+        "certificate": f"open TCP port 80 in the firewall of {machine} and point any name to it, or try again later",
         "authority": f"on {machine}, run there: hivemesh config unset phone.acme_directory",
         "old_phones": "update the machine of these phones first: hivemesh update MACHINE",
         "server": f"on {machine}, see there: hivemesh status",

@@ -78,12 +78,14 @@ class ServerProcess:
 
     Attributes:
         failure: A warning with the cause, from an end of the server until it accepts questions again.
+        challenge_turn: The turn at port 80, which the orders of its certificate share with those for phones.
     """
 
     def __init__(self, home: Home, live: LiveSettings) -> None:
         self._home, self._live = home, live
         self._reloaded = Wakeup()
         self.failure: str | None = None
+        self.challenge_turn = trio.Lock()
         self._tried: list[str] = []
         live.on_reload(self._reloaded.set)
 

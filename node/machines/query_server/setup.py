@@ -10,7 +10,6 @@ import math
 import socket
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
 from functools import partial
 from urllib.parse import urlsplit
 
@@ -18,7 +17,7 @@ import msgspec
 import trio
 
 from mesh.base.clock import read_clock, rfc3339
-from mesh.base.errors import MeshError, Refused, write_fault
+from mesh.base.errors import MeshError, Refused, explained, mesh_error_in
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.base import replies
@@ -28,33 +27,19 @@ from node.base.messages.publishing import ServerPlan
 from node.base.operations.call import Call
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
+from node.base.system.disk import make_folders
 from node.base.wakeup import Wakeup
 from node.machines.certificates.orders import Answer, Certificates
+from node.machines.certificates.renewal import Subject
 from node.machines.certificates.wording import parse_host
 from node.machines.mesh import MESH
+from node.machines.query_server import places
 from node.machines.query_server.feature import QUERY_SERVER, grants_to_serve
-from node.machines.query_server.places import (
-    SHARED_HOST_REVISION,
-    cure,
-    free_port,
-    in_url,
-    ordered_file,
-    ordered_host,
-    stated_host,
-)
 from query.server.address import is_served, read_address
 
-LOOK_S = 60.0
-"""Longest time between two looks at the clock, which jumps after a sleep."""
 CHALLENGES_MAX = 32
-"""Connections to the port for the authority's check; further ones wait."""
+"""Connections to the port for the authority's check; further ones are closed."""
 _PORT_REFUSALS: dict[int | None, str] = {errno.EADDRINUSE: "port_taken", errno.EACCES: "port_privileged"}
-
-
-@dataclass(frozen=True, slots=True)
-class _Subject:
-    host: str
-    authority: str
 
 
 class _Opened(msgspec.Struct):
@@ -70,7 +55,7 @@ class ServerSetup:
     def __init__(self, node: Node, nursery: Supervisor) -> None:
         self._node = node
         self._server = node.get(QUERY_SERVER)
-        self._file = ordered_file(node.home)
+        self._file = places.ordered_file(node.home)
         self._certificates = Certificates(self._file)
         self._opened = StateFile[_Opened | None](
             str(self._file.with_name("opened.json")), None, partial(msgspec.convert, type=_Opened), msgspec.to_builtins
@@ -78,7 +63,6 @@ class ServerSetup:
         self._ordering = trio.Lock()
         self._changing = trio.Lock()
         self._reloaded = Wakeup()
-        self._fault = ""
         node.live.on_reload(self._reloaded.set)
         node.warnings.append(self._warnings)
         nursery.keep_running("the certificate for outsiders", self._run_renewal)
@@ -90,14 +74,18 @@ class ServerSetup:
             try:
                 await self.order(host)
             except Refused as error:
-                error.hint = cure(error.reason, self._node.replica.me.name) or error.hint
-                raise
+                raise self._with_cure(error) from None
         return plan.as_reply(self._node.replica.me.name)
+
+    def _with_cure(self, error: MeshError) -> MeshError:
+        if isinstance(error, Refused):
+            error.hint = places.cure(error.reason, self._node.replica.me.name) or error.hint
+        return error
 
     async def plan(self) -> ServerPlan:
         """Describe the server that runs, or else the one that would; raises ``Refused`` if it is on, but fails."""
         settings = self._node.live.current
-        if settings.query_serve is not None and (failure := await self._server.process.wait_started()):
+        if settings.query_serve is not None and (failure := await self._server.wait_started()):
             raise Refused(failure.partition("; to fix it")[0], reason="server")
         recorded = read_address(self._node.home.grants_db.parent)
         if recorded and is_served(self._node.home.grants_db.parent):
@@ -107,11 +95,11 @@ class ServerSetup:
         earlier = urlsplit(in_links.url if in_links else "")
         has_own = settings.query_certificate not in ("", str(self._file))
         return ServerPlan(
-            host=earlier.hostname or stated_host(settings),
-            port=earlier.port or free_port(),
+            host=earlier.hostname or places.stated_host(settings),
+            port=earlier.port or places.free_port(),
             authority="" if keeps or has_own else settings.phone_acme_directory,
             keeps_self_signed=keeps,
-            phone_machines=len(self._phone_machines()),
+            has_phones=bool(self._phone_machines()),
         )
 
     def _phone_machines(self) -> list[Member]:
@@ -123,77 +111,58 @@ class ServerSetup:
 
     async def order(self, host: str) -> None:
         """Have a valid certificate for a host; a stored one is used again, because the authority limits orders."""
-        subject = _Subject(parse_host(host, "docs.example.org"), (await self.plan()).authority)
+        subject = Subject(parse_host(host, "docs.example.org"), (await self.plan()).authority)
         if not subject.authority:
             raise Refused("the server keeps its present certificate", reason="kept")
         if not subject.authority.startswith("https://"):
             raise Refused("phone.acme_directory must begin with https://", reason="authority")
         for member in self._phone_machines():
-            if (member.revision or 0) < SHARED_HOST_REVISION:
+            if (member.revision or 0) < places.SETUP_REVISION:
                 raise Refused(f"the server could take over a login of {member.name}'s phones", reason="old_phones")
-        self._make_folder()
         async with self._ordering:
             attempts = self._certificates.attempts(subject)
-            if read_clock().wall_ms < attempts.blocked_ms:
-                raise Refused(f"until {rfc3339(attempts.blocked_ms)}, {attempts.error}", reason="certificate")
             is_stored = attempts.retry_ms > 0 and not attempts.failures  # Else another authority may have issued it.
             if not is_stored or read_clock().wall_ms >= self._certificates.due_ms(subject):
                 await self._certificates.order(subject, self._open_challenge_port)
 
-    def _make_folder(self) -> None:
-        try:
-            self._file.parent.mkdir(mode=0o700, exist_ok=True)
-        except OSError as error:
-            raise write_fault(self._file.parent, error) from None
-
     @asynccontextmanager
     async def _open_challenge_port(self, answer: Answer) -> AsyncIterator[None]:
         port = self._node.live.current.phone_challenge_port
-        slots = trio.Semaphore(CHALLENGES_MAX)
+        slots = trio.CapacityLimiter(CHALLENGES_MAX)
 
         async def serve(stream: trio.SocketStream) -> None:
-            async with stream:
+            with suppress(trio.WouldBlock):
+                slots.acquire_nowait()
                 await answer(stream, "")
-            slots.release()
+                slots.release()
 
-        async def accept(listener: trio.SocketListener) -> None:
-            with suppress(OSError):  # The authority then reports that it could not connect.
-                while True:
-                    await slots.acquire()
-                    nursery.start_soon(serve, await listener.accept())
-
-        failure = None
-        async with self._server.challenge_turn, _listen(port) as listener, trio.open_nursery() as nursery:
-            nursery.start_soon(accept, listener)
-            try:
+        try:
+            async with self._server.challenge_turn, _listen(port) as listener, trio.open_nursery() as nursery:
+                nursery.start_soon(trio.serve_listeners, serve, [listener])
                 yield
-            except MeshError as error:  # Raised outside the nursery, which would wrap it in a group.
-                failure = error
-            nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
+                nursery.cancel_scope.cancel()
+        except BaseExceptionGroup as group:
+            raise mesh_error_in(group) or group from None
 
     async def open(self, host: str, port: int, *, is_ordered: bool) -> None:
         """Start the server, unless one runs. If it fails, the settings are as before."""
         host = parse_host(host, "docs.example.org")
         async with self._changing:
-            plan = await self.plan()
-            if plan.url:
+            if (await self.plan()).url:
                 return
             before = self._settings()
             after = before | {"query.serve": f"{'[::]' if ':' in host else '0.0.0.0'}:{port}"}
-            after |= {"query.host": in_url(host), "query.tls": "on"}
-            if is_ordered and not (plan.authority and self._certificates.until_ms(_Subject(host, ""))):
-                raise Refused(f"it has no certificate for {host}", reason="kept")
+            after |= {"query.host": places.in_url(host), "query.tls": "on"}
             if is_ordered:
+                await self.order(host)  # Its checks also hold for a certificate that is stored already.
                 after |= {"query.certificate": str(self._file), "query.key": ""}
             elif before["query.certificate"] == str(self._file):
                 after["query.certificate"] = ""
-            self._make_folder()
+            await trio.to_thread.run_sync(make_folders, self._file.parent)
             await self._opened.save(_Opened(before, after))
             with trio.CancelScope(shield=True):
                 await self._store(after)
-                failure = await self._server.process.wait_started()
+                failure = await self._server.wait_started()
                 if not is_served(self._node.home.grants_db.parent):
                     await self._store(before)
                     raise Refused((failure or "the server did not start").partition("; to fix it")[0], reason="start")
@@ -226,10 +195,10 @@ class ServerSetup:
         changed = [key for key in keys if values[key] != present[key]]
         await self._node.live.edit(lambda: [set_setting(self._node.home, key, values[key]) for key in changed])
 
-    def _in_use(self) -> _Subject | None:
+    def _in_use(self) -> Subject | None:
         settings = self._node.live.current
-        host = ordered_host(self._node.home, settings)
-        return _Subject(host, settings.phone_acme_directory) if host else None
+        host = places.ordered_host(self._node.home, settings)
+        return Subject(host, settings.phone_acme_directory) if host else None
 
     async def _run_renewal(self) -> None:
         while True:
@@ -237,22 +206,9 @@ class ServerSetup:
             async with self._ordering:
                 # A name that was only typed into the settings has nobody's yes to being published.
                 if (subject := self._in_use()) and self._certificates.until_ms(subject):
-                    wait_s = await self._renew_if_due(subject)
+                    wait_s = await self._certificates.renew_if_due(subject, self._open_challenge_port)
+                    self._server.look_again()
             await self._reloaded.wait(wait_s)
-
-    async def _renew_if_due(self, subject: _Subject) -> float:
-        """Return the seconds until the next look."""
-        try:
-            if (left_s := await self._certificates.renewal_in_s(subject)) > 0:
-                return min(left_s, LOOK_S)
-            await self._certificates.order(subject, self._open_challenge_port)
-        except MeshError as error:
-            hint = cure(error.reason, self._node.replica.me.name) if isinstance(error, Refused) else ""
-            self._fault = f"{error.message}; {hint or error.hint}"
-            return LOOK_S
-        self._fault = ""
-        self._server.process.look_again()
-        return 0
 
     def _warnings(self) -> list[str]:
         if (subject := self._in_use()) is None:
@@ -263,7 +219,8 @@ class ServerSetup:
                 f"the server for outsiders has no certificate for {subject.host}; to get one: "
                 "hivemesh config set query.serve off, and then add a share again"
             ]
-        if why := self._fault or self._certificates.attempts(subject).error:
+        fault = self._certificates.fault
+        if why := explained(self._with_cure(fault)) if fault else self._certificates.attempts(subject).error:
             return [f"the certificate for outsiders is valid until {rfc3339(until_ms)}, and was not renewed: {why}"]
         return []
 

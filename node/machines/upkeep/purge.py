@@ -62,8 +62,8 @@ _FOLDERS_OF_NODE = {
     "tasks": FOLDER_PATTERN,
     "clusters": rf"probe-[0-9a-f]{{8}}|{FOLDER_PATTERN}",
     "tokens": r"tokens\.json\.new|anchor-[0-9a-f]{16}",
-    "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
-    "phone": r"(account|relay|certificate|key)\.pem(\.\d+)?",
+    "serve": r"\.?(address\.json|(certificate|key|ordered|account)\.pem)(\.\d+(\.new)?)?",
+    "phone": r"\.?(account|relay|certificate|key)\.pem(\.\d+(\.new)?)?",
     "repos": r"[a-z2-7]{26}",
     "checkouts": r"tree-[0-9a-f]{32}|git-[0-9a-f]{16}",
     "checkpoints": NAME_PATTERN,
@@ -88,7 +88,7 @@ def own_paths(home: Home) -> list[Path]:
     if not of_node and not os.path.exists(f"{home.gate_dir}/rules.json"):
         return []
     paths = _matching(home.config_dir, rf"{_declared('config')}|config\.toml\.\d+\.part")
-    paths += _matching(home.mark_file.parent, rf"{_declared('state')}|hivemesh\.(mark\.\d+|revoked\.part)")
+    paths += _matching(home.mark_file.parent, rf"{_declared('state')}|\.?hivemesh\.(mark|revoked)\.(\d+(\.new)?|part)")
     paths += _matching(home.log_dir, r"node\.log(\.\d+)?|stderr\.log|stacks\.log")
     paths += _matching(home.data_dir, f"{_declared('data')}|{_OF_INIT}|{_OF_NODE}" if of_node else _OF_INIT)
     for name, pattern in (_FOLDERS_OF_INIT | _FOLDERS_OF_NODE if of_node else _FOLDERS_OF_INIT).items():

@@ -7,6 +7,7 @@ from __future__ import annotations
 import errno
 import logging
 import math
+import os
 import socket
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -21,9 +22,10 @@ from node.base.config.settings import Settings
 from node.base.supervisor import Supervisor
 from node.base.system.port_owner import port_taken
 from node.base.wakeup import Wakeup
-from node.machines.certificates.certificate import RENEW, Certificate, load_certificate, stamp_of
+from node.machines.certificates.certificate import RENEW, Certificate, load_certificate
 from node.web.phone_access.choose_address import Place, choose_interface, choose_place
 from node.web.phone_access.interfaces import Interface, read_interfaces
+from query.search.stale import file_states
 
 LOOK_S = 3.0
 """Seconds between two looks at the interfaces and the certificate's files, while a device, link or code exists."""
@@ -221,7 +223,7 @@ class OuterListener:
         files = settings.phone_certificate, settings.phone_key
         if not files[0]:
             return None, ""
-        stamp, self._renewal_fault = stamp_of(*files), ""
+        stamp, self._renewal_fault = (*files, file_states(map(os.path.expanduser, files))), ""
         if self._loaded is None or self._loaded[0] != stamp:
             try:
                 self._loaded = stamp, await trio.to_thread.run_sync(load_certificate, *files)

@@ -137,7 +137,7 @@ class Setup:
         if not authority.startswith("https://"):
             hint = "for Let's Encrypt: hivemesh config unset phone.acme_directory"
             raise Usage("phone.acme_directory must begin with https://", hint=hint)
-        return RelayWay(base32(relay.node), parse_host(call.optional_text("host") or self._host_of(relay)), authority)
+        return RelayWay(parse_host(call.optional_text("host") or self._host_of(relay)), authority, base32(relay.node))
 
     def _host_of(self, relay: Member) -> str:
         before = self.tunnel.saved.state

@@ -8,6 +8,7 @@ from ipaddress import IPv4Network, ip_interface
 
 from mesh.base.errors import Refused
 from mesh.discovery.interfaces import LocalAddress, is_bridge
+from node.machines.certificates.renewal import Subject
 from node.machines.certificates.wording import describe_order
 
 _PRIVATE = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
@@ -15,19 +16,10 @@ _TUNNELS = ("utun", "tun", "tap", "wg", "ppp", "ipsec", "zt")
 
 
 @dataclass(frozen=True, slots=True)
-class RelayWay:
-    """Through a relay.
-
-    Attributes:
-        relay: The id of that machine.
-        host: Its public name or IP address.
-        authority: URL of the ACME directory.
-        port: The public port; 0 until the relay has chosen one.
-    """
+class RelayWay(Subject):
+    """Through the relay with the id ``relay``; the public port is 0 until that has chosen one."""
 
     relay: str
-    host: str
-    authority: str
     port: int = 0
 
     def has_address_of(self, other: RelayWay) -> bool:

@@ -7,7 +7,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from query.access.grants import Permit
-from query.server.mcp.protocol import INVALID_REQUEST, Reply, Request, describe, error, parse_untrusted
+from query.server.mcp.envelope import INVALID_REQUEST
+from query.server.mcp.protocol import Reply, Request, describe, error, parse_untrusted
 from query.server.mcp.tools import OPERATION_BYTES_MAX, failure
 from query.server.refusals import RefusalLog
 from query.server.service import Answered, Client, InvalidQuestion, NotFound, QueryService, TryLater

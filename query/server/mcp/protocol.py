@@ -13,26 +13,19 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from query.search.question import BadQuestion
+from query.server.mcp import envelope
+from query.server.mcp.envelope import INVALID_PARAMS, INVALID_REQUEST, META, REVISIONS, is_name
 from query.server.mcp.tools import NOTICE, TOOLS, Tool, definitions
 from query.server.routes import parse_json_untrusted
 
-VERSION = "2026-07-28"
-HANDSHAKE_VERSIONS = ("2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05")
+VERSION = REVISIONS[0]
+HANDSHAKE_VERSIONS = REVISIONS[1:]
 MESSAGE_BYTES_MAX = 16 << 10
 """Bytes of a message from a client; a longer one gets an error."""
-NAME_CHARS_MAX = 128
-"""Characters of a request's id, method or version; a longer one gets an error."""
 LIST_TTL_MS = 300_000
 """Time that a client may keep the list of tools, in milliseconds."""
-
-PARSE_ERROR = -32700
-INVALID_REQUEST = -32600
-METHOD_NOT_FOUND = -32601
-INVALID_PARAMS = -32602
 HEADER_MISMATCH = -32020
-UNSUPPORTED_VERSION = -32022
 
-_META = "io.modelcontextprotocol/"
 _SERVER = {"name": "hivemesh", "version": "1"}
 """Name of the server and version of its tools; outsiders do not learn the program's version."""
 _EMPTY_LISTS = {
@@ -70,21 +63,12 @@ class Request:
 
     def reply(self, result: dict[str, Any]) -> Reply:
         """Build the reply with a result."""
-        if self.version == VERSION:
-            result = {"resultType": "complete", **result, "_meta": {f"{_META}serverInfo": _SERVER}}
-        return Reply(200, {"jsonrpc": "2.0", "id": self.id, "result": result})
+        return Reply(200, envelope.result(self.id, result, _SERVER, is_current=self.version == VERSION))
 
 
 def error(request_id: int | str | None, code: int, message: str, *, status: int = 400, data: object = None) -> Reply:
     """Build the reply with a JSON-RPC error."""
-    return Reply(
-        status,
-        {
-            "jsonrpc": "2.0",
-            "id": request_id,
-            "error": {"code": code, "message": message} | ({"data": data} if data else {}),
-        },
-    )
+    return Reply(status, envelope.error(request_id, code, message, data))
 
 
 def parse_untrusted(data: bytes, headers: Mapping[str, str] | None) -> Request | Reply:
@@ -100,32 +84,15 @@ def parse_untrusted(data: bytes, headers: Mapping[str, str] | None) -> Request |
     if len(data) > MESSAGE_BYTES_MAX:
         return error(None, INVALID_REQUEST, f"the message is longer than {MESSAGE_BYTES_MAX} bytes", status=413)
     if data.lstrip().startswith(b"["):
-        return error(None, INVALID_REQUEST, "a message must be one JSON object; batches are not supported")
+        return error(None, INVALID_REQUEST, envelope.NO_BATCHES)
     try:
         message = parse_json_untrusted(data)
     except BadQuestion as invalid:
-        return error(None, PARSE_ERROR, invalid.message)
-    stated: Any = message.get("id")
-    request_id = stated if _is_name(stated) or (type(stated) is int and abs(stated) < 1 << 64) else None
-    method, params = message.get("method"), {} if message.get("params") is None else message["params"]
-    if method is None and ("result" in message or "error" in message):
-        return Reply(202, None)
-    if message.get("jsonrpc") != "2.0" or not _is_name(method):
-        return error(request_id, INVALID_REQUEST, 'a message needs "jsonrpc": "2.0" and a method')
-    if "id" not in message:
-        return Reply(202, None)
-    if request_id is None:
-        return error(
-            None, INVALID_REQUEST, f"an id must be a whole number or a text of at most {NAME_CHARS_MAX} characters"
-        )
-    if not isinstance(params, dict):
-        return error(request_id, INVALID_PARAMS, "params must be an object")
-    return _request(request_id, str(method), params, headers)
-
-
-def _is_name(value: object) -> bool:
-    """Return whether a value is a text that can be sent back: short, and without lone surrogates."""
-    return isinstance(value, str) and len(value) <= NAME_CHARS_MAX and value.isprintable()
+        return error(None, envelope.PARSE_ERROR, invalid.message)
+    request = envelope.read_request(message)
+    if isinstance(request, tuple):
+        return _request(*request, headers)
+    return Reply(202 if request is None else 400, request)
 
 
 def _request(
@@ -139,9 +106,8 @@ def _request(
         return error(request_id, HEADER_MISMATCH, f"the header {header} is missing or does not match the message")
     if method not in (_METHODS if is_current else _HANDSHAKE_METHODS):
         # An older client takes status 404 for the end of its session.
-        return error(
-            request_id, METHOD_NOT_FOUND, f"there is no method {json.dumps(method)}", status=404 if is_current else 200
-        )
+        status = 404 if is_current else 200
+        return error(request_id, envelope.METHOD_NOT_FOUND, f"there is no method {json.dumps(method)}", status=status)
     if method != "tools/call":
         return Request(request_id, method, version)
     name, arguments = params.get("name"), params.get("arguments")
@@ -157,11 +123,10 @@ def _version(
 ) -> str | Reply:
     """Find the revision of a request."""
     meta = params["_meta"] if isinstance(params.get("_meta"), dict) else {}
-    in_body, in_header = meta.get(f"{_META}protocolVersion"), (headers or {}).get("mcp-protocol-version")
+    in_body, in_header = meta.get(f"{META}protocolVersion"), (headers or {}).get("mcp-protocol-version")
     if in_body is None and method == "initialize":
-        return next(
-            (known for known in HANDSHAKE_VERSIONS if known == params.get("protocolVersion")), HANDSHAKE_VERSIONS[0]
-        )
+        wanted = params.get("protocolVersion")
+        return str(wanted) if wanted in HANDSHAKE_VERSIONS else HANDSHAKE_VERSIONS[0]
     if in_body is not None and headers is not None and in_header != in_body:
         return error(
             request_id, HEADER_MISMATCH, "the header MCP-Protocol-Version is missing or does not match the message"
@@ -171,18 +136,13 @@ def _version(
         if in_body is not None
         else in_header or (VERSION if method == "server/discover" else HANDSHAKE_VERSIONS[0])
     )
-    if not _is_name(version) or (version == VERSION and (in_body is None or f"{_META}clientCapabilities" not in meta)):
+    if not is_name(version) or (version == VERSION and (in_body is None or f"{META}clientCapabilities" not in meta)):
         return error(
-            request_id, INVALID_PARAMS, f"params._meta needs {_META}protocolVersion and {_META}clientCapabilities"
+            request_id, INVALID_PARAMS, f"params._meta needs {META}protocolVersion and {META}clientCapabilities"
         )
-    supported = [VERSION, *HANDSHAKE_VERSIONS]
-    if version not in supported:
-        return error(
-            request_id,
-            UNSUPPORTED_VERSION,
-            "Unsupported protocol version",
-            data={"supported": supported, "requested": version},
-        )
+    if version not in REVISIONS:
+        named = {"supported": list(REVISIONS), "requested": version}
+        return error(request_id, envelope.UNSUPPORTED_VERSION, "Unsupported protocol version", data=named)
     return str(version)
 
 
@@ -217,7 +177,7 @@ def describe(request: Request, project: str, scopes: Collection[str] | None) -> 
     if request.method == "initialize":
         return request.reply({"protocolVersion": request.version, "serverInfo": _SERVER, **about})
     if request.method == "server/discover":
-        return request.reply({"supportedVersions": [VERSION, *HANDSHAKE_VERSIONS], **about, **cached})
+        return request.reply({"supportedVersions": list(REVISIONS), **about, **cached})
     if request.method in _EMPTY_LISTS:
         return request.reply({_EMPTY_LISTS[request.method]: [], **cached})
     return request.reply({"tools": definitions(scopes), **cached} if request.method == "tools/list" else {})

@@ -66,6 +66,8 @@ async def take_message(data: bytes) -> None:
 COPIES = encode(GrantCopies((GrantCopy(bytes(10), ("project.query",), 1, 2, 20, 500, b"", KEY, KEY, 0, 0),)))
 PUBLISHING = (
     wire.PublishRequest("p", "grants"),
+    wire.PublishRequest("p", "open", "vps.example", 8787, True),
+    wire.ServerPlan("", "vps.example", 8787, "https://acme.example/directory", True, True),
     wire.HostReady(bytes(16)),
     wire.SignedGrants(COPIES, bytes(64), "1"),
     wire.IndexStart("1", 1),
@@ -96,7 +98,11 @@ ACCESS = {
     ),
     "query.server.mcp.http.answer_untrusted": Target(
         partial(trio.run, take_message),
-        (message("tools/call", name="search", arguments={"query": "q"}), message("initialize", None)),
+        (
+            message("tools/call", name="search", arguments={"query": "q", "limit": "50"}),
+            message("initialize", None),
+            message("resources/list"),
+        ),
         through=("query.server.mcp.protocol.parse_untrusted",),
         near=MESSAGES,
         rounds=20,

@@ -14,6 +14,8 @@ from query.server.service import Client, NotFound
 from tests.fuzz.target import Target
 from tests.fuzz.targets.query import BODY, asked, shop
 
+PATH_QUESTION = b'ask\n{"question":"what is in src/hidden.py?"}'
+
 
 def take_request(data: bytes) -> None:
     """Every operation gets the same arguments; none answers without the token."""
@@ -46,7 +48,7 @@ def take_arguments(data: bytes) -> None:
 
 SERVER = {
     "query.server.indexes.Indexes.run_untrusted": Target(
-        take_arguments, (b"ask\n" + BODY, b'doc\n{"path":"README.md"}', b'topics\n{"cursor":""}')
+        take_arguments, (b"ask\n" + BODY, b'doc\n{"path":"README.md"}', b'topics\n{"cursor":""}', PATH_QUESTION)
     ),
     "query.server.routes.parse_json_untrusted": Target(parse_json_untrusted, (BODY,)),
     "query.server.page_form.FormReader.read_untrusted": Target(

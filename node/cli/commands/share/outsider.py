@@ -268,9 +268,9 @@ def _print_commands(console: Console, found: dict[str, Any]) -> None:
     certificate = read_certificate(found["certificate"]) if console.verbose else ""
     steps = setup_steps(found, certificate)
     if console.verbose:
-        lines = "\n".join(f"{step.text}:\n{step.commands}" for step in steps).split("\n")
+        lines = "\n".join(f"{title}:\n{commands}" for title, commands in steps.items()).split("\n")
     else:
-        lines = [found["curl"], *(step.commands for step in steps[:-1])]  # Scripts know this order.
+        lines = [steps.pop("curl"), *steps.values()]  # Scripts know this order.
     for line in (*lines, f"in a browser: {found['page']}"):
         console.note(shown(line.replace(found["token"], token)), quotes=True)
     if found["certificate"] and not certificate:

@@ -96,9 +96,7 @@ def remove_via(console: Console, project: str, via: str) -> int:
             raise Refused("no link was ended", reason="declined")
     revoked = [_revoke_one(console, base32(link.grant)) for link in links.active]
     found: Any = client.call(console.home, "query.unpublish", {"project": links.project})
-    if not console.as_json:
-        for grant in revoked:
-            console.line(f"revoked {shown(grant['grant'])}")
+    console.note(f"ended {counted(len(revoked), 'link')}")
     console.show(found | {"revoked": revoked}, print_unpublished)
     return int(bool(found["problem"]))
 

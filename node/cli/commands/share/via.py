@@ -15,10 +15,9 @@ from node.base import replies
 from node.cli.client import call
 from node.cli.commands.share.first_token import describe_link
 from node.cli.commands.share.index.build import build_for_link
-from node.cli.commands.share.index.certificate_question import offer_certificate
 from node.cli.commands.share.index.local_grants import active_here, publication_of
-from node.cli.commands.share.index.publish import warn_old_tokens
-from node.cli.commands.share.index.start_server import Place, ask_place
+from node.cli.commands.share.index.publish import print_unpublished, warn_old_tokens
+from node.cli.commands.share.index.start_server import Place, ask_place, offer_certificate
 from node.cli.commands.share.link_checks import answers
 from node.cli.console import Console, counted, shown
 from node.machines.query_server.places import in_url
@@ -56,7 +55,7 @@ def serve_via(console: Console, project: str, via: str, *, url: str | None, self
             plan = on_host("open", host=place.host, port=place.port, is_ordered=is_ordered)
         yield
     except (MeshError, KeyboardInterrupt):
-        if is_new:
+        if is_new and publication_of(console, project):
             _withdraw(console, project)
         raise
     machine = shown(plan["machine"])
@@ -78,7 +77,7 @@ def _agree(console: Console, project: str, plan: replies.ServerPlan, url: str | 
         if not console.ask(f"Serve them at {shown(plan['url'])}, which is open already?"):
             raise Refused("nothing was shared", reason="declined")
         return None
-    proposed = Place(in_url(plan["host"] or ""), plan["port"] or 0)
+    proposed = Place(in_url(plan["host"]), plan["port"])
     if url is not None:
         stated = urlsplit(url_from(url))
         if stated.scheme != "https" or stated.path or not stated.port:
@@ -97,12 +96,10 @@ def _agree(console: Console, project: str, plan: replies.ServerPlan, url: str | 
 
 
 def _withdraw(console: Console, project: str) -> None:
-    if publication_of(console, project) is None:
-        return
     try:
         found: Any = call(console.home, "query.unpublish", {"project": project})
     except MeshError:
         console.warn(f"warning: {project} is still published; to end that: hivemesh share index unpublish {project}")
         return
     if found["problem"]:
-        console.warn(shown(f"warning: {found['node']} keeps its copy of {project} until it is reached"))
+        print_unpublished(console, found)

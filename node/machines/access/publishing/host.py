@@ -33,9 +33,10 @@ from node.base.supervisor import Supervisor
 from node.base.system.free_space import free_bytes
 from node.base.system.program import PACKAGES
 from node.machines.mesh import MESH
-from node.machines.query_server.setup_feature import SERVER_SETUP
+from node.machines.query_server.feature import SERVER_SETUP
+from node.machines.query_server.setup import ServerSetup
 from query.access.messages import GrantCopies
-from query.access.publications import Publication
+from query.access.publications import Publication, taken
 from query.access.token import on_day
 from query.indexing.outsiders_copy import renew_copy
 from query.indexing.project_files import ProjectFiles, write_json
@@ -86,11 +87,7 @@ class Host:
     def _refuse_taken(self, project: str, source: Member) -> None:
         now_ms = read_clock().wall_ms
         if other := self._register.publications().get(project):
-            raise Refused(
-                f"{project} is published {'by' if other.state == 'hosted' else 'to'} {other.name} already",
-                reason="taken",
-                hint=f"end that first: hivemesh share index unpublish {project}",
-            )
+            raise taken(other)
         if self._files(project).index_state() or any(
             row.project == project and row.state(now_ms) == "active" for row in self._register.list()
         ):
@@ -107,20 +104,18 @@ class Host:
             raise Refused("nobody there has agreed to serve it", reason="not_accepted")
         return source
 
-    async def _set_up_server(self, talk: Conversation, action: str, project: str) -> wire.ServerPlan:
-        with trio.fail_after(SILENT_S):
-            place = await talk.expect(wire.ServerPlace)
-        hosted = self._hosted(project, talk.channel.peer)
+    async def _set_up_server(self, request: wire.PublishRequest, peer: NodeId) -> wire.ServerPlan:
+        hosted = self._hosted(request.project, peer)
         # A person's `accept` covers the project, and never a port or a certificate.
-        if not (action == "plan" and hosted and is_served(self._node.home.grants_db.parent)):
-            source = self._admin(talk.channel.peer)
+        if not (request.action == "plan" and hosted and is_served(self._node.home.grants_db.parent)):
+            source = self._admin(peer)
             if not hosted:
-                self._refuse_taken(project, source)
-        setup = await self._node.load(SERVER_SETUP)
-        if action == "order":
-            await setup.order(place.host)
-        elif action == "open" and hosted and place.port:
-            await setup.open(place.host, place.port, is_ordered=place.is_ordered)
+                self._refuse_taken(project_name(request.project), source)
+        setup: ServerSetup = await self._node.load(SERVER_SETUP)
+        if request.action == "order":
+            await setup.order(request.host)
+        elif request.action == "open" and hosted and request.port:
+            await setup.open(request.host, request.port, is_ordered=request.is_ordered)
         return await setup.plan()
 
     def _files(self, project: str) -> ProjectFiles:
@@ -180,7 +175,7 @@ class Host:
                         source = self._admin(incoming.channel.peer)
                         await trio.to_thread.run_sync(self._store_agreement, project_name(request.project), source)
                 case "plan" | "order" | "open", _:
-                    state = await self._set_up_server(talk, request.action, project_name(request.project))
+                    state = await self._set_up_server(request, incoming.channel.peer)
                 case _:
                     raise Refused("nobody there has agreed to serve it", reason="not_accepted")
         except Refused as error:

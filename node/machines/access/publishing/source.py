@@ -34,12 +34,12 @@ from node.base.peers.machine_names import find_other, title
 from node.base.peers.purposes import PURPOSE_PUBLISH
 from node.base.supervisor import Supervisor
 from node.base.wakeup import Wakeup
-from node.machines.certificates.wording import parse_host
+from node.machines.certificates.wording import is_public_host, parse_host
 from node.machines.mesh import MESH
-from node.machines.query_server.places import cure, is_public_host
+from node.machines.query_server.places import SETUP_REVISION, cure
 from node.machines.query_server.process import NAME
 from query.access.messages import GrantCopies, RevocationBody
-from query.access.publications import NO_VERIFIER, Publication
+from query.access.publications import NO_VERIFIER, Publication, taken
 from query.indexing.head import read_meta
 from query.indexing.outsiders_copy import ensure_copy
 from query.indexing.project_files import ProjectFiles, read_json, write_json
@@ -57,8 +57,6 @@ GRANTS_S = 10.0
 """Seconds that a host has to confirm grants; then the command says that it was not reached."""
 USES_S = 3.0
 """Seconds that a listing waits for the hosts' counts; then it shows the last known ones."""
-SETUP_REVISION = 8
-"""First revision whose hosts start their server when a source asks."""
 _WAITS_S = {"index": PURPOSE_PUBLISH.serve_s, "plan": 60.0, "open": 120.0, "order": 480.0}
 """Seconds for the longer actions; an order may first wait for that of a phone."""
 
@@ -116,13 +114,15 @@ class Source:
         one = Publication(project, "published", host.node, host.name)
         async with self._storing:
             self._refuse_taken(one)
+            if not call.flag("accept"):
+                # Only asks for the agreement: no grant leaves before the host is on record here.
+                async with self._open(one, "grants") as talk:
+                    await self._expect(one, talk, wire.HostReady)
+            await trio.to_thread.run_sync(self._register.store_publication, one)
             if call.flag("accept"):
+                # After the record, so that an agreement whose reply is lost can be withdrawn.
                 async with self._open(one, "accept") as talk:
                     await self._expect(one, talk, wire.HostState)
-            # Only asks for the agreement: no grant leaves before the host is on record here.
-            async with self._open(one, "grants") as talk:
-                await self._expect(one, talk, wire.HostReady)
-            await trio.to_thread.run_sync(self._register.store_publication, one)
         self._changed.set()
         await self._send_all(one)
         one, now_ms = self._publications().get(project, one), read_clock().wall_ms
@@ -139,11 +139,7 @@ class Source:
     def _refuse_taken(self, one: Publication) -> None:
         old = self._register.publications().get(one.project)
         if old and (old.state == "hosted" or not self._node.replica.members_now.is_same_machine(old.node, one.node)):
-            raise Refused(
-                f"{one.project} is published {'by' if old.state == 'hosted' else 'to'} {old.name} already",
-                reason="taken",
-                hint=f"end that first: hivemesh share index unpublish {one.project}",
-            )
+            raise taken(old)
 
     async def host_server(self, call: Call) -> replies.ServerPlan:
         """Have a host describe its server (``plan``), get a certificate (``order``) or start it (``open``)."""
@@ -159,13 +155,9 @@ class Source:
         one = Publication(typed_project(call.text("project")), "published", host.node, host.name)
         self._refuse_taken(one)
         name = call.optional_text("host")
-        place = wire.ServerPlace(
-            parse_host(name, "docs.example.org") if name else "",
-            call.optional_integer("port", low=1, high=65_535) or 0,
-            call.flag("is_ordered"),
-        )
-        async with self._open(one, step) as talk:
-            await talk.send(place)
+        place = parse_host(name, "docs.example.org") if name else ""
+        port = call.optional_integer("port", low=1, high=65_535) or 0
+        async with self._open(one, step, host=place, port=port, is_ordered=call.flag("is_ordered")) as talk:
             plan = await self._expect(one, talk, wire.ServerPlan)
         # The address and the name are checked, because they go into questions and links.
         proposed = ""
@@ -174,12 +166,9 @@ class Source:
         return replace(plan, url=plan.url and url_from(plan.url), host=proposed).as_reply(host.name)
 
     def _address_of(self, host: Member) -> str:
-        """Return a machine's likeliest address for a link: a public one, and IPv4, since many partners lack IPv6."""
+        """Return a machine's likeliest address: a public one, and IPv4, since many partners lack IPv6."""
         known = [*host.addresses, *self._node.overlay.addresses_of(host.node)]
-        names = []
-        for address in known:
-            with suppress(Usage):
-                names.append(parse_address(endpoint_of(address))[0])
+        names = [parse_address(endpoint_of(address))[0] for address in known]
         return min(names, key=lambda name: (not is_public_host(name), ":" in name), default="")
 
     async def unpublish(self, call: Call) -> object:
@@ -276,7 +265,7 @@ class Source:
         host = self._node.replica.member(self._node.replica.members_now.current(one.node))
         return host if host and host.is_in else None
 
-    def _open(self, one: Publication, action: str) -> AbstractAsyncContextManager[Conversation]:
+    def _open(self, one: Publication, action: str, **place: Any) -> AbstractAsyncContextManager[Conversation]:
         if not (host := self._host(one)):
             raise Refused(f"{one.name} is no longer a member", reason="gone")
         if action != "remove" and self._node.is_restored():
@@ -286,7 +275,7 @@ class Source:
             host,
             PURPOSE_PUBLISH,
             wire.PUBLISHING_MESSAGES,
-            wire.PublishRequest(one.project, action),
+            wire.PublishRequest(one.project, action, **place),
             wait_s=_WAITS_S.get(action, GRANTS_S),
             lack="that cannot serve published indexes",
             bulk=action == "index",

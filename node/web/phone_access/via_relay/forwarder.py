@@ -21,7 +21,7 @@ from node.base.peers.serving import request_of
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
 from node.machines.query_server.feature import QUERY_SERVER
-from node.machines.query_server.places import SHARED_HOST_REVISION, ordered_host
+from node.machines.query_server.places import SETUP_REVISION, ordered_host
 from node.web.phone_access.listener import listen
 from node.web.phone_access.via_relay.admission import Admission, ports_for
 from node.web.phone_access.via_relay.pipe import run_pipe
@@ -67,7 +67,7 @@ class Forwarder:
     def _is_too_old(self, node: NodeId) -> bool:
         """Return whether a member would accept its phones' cookie from the outsiders' server."""
         member = self._node.replica.member(node)
-        return bool(self._outsiders_host) and (member is None or (member.revision or 0) < SHARED_HOST_REVISION)
+        return bool(self._outsiders_host) and (member is None or (member.revision or 0) < SETUP_REVISION)
 
     async def serve(self, incoming: Incoming) -> None:
         """Keep a port open until the member closes the channel."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from ipaddress import ip_address
 
@@ -16,13 +16,12 @@ from node.base.messages.phone import CHALLENGE, PHONE_MESSAGES, PHONES, PROBE, C
 from node.base.peers.asking import open_request
 from node.base.peers.purposes import PURPOSE_PHONE_PORT
 from node.base.peers.serving import request_of
+from node.machines.certificates.orders import Answer
 from node.machines.certificates.wording import allow_port_hint, web_server_hint
 from node.web.phone_access.via_relay.pipe import run_pipe
 
 ANSWER_S = 15.0
 """Seconds in which a relay must answer a request for a port."""
-Serve = Callable[[trio.SocketStream, str], Awaitable[None]]
-"""Serves one connection, given the IP address from which the relay says that it comes."""
 
 
 def explain_refusal(relay: str, use: str, state: PortState) -> Refused:
@@ -63,7 +62,7 @@ class RemotePorts:
     def __init__(self, channels: Channels) -> None:
         self._channels = channels
         self.outsiders_hosts: dict[NodeId, str] = {}
-        self._servers: dict[tuple[NodeId, str], Serve] = {}
+        self._servers: dict[tuple[NodeId, str], Answer] = {}
 
     async def probe(self, relay: Member) -> None:
         """Check that a relay would forward; raises ``Refused`` or ``Unreachable``."""
@@ -71,7 +70,7 @@ class RemotePorts:
             await self._request(stack, relay, OpenPort(PROBE, 0))
 
     @asynccontextmanager
-    async def open(self, relay: Member, request: OpenPort, serve: Serve) -> AsyncIterator[tuple[int, Channel]]:
+    async def open(self, relay: Member, request: OpenPort, serve: Answer) -> AsyncIterator[tuple[int, Channel]]:
         """Keep a port open for the time of a block; yields its number, and a channel that ends if it closes early."""
         async with AsyncExitStack() as stack:
             self._servers[relay.node, request.use] = serve

@@ -5,21 +5,21 @@ from __future__ import annotations
 import math
 import shlex
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
 import trio
 
 from mesh.base.clock import read_clock, rfc3339
-from mesh.base.errors import MeshError, Refused
+from mesh.base.errors import MeshError, Refused, explained
 from mesh.base.names import NodeId, unbase32
 from mesh.base.ports import Directory, Member
 from node.base.messages.phone import CHALLENGE, PHONES, OpenPort
 from node.base.operations.call import Call
 from node.base.storage.state_file import StateFile
 from node.base.wakeup import Wakeup
-from node.machines.certificates.orders import Certificates
+from node.machines.certificates.orders import LOOK_S, Answer, Certificates
 from node.web.phone_access.choose_address import Place
 from node.web.phone_access.handlers import UNTRUSTED, Remote
 from node.web.phone_access.listener import PARTING_S
@@ -29,8 +29,6 @@ from node.web.tokens import VIA_RELAY
 
 RETRY_S = 3.0
 """Pause before the relay is asked again for the port."""
-LOOK_S = 60.0
-"""Longest time between two looks at the clock, which jumps after a sleep."""
 CONNECT_S = 3.0
 """Seconds in which the public port must take a test connection; else pairing warns of a firewall."""
 SHARED_HOST = (
@@ -62,7 +60,6 @@ class Tunnel:
         self._remote, self._directory, self._ports, self._certificates = remote, directory, ports, certificates
         self._open: RelayWay | None = None
         self._fault: MeshError | None = None
-        self._renewal_fault = ""
         self._is_pairing = False
         self._ordering = trio.Lock()
         self._watching = trio.CancelScope()
@@ -118,22 +115,16 @@ class Tunnel:
         if now_ms >= certificates.due_ms(way) or not is_same_authority:
             await call.event({"kind": "note", "text": f"getting a certificate for {way.host}"})
             try:
-                await self._order(way)
-                self._renewal_fault = ""
+                await certificates.order(way, partial(self._open_challenge_port, way))
             except Refused as error:
                 if now_ms >= certificates.until_ms(way) or not is_same_authority:
                     raise
-                self._renewal_fault = f"{error.message}; {error.hint}"
+                certificates.fault = error
         if certificates.current is not None and not certificates.current.is_trusted:
             await call.event({"kind": "warning", "text": UNTRUSTED})
 
-    async def _order(self, way: RelayWay) -> None:
-        try:
-            await self._certificates.order(way, partial(self._ports.open, self._relay(way), OpenPort(CHALLENGE, 0)))
-        except Refused as error:
-            if error.reason == "unchecked":
-                error.reason = "certificate"  # Scripts know this one.
-            raise
+    def _open_challenge_port(self, way: RelayWay, answer: Answer) -> AbstractAsyncContextManager[object]:
+        return self._ports.open(self._relay(way), OpenPort(CHALLENGE, 0), answer)
 
     def _is_host_shared(self, way: RelayWay) -> bool:
         return self._ports.outsiders_hosts.get(NodeId(unbase32(way.relay))) == way.host
@@ -187,31 +178,19 @@ class Tunnel:
         while True:
             async with self._ordering:
                 way = self._needed()
-                wait_s = math.inf if way is None else await self._renew_if_due(way)
+                wait_s = math.inf if way is None else RETRY_S
+                if way is not None and self._open is not None:
+                    wait_s = await self._certificates.renew_if_due(way, partial(self._open_challenge_port, way))
             await self._check_certificate.wait(wait_s)
-
-    async def _renew_if_due(self, way: RelayWay) -> float:
-        """Return the seconds until the next look."""
-        if self._open is None:
-            return RETRY_S
-        try:
-            if (left_s := await self._certificates.renewal_in_s(way)) > 0:
-                return min(left_s, LOOK_S)
-            await self._order(way)
-        except MeshError as error:
-            self._renewal_fault = f"{error.message}; {error.hint}".removesuffix("; ")
-            return LOOK_S
-        self._renewal_fault = ""
-        return RETRY_S
 
     def warnings(self) -> tuple[str, ...]:
         """Say why phones are not served, or will not be soon."""
         if (way := self._needed()) is None:
             return ()
         if self._fault is not None:
-            why = f"{self._fault.message}; {self._fault.hint}".removesuffix("; ")
-            return (f"phones are not served at {self.url}: {why}",)
-        if not (why := self._renewal_fault or self._certificates.attempts(way).error):
+            return (f"phones are not served at {self.url}: {explained(self._fault)}",)
+        fault = self._certificates.fault
+        if not (why := explained(fault) if fault else self._certificates.attempts(way).error):
             return ()
         until_ms = self._certificates.until_ms(way)
         end = f"expires at {rfc3339(until_ms)}" if until_ms > read_clock().wall_ms else "is no longer valid"

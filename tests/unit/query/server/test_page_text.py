@@ -4,8 +4,7 @@ import re
 
 import pytest
 
-from query.server.page_excerpt import best_lines
-from query.server.page_text import escaped, quoted, searched_words
+from query.server.page_text import best_lines, escaped, quoted, searched_words
 
 
 @pytest.mark.parametrize(

@@ -1,21 +1,22 @@
-"""Asks where this machine is to serve outsiders, and has the node start the server there."""
+"""Asks where and with which certificate outsiders are to be served, and has the node start the server."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from mesh.base.errors import OurFault
+from mesh.base.errors import MeshError, OurFault, Refused, explained
 from mesh.discovery.interfaces import choose_announced, read_addresses
 from node.base import replies
 from node.base.config.settings import Settings, load_settings
 from node.cli.client import call
-from node.cli.commands.share.index.certificate_question import offer_certificate
 from node.cli.console import Console, shown
 from node.cli.outdated_node import older_version
+from node.machines.certificates.wording import describe_order, is_public_host
 from node.machines.query_server.dead_links import WILDCARDS, lost_address
-from node.machines.query_server.places import free_port, is_public_host, ordered_file
+from node.machines.query_server.places import free_port, ordered_file
 from query.server.address import is_served, read_address
 from query.server.endpoint import own_address
 
@@ -96,6 +97,38 @@ def ask_place(console: Console, proposed: Place) -> Place | None:
     while place_of(answer, proposed) is None and answer.strip().lower() not in ("", "n", "no"):
         answer = console.read_answer("Please type y, n, or an address such as docs.example.org:8787:")
     return place_of(answer, proposed)
+
+
+def offer_certificate(console: Console, plan: replies.ServerPlan, host: str, order: Callable[[], object]) -> bool:
+    """Ask, and after a yes get the certificate; returns False for a self-signed one, or the machine's own.
+
+    Raises:
+        MeshError: The order failed, and the person did not choose a self-signed certificate instead.
+    """
+    machine = shown(plan["machine"])
+    if plan["keeps_self_signed"]:
+        console.note(f"{machine} keeps its self-signed certificate, because links that were given out rely on it")
+    if not plan["authority"] or not is_public_host(host):
+        return False
+    console.warn(shown(describe_order(f"So that the link works without a warning, {machine}", plan["authority"])))
+    console.warn(f"Anybody can then find {host} in public logs. Port 80 opens briefly for each check.")
+    if plan["has_phones"]:
+        console.warn("Phones at that address share the authority's weekly limit.")
+        console.warn("There, an iPhone's newly installed page then needs a pasted pairing link.")
+    if not console.ask("Get that certificate? After a no, it is self-signed.", default=True):
+        return False
+    console.note(f"getting a certificate for {host}")
+    try:
+        order()
+    except MeshError as error:
+        if not console.asks_person():
+            error.hint = "; ".join(filter(None, [error.hint, "or, to go on without it, add --self-signed"]))
+            raise
+        console.warn(shown(explained(error)))
+        if not console.ask("Use a self-signed certificate instead? Browsers warn of it, and agents need a copy."):
+            raise Refused("nothing was shared", reason="declined") from None
+        return False
+    return True
 
 
 def _restart(console: Console, listen: str, host: str, certificate: str | None = None) -> None:

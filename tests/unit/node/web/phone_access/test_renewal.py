@@ -14,8 +14,7 @@ import pytest
 from mesh.base.errors import OurFault, Refused
 from node.base.system.retry_after import retry_after_ms_untrusted
 from node.machines.certificates.orders import Certificates
-from node.machines.certificates.renewal import DAY_MS, HOUR_MS, Attempts, renewal_ms
-from node.web.phone_access.ways import RelayWay
+from node.machines.certificates.renewal import DAY_MS, HOUR_MS, Attempts, Subject, renewal_ms
 from tests.fakes.phones import Authority
 
 
@@ -67,7 +66,7 @@ def authority(monkeypatch):
 async def test_an_order_names_its_profile_and_retry_after_outlasts_a_restart(authority, tmp_path, host, kind, profile):
     for _ in range(2):
         with pytest.raises(Refused, match="refused: too many certificates") as caught:
-            await Certificates(tmp_path / "relay.pem").order(RelayWay("", host, authority.url), no_port)
+            await Certificates(tmp_path / "relay.pem").order(Subject(host, authority.url), no_port)
         assert "no request before" in caught.value.hint
     account, order = authority.posted
     assert account == {"termsOfServiceAgreed": True}
@@ -75,7 +74,7 @@ async def test_an_order_names_its_profile_and_retry_after_outlasts_a_restart(aut
 
 
 async def test_the_authority_can_advise_an_early_renewal(authority, tmp_path):
-    issuer, way = Authority(tmp_path), RelayWay("", "a.test", authority.url)
+    issuer, way = Authority(tmp_path), Subject("a.test", authority.url)
     issuer.issue("a.test")
     (tmp_path / "relay.pem").write_bytes(issuer.certificate_file.read_bytes() + issuer.key_file.read_bytes())
     certificates = Certificates(tmp_path / "relay.pem")
@@ -87,7 +86,7 @@ async def test_a_missing_library_is_named(authority, tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "acme", None)
     monkeypatch.delitem(sys.modules, "node.machines.certificates.acme_client", raising=False)
     with pytest.raises(OurFault, match="acme"):
-        await Certificates(tmp_path / "relay.pem").order(RelayWay("", "a.test", authority.url), no_port)
+        await Certificates(tmp_path / "relay.pem").order(Subject("a.test", authority.url), no_port)
 
 
 def test_renewal_and_retries_follow_the_integration_guide():
