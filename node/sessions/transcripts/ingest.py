@@ -102,7 +102,8 @@ class Transcripts:
         self._left_out: dict[str, str] = {}
         self._reported: dict[str, str] = {}
         self._stale: set[Key] = set()
-        self._outdated = set(store.misfiled(database.reader))
+        self._misfiled = store.misfiled(database.reader)
+        self._outdated = set(self._misfiled.values())
         self._old_files = 0
         self.progress: tuple[int, int] | None = (0, 0)
         self.arrived_ms: Mapping[Key, int] = {}
@@ -138,7 +139,7 @@ class Transcripts:
         reader = self._database.reader
         row = store.session_row(reader, *key)
         position = store.main_position(reader, *key)
-        if row is None or position is None:
+        if row is None or position is None or key[1] in self._misfiled:
             return None
         deleted = position.helper or store.is_gone(reader, position.path)
         found = store.subagents_of(reader, *key, SUBAGENTS_MAX) if row.helpers else []

@@ -302,12 +302,13 @@ def known_files(connection: Connection) -> Iterator[tuple[str, int, int, int]]:
     return ((_restored(path), *rest) for path, *rest in rows)
 
 
-def misfiled(connection: Connection) -> list[str]:
-    """List the files that versions up to 0.7.0 took for sessions of their own, by the second id in their name."""
+def misfiled(connection: Connection) -> dict[str, str]:
+    """Map the second id in a rollout's name, which versions up to 0.7.0 took for a session of its own, to the file."""
     rows = connection.execute(
-        "SELECT path FROM files WHERE gone_ms IS NULL AND NOT helper AND instr(path, '_' || session || '.jsonl')"
+        "SELECT session, path FROM files WHERE gone_ms IS NULL AND NOT helper AND instr(path, '/rollout-') "
+        "AND instr(path, '_' || session || '.jsonl')"
     )
-    return [_restored(path) for (path,) in rows]
+    return {session: _restored(path) for session, path in rows}
 
 
 def sessions_with_file(connection: Connection, prefix: str, limit: int) -> list[SessionRow]:
