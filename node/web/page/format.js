@@ -83,5 +83,5 @@ export const isPaused = (/** @type {Session} */ row) => row.health.some((word) =
 /** The status that people are shown. A command in the background keeps a session `working` after its turn. */
 export const statusOf = (/** @type {Session} */ row) => (row.status === "needs_you" ? row.status : row.stopping ? "stopping" : row.status === "working" && (row.background || isPaused(row)) ? "your_turn" : row.status);
 /** The words of a session's health, without the pause while "stopping" stands for it. */
-export const healthOf = (/** @type {Session} */ row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)))
+export const healthOf = (/** @type {Session} */ row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)) && !(word === "paused" && row.health.includes("at_limit")))
   .concat(["limit", "lost"].includes(row.cut_short) && !isPaused(row) ? ["cut short"] : []);

@@ -150,7 +150,7 @@ def test_always_from_another_machine_only_proposes(nodes: list[Node], session: S
     assert [row["event"] for row in laptop.lines("events", "--since", "1h")].count("rule.added") == 2
 
 
-def test_codex_waits_only_where_a_machine_is_named_and_then_the_item_says_where(
+def test_codex_waits_also_if_no_machine_is_named_and_then_the_item_says_where(
     nodes: list[Node], session: Session
 ) -> None:
     laptop, _, tower = nodes
@@ -160,7 +160,13 @@ def test_codex_waits_only_where_a_machine_is_named_and_then_the_item_says_where(
     answer(tower, session.item(tower, mode="dialog"), "allow")
     assert reply(hook) == ALLOWED
     name_answerers(laptop)
+    hook = session.prompt(command="make alone")
+    assert refusal(tower, session.item(tower, mode="dialog", command="make alone"), "allow").reason == "not_named"
+    answer(laptop, session.item(laptop, mode="dialog", command="make alone"), "allow")
+    assert reply(hook) == ALLOWED
+    verb(laptop, "config.set", key="sessions.codex_wait_s", value="0")
     assert reply(session.prompt(command="make more")) is None
     item = session.item(tower, mode="there", command="make more")
     assert f"answer it there, on laptop: `codex resume {session.id}`" in refusal(tower, item, "allow").message
+    verb(laptop, "config.set", key="sessions.codex_wait_s", value="600")
     name_answerers(laptop, tower)

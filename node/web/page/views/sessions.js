@@ -46,10 +46,9 @@ function says(/** @type {Session & {item?: InboxItem}} */ row) {
 const ownBranch = (/** @type {Session} */ row) => row.branch && !["main", "master"].includes(row.branch) && h("span.branch", row.branch);
 
 function sessionRow(/** @type {Session & {item?: InboxItem}} */ row, chosen) {
-  // One cause gets one badge, and a limit of all sessions only its inbox item.
-  const isAtLimit = row.health.includes("at_limit");
-  const isInInbox = isAtLimit && state.inbox.some((item) => item.raises_limit && !item.project);
-  const needless = [...NO_ALARM, isAtLimit && "paused", ...(isInInbox ? ["at_limit", "stopped"] : []), row.no_hooks === "setup" && "unguarded"];
+  // A limit of all sessions stands only in its inbox item.
+  const isInInbox = row.health.includes("at_limit") && state.inbox.some((item) => item.raises_limit && !item.project);
+  const needless = [...NO_ALARM, ...(isInInbox ? ["at_limit", "stopped"] : []), row.no_hooks === "setup" && "unguarded"];
   const alarms = [row.no_hooks === "setup" && "restart it", ...healthOf(row)].filter((word) => word && !needless.includes(word)).slice(0, 2);
   const href = row.item && !row.session ? link("inbox", row.item.id) : sessionLink(row);
   return h("li", { key: `${row.node} ${sessionId(row)}` },
