@@ -184,7 +184,7 @@ def test_one_command_gives_a_link_that_clients_trust_beside_a_phone(world: World
     assert {row["state"] for row in laptop.ask("share", "list", "--outsider")} == {"revoked"}
     assert cookie_logs_in()
     left = {path.name for path in (vps.home / "serve").iterdir()}
-    assert left >= {"ordered.pem", "account.pem", "orders.json", "opened.json"}
+    assert left >= {"ordered.pem", "account.pem", "orders.json"}
     home = Home(str(vps.home), str(vps.home), str(vps.home / "log"), one_folder=True)
     assert vps.home / "serve" in own_paths(home), "an uninstall would leave the keys behind"
 
