@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
 import shutil
@@ -16,6 +17,7 @@ from typing import Any
 import pytest
 import trio
 
+from node.base.system.files import read_plain
 from node.cli.console import Console
 from node.tasks.gc import sweep_old
 from node.tasks.space.keeper import SpaceKeeper
@@ -101,7 +103,9 @@ TOKEN = "s3cr3t-Value-0123"
 
 
 def files_with_token(node: Node) -> list[str]:
-    return sorted(path.name for path in node.home.rglob("*") if path.is_file() and TOKEN.encode() in path.read_bytes())
+    # Unlike rglob, these go on if the node deletes a folder meanwhile.
+    files = [(folder, name) for folder, _, names in os.walk(node.home) for name in names]
+    return sorted(name for folder, name in files if TOKEN.encode() in (read_plain(f"{folder}/{name}", 1 << 30) or b""))
 
 
 @pytest.mark.parametrize("options", [(), ("--warm",)])
