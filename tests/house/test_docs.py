@@ -368,9 +368,10 @@ def test_help_finds_each_page_of_a_release(wheel: Path):
 
 
 def test_each_later_release_in_the_changelog_begins_with_the_upgrade():
+    """Only five lines on what is better may stand before it."""
     later = re.split(r"(?m)^## ", (ROOT / "CHANGELOG.md").read_text())[1:-1]
     for release in later:
-        assert re.match(r".+\n+### Before you upgrade\n", release)
+        assert re.match(r".+\n\n(?:(?:- .+\n){5}\n)?### Before you upgrade\n", release)
 
 
 def old_spellings(text: str) -> list[str]:
