@@ -103,12 +103,21 @@ from node.web.metrics.feature import METRICS
 from node.web.phone_access.feature import PHONE_FORWARDER, PHONE_SETUP, PHONES
 from node.web.push.feature import WEB_PUSH
 
-FEATURES: tuple[Feature[Any], ...] = (
+_CORE_WORK: tuple[Feature[Any], ...] = (
     SHARE_TABLE, HIVE, WATCHER, RULES_FILE, HOOKS,
     INBOX, NOTIFIER, TASKS, DELIVERY, SAY, ANSWERS_WITHOUT_HOOKS, CALLERS, TASK_COMMANDS, SEVERAL_RUNS, CLUSTERS,
     FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
     OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, AGENT_FILES,
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, DEPARTED_LESSONS, ERASING,
+)  # fmt: skip
+_CORE_MACHINES: tuple[Feature[Any], ...] = (
+    MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
+    INTRODUCTIONS, PROMOTION, UNCLAIMED, HOLE_PUNCH, QUERY_SERVER, SERVER_SETUP, INDEX_HOST, INDEX_SOURCE,
+)  # fmt: skip
+CORE = (*_CORE_WORK, *_CORE_MACHINES)
+"""Sessions, tasks, lessons, membership and outsiders. None of them needs a feature that is not in this list."""
+
+_ON_WORK: tuple[Feature[Any], ...] = (
     TERMINALS, WORKTREES, SANDBOX_HOOKS, HOST, KEY_GUARD, PANES, NEW_TERMINAL, ATTACH, SCREEN, REACH, MOVE, GIT_STATE,
     DIALOGS, TERMINAL_COMMANDS, COPIES, START,
     PAUSES, TURNS, HOLDS, EVERYWHERE, SPEND, QUOTA, QUOTA_OVERVIEW, SAVED_CHECKPOINTS, CHECKPOINTS, HAND_OVER,
@@ -116,12 +125,13 @@ FEATURES: tuple[Feature[Any], ...] = (
     ROLES, ROLE_COMMANDS, CLAIMS, EXCLUSIVE, MAIL, MAIL_COMMANDS, LOST_ROLES, AGENT_TOOLS, WORK, QUESTIONS,
     MAIL_FOR_TASKS, INTERRUPTS, HANDOFFS, CONTEXTS, SUMMARIES,
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
-    MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
-    INTRODUCTIONS, PROMOTION, UNCLAIMED, PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS,
-    PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, SERVER_SETUP, INDEX_HOST, INDEX_SOURCE,
+)  # fmt: skip
+_ON_MACHINES: tuple[Feature[Any], ...] = (
+    PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS, PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, PHONE_SETUP, PHONE_FORWARDER,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip
+FEATURES = (*_CORE_WORK, *_ON_WORK, *_CORE_MACHINES, *_ON_MACHINES)
 """In the order of opening: each stands after those that it gets."""
 
 
@@ -149,6 +159,7 @@ class Inside:
     def facts(self) -> dict[str, object]:
         """Return the fields that ``up`` prints."""
         node, machines = self.node, self.node.get(MACHINES)
+        web, protections = node.find(WEB), node.find(PROTECTIONS)
         return {
             "name": node.replica.me.name,
             "fingerprint": fingerprint_text(node.replica.me.public_key),
@@ -156,9 +167,9 @@ class Inside:
             "advertise": list(machines.advertised()),
             "api": next(iter(machines.api), None),
             "warnings": [
-                *node.get(WEB).warnings,
+                *(web.warnings if web else ()),
                 *sandbox_warnings(node),
-                *node.get(PROTECTIONS).warnings(),
+                *(protections.warnings() if protections else ()),
                 *loss_warnings(Path(node.home.data_dir)),
             ],
         }
@@ -255,7 +266,8 @@ async def open_node(
                 await nursery.start(mesh.run_links, node)
                 nursery.start_soon(_run_ending, ending, mesh.reopen)
                 # For the warnings of ``up``. It can take seconds, which hooks and links must not wait for.
-                await node.get(PROTECTIONS).refresh()
+                if protections := node.find(PROTECTIONS):
+                    await protections.refresh()
                 yield Inside(node, mesh.reopen)
                 node.overlay.close_nowait("the node is stopping")
                 nursery.cancel_scope.cancel()

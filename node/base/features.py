@@ -34,11 +34,11 @@ from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard
 from node.base.operations.checks import Check
 from node.base.operations.operation import Operation
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf, OperationHandler
 from node.base.peers.on_demand import OnDemandChannels
 from node.base.peers.purposes import Purpose
 from node.base.peers.serving import serve
-from node.base.replies import Name, Reply
+from node.base.replies import Exact, Name, Reply, Wrapped
 from node.base.supervisor import Supervisor, contained, open_supervisor, require_own_files
 from node.base.system.build import IS_TRIAL
 
@@ -46,8 +46,6 @@ T = TypeVar("T")
 
 Opener = Callable[["Node", Supervisor], T | Awaitable[T] | AbstractAsyncContextManager[T]]
 """Creates a feature's service, and starts its loops in the supervisor."""
-Wrapper = Callable[[OperationHandler, Call], Awaitable[object]]
-"""Handler that is given the one which it replaces."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -62,6 +60,7 @@ class Feature(Generic[T]):
         operations: Their handlers are methods of the service.
         serves: Handlers of channels by their purpose: a method of the service, or a function that may answer without
             loading the feature.
+        wraps: The operations of lower features to which it adds, with :meth:`Node.wrap`.
         needs: Features that are loaded before this one, so that its opener can ``get`` them.
         prepare: Is called at the node's start, to connect a feature to the events that load it.
         extends: A feature that is loaded late. This one is opened right after it, before anybody else can use it, so
@@ -72,6 +71,7 @@ class Feature(Generic[T]):
     open: Opener[T] | str | None
     operations: Sequence[Operation] = ()
     serves: Mapping[Purpose, str | Callable[[Node, Incoming], Awaitable[None]]] = field(default_factory=dict)
+    wraps: Sequence[Wrapped] = ()
     needs: Sequence[Feature[Any]] = ()
     prepare: Opener[None] | None = None
     extends: Feature[Any] | None = None
@@ -119,6 +119,7 @@ class Node:
     _features: Sequence[Feature[Any]] = ()
     _services: dict[Feature[Any], Any] = field(default_factory=dict)
     _loading: defaultdict[Feature[Any], trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
+    _opening: Feature[Any] = field(init=False)
     _nursery: Supervisor = field(init=False)
     _is_closing: bool = False
 
@@ -167,13 +168,14 @@ class Node:
 
         self._nursery.keep_running(feature.name, load)
 
-    def handler(self, operation: Name[Reply]) -> Callable[[Call], Awaitable[Reply]]:
+    def handler(self, operation: Name[Reply]) -> HandlerOf[Reply]:
         """Return the handler of an operation with the type of its reply."""
-        return cast("Callable[[Call], Awaitable[Reply]]", self.handlers[str(operation)])
+        return cast("HandlerOf[Reply]", self.handlers[str(operation)])
 
-    def wrap(self, operation: str, wrapper: Wrapper) -> None:
-        """Let a feature add to an operation of a lower one; the rights stay those of its declaration."""
-        self.handlers[operation] = partial(wrapper, self.handlers[operation])
+    def wrap(self, operation: Wrapped[Exact], wrapper: Callable[[HandlerOf[Exact], Call], Awaitable[Exact]]) -> None:
+        """Let the feature that is being opened add to an operation; the rights stay those of its declaration."""
+        assert operation in self._opening.wraps, f"{self._opening.name} does not declare {operation}"
+        self.handlers[str(operation)] = partial(wrapper, self.handler(operation))
 
     @asynccontextmanager
     async def open(self, features: Sequence[Feature[Any]]) -> AsyncIterator[None]:
@@ -182,6 +184,7 @@ class Node:
         async with AsyncExitStack() as stack:
             self._nursery = await stack.enter_async_context(open_supervisor("the node"))
             for feature in features:
+                self._opening = feature
                 if callable(feature.open) and feature.extends is None:
                     self._services[feature] = await self._call(feature.open, feature.name, stack)
                 self._declare(feature)

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVarTuple
+from typing import Any, NoReturn, TypeVarTuple
 
 import trio
 
@@ -96,6 +96,11 @@ def require_own_files() -> None:
     """
     if is_replaced():
         raise OurFault(REPLACED, reason="files_replaced", hint=RESTART_HINT)
+
+
+def unfilled(*args: object) -> NoReturn:
+    """Refuse an action. It is the default of each slot that guards a limit or a right, until its feature fills it."""
+    raise OurFault("a limit or right cannot be checked, since a part of the node has not started", reason="unguarded")
 
 
 def _leaves(error: BaseException) -> list[BaseException]:

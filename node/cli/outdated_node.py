@@ -10,13 +10,13 @@ import os
 
 from mesh.base.errors import MeshError, Refused
 from node import VERSION
+from node.base import replies
 from node.base.home.paths import read_note
 from node.cli.client import call
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from typing import Any
 
     from node.base.home.paths import Home
     from node.cli.parser import ArgumentParser
@@ -79,7 +79,7 @@ def older_version(home: Home) -> str:
     if not pid or read_note(os.path.join(home.data_dir, "run", "version")) == f"{pid} {VERSION}":
         return ""
     try:
-        status: Any = call(home, "status")
+        status = call(home, replies.STATUS)
     except MeshError:  # The command's own call reports that, if it needs the node.
         return ""
     version = str(status["node"]["version"])

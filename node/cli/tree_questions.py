@@ -65,7 +65,7 @@ def add_auto_option(parser: argparse.ArgumentParser) -> None:
 
 
 def with_questions(
-    start: Callable[[], _Result], args: dict[str, object], arguments: argparse.Namespace, console: Console
+    start: Callable[[], _Result], args: replies.TaskArgs, arguments: argparse.Namespace, console: Console
 ) -> _Result:
     """Start a task, and try again after each refusal that the user at a terminal answers.
 
@@ -81,7 +81,9 @@ def with_questions(
             "--ask-setup asks a question, so it needs a terminal, and does not go with --yes or --json",
             hint="for this task alone: --auto-setup or --no-setup",
         )
-    args |= {name: True for name in ("auto_setup", "ask_setup", "no_setup") if getattr(arguments, name)}
+    for name in ("auto_setup", "ask_setup", "no_setup"):
+        if getattr(arguments, name):
+            args[name] = True
     if may_ask and (arguments.ask_setup or console.is_typed()):
         args["may_ask"] = True
         args["may_offer"] = True
@@ -89,7 +91,7 @@ def with_questions(
     return ask_until_started(start, args, console)
 
 
-def ask_until_started(start: Callable[[], _Result], args: dict[str, object], console: Console) -> _Result:
+def ask_until_started(start: Callable[[], _Result], args: replies.TaskArgs, console: Console) -> _Result:
     """Start a task, and again after each refusal that the user answers; the answers are added to ``args``."""
     umask = os.umask(0o077)  # It can be read only by setting it.
     os.umask(umask)
@@ -120,14 +122,14 @@ def ask_until_started(start: Callable[[], _Result], args: dict[str, object], con
             if not agreed or agreed in args or not may_ask or refusal.message == declined:
                 raise
             if console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
-                args[agreed] = True
+                args[agreed] = True  # type: ignore[literal-required]
             elif refusal.reason == "untracked" and args.get("typed"):  # The node may be able to leave them out.
                 args["must_not_send"], declined = True, refusal.message
             else:
                 raise
 
 
-def agrees_to_folder(task: replies.Task, args: dict[str, object], console: Console) -> bool:
+def agrees_to_folder(task: replies.Task, args: replies.TaskArgs, console: Console) -> bool:
     """Offer the folder as it is after a failure, in a clone that has answered the list of earlier versions."""
     where = _file_arguments(args)
     if not (where["typed"] and args.get("may_ask_as_me") and args["tree"]):
@@ -139,20 +141,20 @@ def agrees_to_folder(task: replies.Task, args: dict[str, object], console: Conso
     return False
 
 
-def agrees_to_as_me(args: dict[str, object], console: Console) -> bool:
+def agrees_to_as_me(args: replies.TaskArgs, console: Console) -> bool:
     """Offer ``--as-me`` after a failure that shows the need; a yes is added to ``args``."""
     args["as_me_answer"] = console.ask(_AS_ME)
     return bool(args["as_me_answer"])
 
 
-def agrees_to_empty_folder(task: replies.Task, args: dict[str, object], console: Console) -> bool:
+def agrees_to_empty_folder(task: replies.Task, args: replies.TaskArgs, console: Console) -> bool:
     """Ask whether a command starts in an empty folder, where tests may pass because there are none."""
     console.warn(f"{shown(task['detail'])}; {shown(task['hint'])}")
     args["empty_folder"] = console.read_answer("Start in an empty folder? [y/N]").strip().lower() in ("y", "yes")
     return bool(args["empty_folder"])
 
 
-def _file_arguments(args: dict[str, object]) -> dict[str, object]:
+def _file_arguments(args: replies.TaskArgs) -> dict[str, object]:
     """Return the arguments that decide which files are offered. An agent's ``--with`` may lie outside the project."""
     typed = args.get("with", []) if "argv" in args else []
     may_get_folder = args.get("typed") and not (args.get("ref") or args.get("isolated"))
@@ -173,7 +175,7 @@ def _ask_for_folder(folder: Any, ending: str, where: dict[str, object], console:
     return is_agreed
 
 
-def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> dict[str, object]:
+def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> replies.TaskArgs:
     """Ask the first questions of a clone, and return the arguments that store the answers."""
     offers: Any = call(console.home, "run.offers", where)
     text = shown(message)
@@ -185,7 +187,7 @@ def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> 
     if folder:
         call(console.home, "run.answer", where | {"folder": list(folder["machines"]) if "folder" in agreed else []})
     if "install" in agreed:
-        answer = {
+        answer: replies.TaskArgs = {
             "may_install": True,
             "always_with": _ask_for_files(offers["paths"], console),
             "always_reach": _ask_for_ports(offers["ports"], console),

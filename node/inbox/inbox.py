@@ -26,7 +26,7 @@ from node.base.journal.journal import Journal
 from node.base.messages.inbox import Picks
 from node.base.messages.tasks import ANSWER_LIFE_MS_MAX, Answer, AnswerBody, Answered, WaitingBody
 from node.base.operations.call import Call
-from node.base.supervisor import run_supervised
+from node.base.supervisor import run_supervised, unfilled
 from node.inbox.check_answer import ALLOW, DENY, checked_digest
 from node.inbox.history import item_fields, late_answer
 from node.inbox.publisher import Publisher
@@ -146,7 +146,7 @@ class Inbox:
         self._answering = WeakValueDictionary[bytes, trio.Lock]()
         self._listed: dict[str, InboxItem] = {}
         self.records = WaitingRecords(directory, records, sealer, answer_from)
-        self.may_read_task: Callable[[Call, bytes], bool | None] = lambda call, task: None
+        self.may_read_task: Callable[[Call, bytes], bool | None] = unfilled
 
     def add_source(self, source: Source) -> Publisher:
         """List a source's requests and pass it the answers that no earlier source takes; returns its publisher."""

@@ -82,6 +82,7 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
         with suppress(OSError):
             anchor_file(node.home).unlink()
     node.get(TASKS).context.brakes.at_start.append(_wait_for_restart)
+    node.get(TASKS).context.brakes.job_cents = lambda caller, since_ms: 0  # Until a job exists, which loads them.
     node.get(TASKS).queue.runner.check_reports = _check_reports
     node.get(AGENT_TOOLS).plan_of = _plan_of
     nursery.keep_running("jobs", _load_when_needed, node)

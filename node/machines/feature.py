@@ -63,7 +63,7 @@ MACHINES: Feature[MachineHandlers] = Feature(
     "the upkeep of members",
     _open,
     operations=(
-        Operation("status", "status", agents="unchecked"),
+        Operation(replies.STATUS, "status", agents="unchecked"),
         Operation(replies.PEERS, "peers", agents="unchecked"),
         Operation("peers.forget", "peers_forget", agents="refused"),
         Operation("mesh.show", "mesh_show", agents="allowed"),
@@ -88,7 +88,7 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
     operations=(
         Operation("config.get", "config_get", agents="allowed"),
         Operation("config.unset", "config_unset", agents="refused"),
-        Operation("config.set", "config_set", agents="refused"),
+        Operation(replies.CONFIG_SET, "config_set", agents="refused"),
         Operation("config.reload", "config_reload", agents="refused"),
         Operation("down", "down", agents="refused"),
     ),
@@ -109,7 +109,9 @@ def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
         lambda machines: {"machines": sorted(machines)},
     )
     nursery.start_soon(_note_filled, node)
-    access, answers = node.get(TERMINALS).fleet_access, InviteAnswers(node.replica, node.sealer)
+    terminals = node.find(TERMINALS)
+    access = dict if terminals is None else terminals.fleet_access
+    answers = InviteAnswers(node.replica, node.sealer)
     return TrustHandlers(node.home, os.environ, node.replica, node.live, decided, access, answers)
 
 

@@ -71,7 +71,7 @@ class MachineHandlers:
     listening: tuple[str, ...]
     settings_warnings: Callable[[], tuple[str, ...]]
     runs: Callable[[], str]
-    place: Callable[[], dict[str, object]]
+    place: Callable[[], replies.StatusOfWorker]
     read_clock: Callable[[], Now]
     forgotten: ForgottenMachines
     rights: Callable[[], RightSettings]
@@ -82,10 +82,10 @@ class MachineHandlers:
 
     # Reading ---------------------------------------------------------------------------------------------------
 
-    async def status(self, call: Call) -> object:
+    async def status(self, call: Call) -> replies.Status:
         """Return the state of the running node."""
         me, now = self.replica.me, self.read_clock()
-        state: dict[str, object] = {
+        state: replies.Status = {
             "node": {
                 "id": base32(me.node),
                 "name": me.name,
@@ -106,7 +106,7 @@ class MachineHandlers:
             "discovery": self._discovery_state(),
             "links": self._links(now),
             "runs": self.runs(),
-            **self.place(),
+            **self.place(),  # type: ignore[typeddict-item]  # mypy wants the optional keys in it too.
             "warnings": self.warnings(),
         }
         if call.flag("project_names"):  # Only the screens ask for it.
@@ -114,14 +114,14 @@ class MachineHandlers:
             state["inbox_warnings"] = self.inbox_warnings()
         return state
 
-    def _discovery_state(self) -> dict[str, object]:
+    def _discovery_state(self) -> replies.StatusOfDiscovery:
         if self.discovery is None:
             return {"on": False, "reason": "disabled by the settings"}
         word, reason = self.discovery.state
         return {"on": word == "on", "reason": reason or None}
 
-    def _links(self, now: Now) -> list[dict[str, object]]:
-        rows: list[dict[str, object]] = []
+    def _links(self, now: Now) -> list[replies.StatusOfLink]:
+        rows: list[replies.StatusOfLink] = []
         for node, held in self.overlay.links.items():
             member = self.replica.member(node)
             rows.append(

@@ -9,6 +9,7 @@ from functools import partial
 
 from mesh.base.errors import MeshError, Usage
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.config.live import LiveSettings
 from node.base.config.people import machines_with_ids, with_ids
 from node.base.config.setting import Setting
@@ -55,7 +56,7 @@ class NodeHandlers:
         key = call.text("key", bytes_max=64)
         return self._applied(key, await self.live.edit(partial(unset_setting, self.home, key)))
 
-    async def config_set(self, call: Call) -> object:
+    async def config_set(self, call: Call) -> replies.Changes:
         """Change a setting, one value of a list, or with ``changes`` several settings, and apply what needs
         no restart.
         """
@@ -75,10 +76,10 @@ class NodeHandlers:
             await self.live.note_filled(named=[entry.rpartition("~")[2].strip() for entry in text.split(",")])
         return self._applied(key, value)
 
-    def _applied(self, key: str, value: object) -> object:
+    def _applied(self, key: str, value: object) -> replies.Fields:
         return {"key": key, "value": value, "applied": key in self.live.reloaded_keys or key.startswith("models.")}
 
-    async def _save(self, call: Call) -> object:
+    async def _save(self, call: Call) -> list[replies.Fields]:
         if not isinstance(changes := call.args["changes"], dict) or not changes:
             raise Usage("changes must be an object with the new values by their keys")
         file_hash, with_ids = call.text("file_hash", bytes_max=64), partial(_with_ids, self._members())

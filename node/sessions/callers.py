@@ -68,7 +68,7 @@ class Callers:
     operations: Mapping[str, Operation]
     gate_dir: str
     task_project: Callable[[str], str | None] = field(init=False)
-    task_repository: Callable[[str], str] = field(init=False, default=lambda _: "")
+    task_repository: Callable[[str], str] = field(init=False)
     on_presence: Callable[[], None] = lambda: None
     _first_projects: dict[Key, str] = field(default_factory=dict)
 

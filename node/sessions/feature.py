@@ -151,8 +151,8 @@ SHARES: Feature[ShareHandlers] = Feature(
     _open_shares,
     operations=(
         Operation("share", "share", agents="refused"),
-        Operation("unshare", "unshare", agents="refused"),
-        Operation("share.list", "list_shares", agents="allowed"),
+        Operation(replies.UNSHARE, "unshare", agents="refused"),
+        Operation(replies.SHARE_LIST, "list_shares", agents="allowed"),
         Operation("query.ask", "ask", agents="allowed"),
         Operation("project.assign", "projects.assign", agents="refused"),
     ),

@@ -148,8 +148,8 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
         Operation(replies.TASK, "task", agents="allowed"),
         Operation(replies.LOGS, "logs", agents="allowed"),
         Operation(replies.WAIT, "wait", agents="allowed"),
-        Operation("diff", "diff", agents="allowed"),
-        Operation("apply", "apply", agents="allowed", person_only=_APPLYING, shows_presence=True),
+        Operation(replies.DIFF, "diff", agents="allowed"),
+        Operation(replies.APPLY, "apply", agents="allowed", person_only=_APPLYING, shows_presence=True),
         Operation(
             "apply.artifacts",
             "apply_artifacts",
@@ -169,7 +169,7 @@ SEVERAL_RUNS: Feature[object] = Feature(
         Operation("run.names", "names", agents="unchecked"),
         Operation("run.several", "run", agents="allowed", person_only=RUNNING, shows_presence=True, command="run"),
         Operation("run.follow", "follow", agents="allowed", command="run"),
-        Operation("run.watch", "watch", agents="refused", shows_presence=True, command="run --watch"),
+        Operation(replies.RUN_WATCH, "watch", agents="refused", shows_presence=True, command="run --watch"),
     ),
 )
 

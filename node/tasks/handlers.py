@@ -564,11 +564,11 @@ class TaskHandlers:
         self._check_member()
         return self.tasks.json(await self.tasks.retry(self._task(call).key, _lent(call), call.agent))
 
-    async def diff(self, call: Call) -> object:
+    async def diff(self, call: Call) -> replies.Fields:
         """Return the files that a task changed, and a repository that has its commits."""
         return await show_change(self.tasks, call, self._task(call))
 
-    async def apply(self, call: Call) -> object:
+    async def apply(self, call: Call) -> replies.Fields:
         """Apply a task's changes to a work tree, undo them, or create a branch."""
         return await apply_change(self.tasks, call, self._task(call), self.gate)
 

@@ -93,7 +93,7 @@ def folder_of_call(call: Call) -> Path | None:
     return None if text is None else Path(text)
 
 
-async def show_change(tasks: Tasks, call: Call, task: Task) -> object:
+async def show_change(tasks: Tasks, call: Call, task: Task) -> dict[str, object]:
     """Return the files that a task changed, and a repository that has its commits."""
     results = tasks.results
     async with results.lock:
@@ -134,7 +134,7 @@ def _check_no_follow_up(tasks: Tasks, task: Task) -> None:
         raise Refused(f"the changes of that task are already applied in {top}", reason="applied", hint=hint)
 
 
-async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> object:
+async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> dict[str, object]:
     """Apply a task's changes, undo them or create a branch; an event lists the planned changes first, even if they are
     then refused.
     """

@@ -451,7 +451,7 @@ class Tasks:
         assert task is not None
         return task
 
-    def worker_json(self) -> dict[str, object]:
+    def worker_json(self) -> replies.StatusOfWorker:
         """Return how tasks run on this machine, for ``status``: sandbox, reasons for its absence or for a sleeping
         machine, and installed agents.
         """
@@ -605,11 +605,7 @@ async def open_tasks(
 
     If cancelled: running tasks continue in their executors, and the database has the state of each.
     """
-    times, brakes, loopback = (
-        times or RunTimes(),
-        brakes or StartConditions(ready=False),
-        Loopback(channels, directory.me.node),
-    )
+    times, brakes, loopback = (times or RunTimes(), brakes or StartConditions(), Loopback(channels, directory.me.node))
     make_folder(folder)
     space = SpaceSignals()
 

@@ -173,13 +173,13 @@ def _open_commands(node: Node, nursery: Supervisor) -> OrderHandlers:
     handlers = OrderHandlers(
         terminals, orders, node.get(TASKS), node.get(WORKTREES), node.replica, node.handler(replies.CANCEL)
     )
-    node.wrap("cancel", handlers.cancel)
-    node.wrap("diff", handlers.with_changes)
-    node.wrap("apply", handlers.with_changes)
-    node.wrap("tasks", handlers.list_tasks)
-    node.wrap("task", handlers.task)
-    node.wrap("logs", handlers.follow)
-    node.wrap("wait", handlers.follow)
+    node.wrap(replies.CANCEL, handlers.cancel)
+    node.wrap(replies.DIFF, handlers.with_changes)
+    node.wrap(replies.APPLY, handlers.with_changes)
+    node.wrap(replies.TASKS, handlers.list_tasks)
+    node.wrap(replies.TASK, handlers.task)
+    node.wrap(replies.LOGS, handlers.follow)
+    node.wrap(replies.WAIT, handlers.follow)
     host.start(resume_lost=node.live.current.terminals_after_boot == "resume")
     nursery.keep_running("terminals", orders.run)
     nursery.keep_running("terminals", handlers.run)
@@ -208,6 +208,7 @@ TERMINAL_COMMANDS: Feature[OrderHandlers] = Feature(
         Operation("terminal.rm", "remove", agents="allowed"),
         Operation("terminal.close_all", "close_all", agents="refused", command="down --terminals"),
     ),
+    wraps=(replies.CANCEL, replies.DIFF, replies.APPLY, replies.TASKS, replies.TASK, replies.LOGS, replies.WAIT),
 )
 """Also resumes the terminals that a reboot ended, so it is opened after ``move``, which knows those that went
 elsewhere.

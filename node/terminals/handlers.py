@@ -20,7 +20,7 @@ from mesh.records.kinds import EXPULSION, LEAVING, TERMINAL
 from node.base import replies
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.tasks.service import Tasks, may_read_task
 from node.tasks.state.set_aside import copy_json
 from node.tasks.state.task import REQUESTED, WORKED, Task
@@ -49,7 +49,7 @@ class OrderHandlers:
     tasks: Tasks
     worktrees: Worktrees
     records: Records
-    cancel_task: OperationHandler
+    cancel_task: HandlerOf[replies.Task | replies.KilledTerminal]
 
     def _find(self, call: Call) -> Terminal:
         return self.terminals.find(call.text("terminal", bytes_max=4096), call.agent)
@@ -219,17 +219,16 @@ class OrderHandlers:
                 return terminal
         return None
 
-    async def cancel(self, of_tasks: OperationHandler, call: Call) -> object:
+    async def cancel(
+        self, of_tasks: HandlerOf[replies.Task | replies.KilledTerminal], call: Call
+    ) -> replies.Task | replies.KilledTerminal:
         """Cancel a task, or end a terminal."""
         if (terminal := self._named(call)) is None:
             return await of_tasks(call)
-        return {
-            "task": terminal.id,
-            "kind": "terminal",
-            **await self._kill(self.terminals.find(terminal.id, call.agent)),
-        }
+        killed = await self._kill(self.terminals.find(terminal.id, call.agent))
+        return cast("replies.KilledTerminal", {"task": terminal.id, "kind": "terminal", **killed})
 
-    async def with_changes(self, of_tasks: OperationHandler, call: Call) -> object:
+    async def with_changes(self, of_tasks: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
         """Handle ``diff`` or ``apply``; the present changes of a terminal are fetched first."""
         terminal = self._named(call)
         task = None if terminal is None else self._opened(terminal.id)
@@ -258,7 +257,7 @@ class OrderHandlers:
                 )
         return await of_tasks(call)
 
-    async def follow(self, of_tasks: OperationHandler, call: Call) -> object:
+    async def follow(self, of_tasks: HandlerOf[replies.Task], call: Call) -> replies.Task:
         """Handle ``logs`` or ``wait``; a terminal has no log, and only its own machine follows it to its end."""
         named = call.text("task", bytes_max=128)
         if (terminal := self._named(call)) is not None:
@@ -297,15 +296,15 @@ class OrderHandlers:
         }
         return shown | state | ({"ended_at": None} if now.alive else {})
 
-    async def task(self, of_tasks: OperationHandler, call: Call) -> object:
+    async def task(self, of_tasks: HandlerOf[replies.Task], call: Call) -> replies.Task:
         """Return one task; that of a terminal has the terminal's present state."""
         terminal = self._named(call)
         found = await of_tasks(call)
         return found if terminal is None else self._task_json(self.tasks.task(terminal.id))
 
-    async def list_tasks(self, of_tasks: OperationHandler, call: Call) -> list[replies.Task]:
+    async def list_tasks(self, of_tasks: HandlerOf[list[replies.Task]], call: Call) -> list[replies.Task]:
         """List the tasks; with ``terminals`` also the terminals that this machine has or opened."""
-        found = cast("list[replies.Task]", await of_tasks(call))
+        found = await of_tasks(call)
         store = self.tasks.context.store
         more = [
             task

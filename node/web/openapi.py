@@ -41,6 +41,8 @@ docs/reference/json.md. Sessions, tasks, inbox items, jobs and machines are decl
 
 
 def _schema(kind: str) -> dict[str, Any]:
+    if "|" in kind:
+        return {"anyOf": list(map(_schema, kind.split("|")))}
     if kind.endswith("[]"):
         return {"type": "array", "items": _schema(kind[:-2])}
     if kind[0].isupper():

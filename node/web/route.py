@@ -78,7 +78,7 @@ class Route:
         fields: Types of the fields of the query, or of a POST's body: ``str``, ``int``, ``float``, ``bool`` or ``list``
             (of texts).
         required: Fields that must be given.
-        reply: Name of the reply's schema in ``node.web.openapi``, with ``[]`` for a list of such.
+        reply: Name of the reply's schema in ``node.web.openapi``, with ``[]`` for a list and ``|`` for a union.
         is_typed: It is a POST for each key, so its caller is looked up once for each connection, as for a GET.
         is_long: It waits for work that has a time limit of its own, so that of a request does not apply.
     """

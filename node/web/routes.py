@@ -367,7 +367,13 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         ),
         get("/api/tasks/{task}/conversation", "read", agent_conversation, "What a task's agent said and did last."),
         get("/api/tasks/{task}/diff", "read", _passed("diff.text"), "The changes that a task made.", reply="Diff"),
-        post("/api/tasks/{task}/cancel", "work", _passed("cancel", with_task_actions), "Cancel a task.", reply="Task"),
+        post(
+            "/api/tasks/{task}/cancel",
+            "work",
+            _passed("cancel", with_task_actions),
+            "Cancel a task.",
+            reply="Task|KilledTerminal",
+        ),
         post(
             "/api/tasks/{task}/say",
             "work",

@@ -26,6 +26,7 @@ from node.tasks.state.start_conditions import StartConditions
 from node.tasks.state.store import SCHEMA
 from node.tasks.state.task import Task
 from tests.fakes.channels import FakeNetwork
+from tests.fakes.limits import without_limits
 from tests.fakes.records import FakeMesh, FakeNode
 
 MESH = MeshId(b"mesh-of-the-test")
@@ -114,7 +115,7 @@ class Machine(FakeNode):
             async with (
                 _running(inbox),
                 open_tasks(
-                    brakes=StartConditions(),
+                    brakes=without_limits(StartConditions()),
                     read_settings=lambda: self.settings,
                     database=database,
                     journal=self.journal,

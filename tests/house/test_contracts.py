@@ -11,10 +11,10 @@ from node.app import FEATURES
 from node.base import replies
 
 NODE = Path(__file__).parents[2] / "node"
-UNTYPED = 228
+UNTYPED = 211
 """The number of operations without a contract. It may only fall."""
 
-CONTRACTS = re.findall(r'(\w+): Contract\[(.+)\] = Contract\("(.+)"\)', Path(replies.__file__).read_text())
+CONTRACTS = re.findall(r'(\w+): (?:Contract|Wrapped)\[(.+)\] = \w+\("(.+)"\)', Path(replies.__file__).read_text())
 OPERATIONS = {operation.name: operation for feature in FEATURES for operation in feature.operations}
 
 
@@ -36,10 +36,11 @@ def test_a_handler_returns_the_type_of_its_contract():
         handler = OPERATIONS[name].handler
         if handler == "route":  # It passes the call to the job's machine, whose handler has the operation's name.
             handler = name
-        signature = rf"async def {handler.rpartition('.')[2]}\(self, call: Call\) -> ([^|:]+)"
+        signature = rf"async def {handler.rpartition('.')[2]}\(self, call: Call\) -> ([^:]+)"
         sources = [path.read_text() for path in feature.parent.rglob("*.py")]
         returned = {kind.replace("replies.", "").strip() for text in sources for kind in re.findall(signature, text)}
-        assert reply in returned, name
+        # A wrapper can add a second shape to the handler's, and a handler can defer its reply with AfterReply.
+        assert reply.partition(" | ")[0] in {kind.partition(" | ")[0] for kind in returned}, name
 
 
 def test_the_types_stand_only_where_python_does_not_evaluate_them():

@@ -20,6 +20,7 @@ PROMISES = (
     "tests/process/tasks/test_installs_differential.py",
     "tests/process/tasks/test_crash_matrix.py",
     "tests/lan/test_fleet_life.py",
+    "tests/lan/test_core_alone.py",
     "tests/released/test_released.py",
     "tests/released/test_scripts.py",
     "tests/released/test_update.py",

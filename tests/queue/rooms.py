@@ -20,6 +20,14 @@ FOLDER_ROOMS = {
     "sim": {"hive", "mesh"},
 }
 """The folders of ``tests/`` that do not mirror the source."""
+ALSO_TESTED_BY = {
+    "hive/shell/": {"hooks"},
+    "node/base/agents/": {"sessions"},
+    "node/base/git/": {"tasks"},
+    "node/base/projects/": {"hooks"},
+    "node/undo/": {"hooks"},
+}
+"""Rooms, or folders of them, with the further rooms whose tests a change to them must run."""
 COMMAND_ROOMS = {
     **dict.fromkeys(("run", "delegate", "say", "diff", "apply", "logs", "wait"), "tasks"),
     **dict.fromkeys(("allow", "deny", "rule"), "inbox"),
@@ -37,6 +45,11 @@ COMMAND_ROOMS = {
 
 def rooms_of(path: str) -> set[str]:
     """Return the rooms that a path names. Imports would not tell: most tests of whole nodes import every module."""
+    further = [rooms for folder, rooms in ALSO_TESTED_BY.items() if path.startswith(folder)]
+    return _own_rooms(path).union(*further)
+
+
+def _own_rooms(path: str) -> set[str]:
     top, *rest = path.split("/")
     if top in PACKAGES:
         return {top}
@@ -44,10 +57,6 @@ def rooms_of(path: str) -> set[str]:
         return {"docs"}
     if top == "pyproject.toml":
         return set(ROOMS)
-    if path.startswith(("node/undo/", "node/base/projects/")):
-        return {rest[0], "hooks"}
-    if path.startswith("node/base/git/"):
-        return {"base", "tasks"}
     if path.startswith(("node/cli/commands/", "node/cli/shared/")):
         name = rest[2].removesuffix(".py")
         return ROOMS.intersection({"cli", name, f"{name}s", COMMAND_ROOMS.get(name)})

@@ -31,6 +31,7 @@ from node.base.operations.call import (
 )
 from node.base.operations.caller import CallingAgent
 from node.base.operations.protocol import OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, SIGNAL_BYTES_MAX, peer_of
+from node.base.replies import Reply
 from node.base.supervisor import explain, report_bug
 
 CONNECTIONS_MAX = 64
@@ -44,6 +45,8 @@ _log = logging.getLogger(__name__)
 
 OperationHandler = Callable[[Call], Awaitable[object]]
 """Handler of an operation; returns JSON values, and raises only ``MeshError`` on purpose."""
+HandlerOf = Callable[[Call], Awaitable[Reply]]
+"""Handler of an operation whose contract has this reply."""
 Admit = Callable[[Call], CallingAgent | None]
 """Checks a caller before its operation runs, and returns the agent that it belongs to; raises Refused."""
 

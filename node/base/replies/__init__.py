@@ -19,37 +19,47 @@ if TYPE_CHECKING:
     from node.base.replies.job import *
     from node.base.replies.lesson import *
     from node.base.replies.machine import *
+    from node.base.replies.requests import *
     from node.base.replies.session import *
+    from node.base.replies.status import *
     from node.base.replies.task import *
 
     Reply = TypeVar("Reply", default=Any, covariant=True)
+    Exact = TypeVar("Exact", default=Any)
 
     class Contract(Generic[Reply]):
         """The name of an operation that returns ``Reply``."""
 
         def __init__(self, name: str) -> None: ...
 
+    class Wrapped(Contract[Exact]):
+        """A contract that higher features wrap. It is invariant, so that no wrapper can return a wider type."""
+
     Name = Contract[Reply] | str
+    Fields = dict[str, Any]
+    """An object whose fields are not declared."""
+    Changes = Fields | list[Fields]
+    """The row of a change, or a list if the call has asked for several."""
     Row = Session | Task | InboxItem | Job | Any
     """A row of a mixed list. ``row["x"]`` needs a field that all four have, and ``row.get("x")`` one that any has."""
 else:
-    Contract = Name = Reply = str
+    Contract = Wrapped = Name = Reply = Exact = str
 
 FLEET: Contract[list[Session]] = Contract("fleet")
 SESSION_SHOW: Contract[SessionDetails] = Contract("session.show")
 SESSION_WAIT: Contract[Session] = Contract("session.wait")
 INBOX: Contract[list[InboxItem]] = Contract("inbox")
-TASKS: Contract[list[Task]] = Contract("tasks")
-TASK: Contract[Task] = Contract("task")
+TASKS: Wrapped[list[Task]] = Wrapped("tasks")
+TASK: Wrapped[Task] = Wrapped("task")
 RUN: Contract[Task] = Contract("run")
 RUN_WITH_INPUT: Contract[Task] = Contract("run_with_input")
 RUN_WITH_TTY: Contract[Task] = Contract("run_with_tty")
 DELEGATE: Contract[Task] = Contract("delegate")
 SAY: Contract[Task] = Contract("say")
 RETRY: Contract[Task] = Contract("retry")
-CANCEL: Contract[Task] = Contract("cancel")
-LOGS: Contract[Task] = Contract("logs")
-WAIT: Contract[Task] = Contract("wait")
+CANCEL: Wrapped[Task | KilledTerminal] = Wrapped("cancel")
+LOGS: Wrapped[Task] = Wrapped("logs")
+WAIT: Wrapped[Task] = Wrapped("wait")
 JOB_LIST: Contract[JobList] = Contract("job.list")
 JOB_START: Contract[Job] = Contract("job.start")
 JOB_SHOW: Contract[Job] = Contract("job.show")
@@ -67,3 +77,20 @@ HIVE_KEEP: Contract[KeptLessons] = Contract("hive.keep")
 QUERY_SERVER: Contract[ServerPlan] = Contract("query.server")
 QUERY_HOST_SERVER: Contract[ServerPlan] = Contract("query.host_server")
 MESH_PROMOTE_DECLINE: Contract[dict[str, None]] = Contract("mesh.promote.decline")
+STATUS: Wrapped[Status] = Wrapped("status")
+DOCTOR: Wrapped[list[Fields]] = Wrapped("doctor")
+CONFIG_SET: Wrapped[Changes] = Wrapped("config.set")
+EXPEL: Wrapped[Fields] = Wrapped("expel")
+SHARE_LIST: Wrapped[list[Fields]] = Wrapped("share.list")
+UNSHARE: Wrapped[Fields] = Wrapped("unshare")
+QUERY_UNPUBLISH: Wrapped[Fields] = Wrapped("query.unpublish")
+TERMINAL_ATTACH: Wrapped[Fields] = Wrapped("terminal.attach")
+RUN_WATCH: Wrapped[None] = Wrapped("run.watch")
+DIFF: Wrapped[Fields] = Wrapped("diff")
+APPLY: Wrapped[Fields] = Wrapped("apply")
+HIVE_LESSONS: Wrapped[list[Fields]] = Wrapped("hive.lessons")
+HIVE_CONTENTS: Wrapped[list[Fields]] = Wrapped("hive.contents")
+HIVE_SHOW: Wrapped[Fields] = Wrapped("hive.show")
+HIVE_LEARN: Wrapped[Fields] = Wrapped("hive.learn")
+HIVE_STATUS: Wrapped[Fields] = Wrapped("hive.status")
+HIVE_FORGET: Wrapped[Changes] = Wrapped("hive.forget")

@@ -11,7 +11,7 @@ from node.base.replies.inbox_item import InboxItem
 from node.base.replies.job import Job
 from node.base.replies.machine import Peer, Worker
 from node.base.replies.session import Session
-from node.base.replies.task import Task
+from node.base.replies.task import KilledTerminal, Task
 
 REPLIES = (Session, Task, InboxItem, Job, Peer)
 
@@ -29,8 +29,10 @@ def objects_in(kind: Any) -> Iterator[type]:
 
 def reply_schemas() -> dict[str, Any]:
     """Return the schema of each declared object by its name, with the fields in their declared order."""
-    _, schemas = msgspec.json.schema_components((*REPLIES, Worker), ref_template="#/components/schemas/{name}")
-    for kind in {kind for reply in REPLIES for kind in objects_in(reply)}:
+    _, schemas = msgspec.json.schema_components(
+        (*REPLIES, Worker, KilledTerminal), ref_template="#/components/schemas/{name}"
+    )
+    for kind in {kind for reply in (*REPLIES, KilledTerminal) for kind in objects_in(reply)}:
         schema = schemas[kind.__name__]
         hints = get_type_hints(kind, include_extras=True)
         schema["required"] = sorted(name for name, hint in hints.items() if get_origin(hint) is not NotRequired)

@@ -241,3 +241,17 @@ class Task(_With, total=False):
     install_failed: NotRequired[bool]
     offers_as_me: NotRequired[bool]
     run_cancelled: NotRequired[bool]
+
+
+class KilledTerminal(TypedDict):
+    """The reply of ``task cancel`` for the id of a terminal."""
+
+    task: Annotated[str, "The terminal's id."]
+    kind: Annotated[str, "`terminal`."]
+    terminal: Annotated[str, "The same id."]
+    node: Annotated[str, "The id of its machine."]
+    name: Annotated[str, "The name of its machine."]
+    title: Annotated[str, "Its name."]
+    state: Annotated[str, "Its state."]
+    attempt: Annotated[int, "The number of its start."]
+    session: Annotated[str | None, "The id of its agent's session."]

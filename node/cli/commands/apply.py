@@ -48,7 +48,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_apply)
 
 
-def folder_argument() -> dict[str, object]:
+def folder_argument() -> replies.ApplyArgs:
     """Return the current folder as the argument of an operation, unless it was deleted."""
     with suppress(FileNotFoundError):
         return {"cwd": os.getcwd()}
@@ -117,7 +117,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         named = target.id
         if not (arguments.artifact or arguments.undo):
             note_left(console, target)
-    args = {
+    args: replies.ApplyArgs = {
         "task": named,
         "undo": arguments.undo,
         "yes": console.yes,
@@ -160,7 +160,8 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
     Returns:
         The answers of ``apply`` for both, or None where there was nothing to do.
     """
-    args, result = {"task": task["task"], "yes": console.yes, **folder_argument()}, task["result"] or {}
+    args: replies.ApplyArgs = {"task": task["task"], "yes": console.yes, **folder_argument()}
+    result = task["result"] or {}
     applied: dict[str, Any] = {"changes": None, "artifacts": None}
     words = ["hivemesh", "apply", task["task"][:12]]
     try:
@@ -169,7 +170,7 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
             _note_applied(console, applied["changes"])
         if result.get("artifacts"):
             words += [word for one in patterns for word in ("--artifact", one)]
-            applied["artifacts"] = _apply_artifacts(console, args | {"after_run": True}, patterns)
+            applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True}, patterns)
             _note_applied(console, applied["artifacts"])
     except NodeError:
         console.note(f"the task is done, but this failed: {shown(shlex.join(words))}")
@@ -222,7 +223,7 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
         console.warn(f"built for another system: {shown(paths[0])}{more}")
 
 
-def _apply_changes(console: Console, args: dict[str, Any]) -> Any:
+def _apply_changes(console: Console, args: replies.ApplyArgs) -> Any:
     while True:
         plan: dict[str, Any] = {}
         try:
@@ -270,7 +271,7 @@ def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> b
 
 def _ask(console: Console, args: Mapping[str, object], plan: dict[str, Any]) -> Any:
     """Call ``apply`` on the node, and store its planned changes in ``plan``."""
-    with stream(console.home, "apply", args) as conversation:
+    with stream(console.home, replies.APPLY, args) as conversation:
         for event, _ in conversation.events():
             plan.update(event)
         return conversation.result

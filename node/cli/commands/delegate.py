@@ -58,15 +58,10 @@ def add_allow(parser: ArgumentParser) -> None:
 def _delegate(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.login == "":
         raise Usage("delegate: --login is empty", hint="hivemesh delegate --help")
-    given = {
-        "agent": arguments.agent,
-        "model": arguments.model,
-        "effort": arguments.effort,
-        "login": arguments.login,
-        "budget_usd": arguments.budget_usd,
-    }
-    work: dict[str, object] = {name: value for name, value in given.items() if value is not None}
-    task = {**work, "prompt": given_prompt(arguments, console), "allow": arguments.allow}
+    task: replies.TaskArgs = {"prompt": given_prompt(arguments, console), "allow": arguments.allow}
+    for name in ("agent", "model", "effort", "login", "budget_usd"):
+        if (value := getattr(arguments, name)) is not None:
+            task[name] = value
     return start(replies.DELEGATE, task, arguments, console)
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import parse_duration_s
+from node.base import replies
 from node.base.peers.rights import SPEAK_WARNING, speak_question
 from node.cli.client import call
 from node.cli.commands.machine.offered_rights import answer_for, answerable_hosts
@@ -153,7 +154,7 @@ def _ask_roles(console: Console) -> list[str]:
 
 def _answer_beforehand(console: Console, invite: str) -> None:
     """Ask what the new machine may do on those for which this one may answer, in place of their items in the inbox."""
-    status: Any = call(console.home, "status")
+    status = call(console.home, replies.STATUS)
     hosts = {status["node"]["id"]: shown(status["node"]["name"])} | answerable_hosts(console)
     guest = "the new machine"
     console.warn(f"{SPEAK_WARNING} After a no, it must ask. Enter leaves the question to the inbox.")

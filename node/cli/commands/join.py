@@ -11,6 +11,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError, Unreachable, Usage
 from mesh.base.quantities import parse_duration_s
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.hidden_input import hidden_input
@@ -120,7 +121,7 @@ def _call_until(console: Console, operation: str, args: dict[str, object], until
 
 def _make_managed(console: Console) -> None:
     with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
-        call(console.home, "status")
+        call(console.home, replies.STATUS)
     call(console.home, "config.set", {"key": "managed", "value": "on"})
     console.warn(
         "your admin machines, also later ones, may now run tasks, open terminals as you, update HiveMesh, approve "

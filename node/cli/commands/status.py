@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from mesh.base.errors import NotRunning
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import age, counted, shown, size
 
@@ -47,7 +48,7 @@ def _restarting_process(console: Console) -> int | None:
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
     try:
-        found: Any = call(console.home, "status", timeout_s=STATUS_S)
+        found = call(console.home, replies.STATUS, timeout_s=STATUS_S)
     except NotRunning as error:
         from node.base.home.last_run import read_last_run
 

@@ -125,7 +125,7 @@ def _cancel(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(found, _print_cancelled)
 
 
-def _print_cancelled(console: Console, found: replies.Task) -> None:
+def _print_cancelled(console: Console, found: replies.Task | replies.KilledTerminal) -> None:
     over = found["state"] in FINAL
     task = found["task"][:12] if console.on_terminal else found["task"]
     if found.get("run_cancelled"):

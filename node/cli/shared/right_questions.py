@@ -116,7 +116,7 @@ def ask_about_new(console: Console, node: str, name: str) -> None:
 def after_joining(console: Console) -> Iterator[None]:
     """Turn a failure into a warning, since the machine has joined."""
     with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
-        call(console.home, "status")
+        call(console.home, replies.STATUS)
     try:
         yield
     except MeshError as error:
@@ -151,13 +151,12 @@ def settle_runs(console: Console) -> None:
     """
     if "runs" in load_settings(console.home, console.environ).stated:
         return
-    try:
-        status: Any = call(console.home, "status")
-    except MeshError:
-        status = {"runs": "ask", "sandbox": "none"}
-    if status["runs"] != "ask":
-        return
-    sandboxed = status["sandbox"] != "none"
+    sandboxed = False
+    with suppress(MeshError):
+        status = call(console.home, replies.STATUS)
+        if status["runs"] != "ask":
+            return
+        sandboxed = status["sandbox"] != "none"
     about = IN_A_SANDBOX if sandboxed else NO_SANDBOX
     if not console.may_ask():
         console.note(

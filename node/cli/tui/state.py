@@ -62,7 +62,7 @@ class FleetState:
     warnings: list[str] = field(default_factory=list)
     project_names: dict[str, str] = field(default_factory=dict)
 
-    def take_status(self, status: Row) -> None:
+    def take_status(self, status: replies.Status) -> None:
         """Keep the parts of ``status`` that change; an older node lacks them."""
         self.warnings = status.get("warnings", [])
         self.project_names = status.get("project_names", {})
@@ -128,11 +128,11 @@ def read_state(home: Home) -> FleetState:
         NotRunning: No node runs on this home.
         Refused: The node is of a version without terminals.
     """
-    status: Any = call(home, "status", _STATUS_ARGS)
+    status = call(home, replies.STATUS, _STATUS_ARGS)
     if status["node"].get("version") == "0.1.0":
         raise too_old("0.1.0", "the TUI")
     state = FleetState(
-        status["node"],
+        dict(status["node"]),
         call(home, replies.FLEET, {"all": True, "own": True}),
         call(home, replies.INBOX, INBOX_ARGS),
         call(home, replies.TASKS, _TASKS_ARGS),
@@ -182,5 +182,5 @@ async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], N
         with suppress(MeshError, OSError):
             state.holds = (await client.call("hold.status", HOLD_ARGS))["holds"]
         with suppress(MeshError, OSError):
-            state.take_status(await client.call("status", _STATUS_ARGS))
+            state.take_status(await client.call(replies.STATUS, _STATUS_ARGS))
         polled()

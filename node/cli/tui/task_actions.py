@@ -84,7 +84,7 @@ class TaskActions(Calls):
         machines |= {ANY: ANY} if len(machines) > 1 else {}
 
         def start(values: dict[str, str]) -> None:
-            args: dict[str, object] = {"node": machines[values["node"]], "cwd": self._path(values["cwd"])}
+            args: replies.TaskArgs = {"node": machines[values["node"]], "cwd": self._path(values["cwd"])}
             args |= {"tree": values["tree"] != "none", "detach": True, "may_ask": True}
             args |= {"ref": "HEAD"} if values["tree"] == "committed only" else {}
             if operation == "run":
@@ -159,5 +159,5 @@ class TaskActions(Calls):
             self._app.tell(applied_text(found))
             self._app.draw()
 
-        args = {"task": id_, "undo": undo, "cwd": self._app.folder}
+        args: replies.ApplyArgs = {"task": str(id_), "undo": undo, "cwd": self._app.folder}
         self._call("apply", args, lambda found, _: self._app.start(partial(done, found)), _APPLY_QUESTIONS)

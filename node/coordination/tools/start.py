@@ -147,8 +147,8 @@ class Starter:
         def note(event: Mapping[str, Any]) -> None:
             notes.extend([event["text"]] if event["kind"] == "note" else [])
 
-        budget = order.budget_usd and f"{order.budget_usd:.2f}"
-        args = {
+        budget = None if order.budget_usd is None else f"{order.budget_usd:.2f}"
+        args: replies.TaskArgs = {
             "node": order.on or "any",
             "prompt": order.prompt,
             "budget_usd": budget,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 import trio
 
@@ -18,7 +17,7 @@ from node.base.config.settings import add_to_setting, set_setting
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.supervisor import Supervisor, require_own_files
 from node.inbox.feature import INBOX
 from node.learning.distil.consent import MessageConsent, Readable
@@ -81,8 +80,8 @@ class _Distilling:
         self._settling, self._is_wanted = trio.CancelScope(), False
         node.live.on_reload(self._observed.set)
         node.warnings.append(self._warnings)
-        node.wrap("hive.learn", self._learn)
-        node.wrap("hive.status", self._status)
+        node.wrap(replies.HIVE_LEARN, self._learn)
+        node.wrap(replies.HIVE_STATUS, self._status)
         nursery.keep_running("learning", self._run_distilling)
         nursery.keep_running("learning", self._run_proposing)
 
@@ -187,7 +186,7 @@ class _Distilling:
                 await trio.sleep(1)
                 await changes.receive()
 
-    async def _learn(self, learn: OperationHandler, call: Call) -> object:
+    async def _learn(self, learn: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
         """Distil at once what ``hive learn`` has read; a model takes too long to wait for."""
         found = await learn(call)
         await self._offer()
@@ -199,8 +198,8 @@ class _Distilling:
             self._look_now()
         return found
 
-    async def _status(self, status: OperationHandler, call: Call) -> object:
-        found: Any = await status(call)
+    async def _status(self, status: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
+        found = await status(call)
         rows = [] if call.agent is not None else self._message_rows()
         found["sessions_without_model"] = self._distiller.without_model if self._may_ask() else None
         runs_left = max(0, RUNS_MAX - len(self._distiller.runs()))
@@ -239,4 +238,5 @@ DISTILLER: Feature[_Distilling] = Feature(
     "learning",
     _Distilling,
     operations=(Operation(replies.HIVE_MESSAGES, "messages", agents="refused", command="lesson distill"),),
+    wraps=(replies.HIVE_LEARN, replies.HIVE_STATUS),
 )

@@ -51,16 +51,16 @@ LESSONS: Feature[HiveHandlers] = Feature(
     "lessons",
     _open_lessons,
     operations=(
-        Operation("hive.status", "status", agents="allowed"),
+        Operation(replies.HIVE_STATUS, "status", agents="allowed"),
         Operation("hive.stats", "stats", agents="allowed"),
-        Operation("hive.lessons", "lessons", agents="allowed"),
-        Operation("hive.learn", "learn", agents="refused"),
+        Operation(replies.HIVE_LESSONS, "lessons", agents="allowed"),
+        Operation(replies.HIVE_LEARN, "learn", agents="refused"),
         Operation("hive.teach", "teach", agents="refused"),
         Operation("hive.distill", "distill", agents="refused"),
-        Operation("hive.contents", "contents", agents="refused"),
+        Operation(replies.HIVE_CONTENTS, "contents", agents="refused"),
         Operation("hive.accept", "accept", agents="refused"),
         Operation("hive.withdraw", "withdraw", agents="refused"),
-        Operation("hive.forget", "forget", agents="refused"),
+        Operation(replies.HIVE_FORGET, "forget", agents="refused"),
     ),
 )
 LESSON_FILES: Feature[LessonFileHandlers] = Feature(
@@ -85,7 +85,7 @@ TRUST: Feature[ViewHandlers] = Feature(
     "lessons",
     lambda node, _: ViewHandlers(node.get(HIVE), node.replica, node.home.gate_dir),
     operations=(
-        Operation("hive.show", "show", agents="allowed"),
+        Operation(replies.HIVE_SHOW, "show", agents="allowed"),
         Operation("hive.advise", "advise", agents="allowed"),
         Operation("hive.people", "people", agents="allowed"),
         Operation("hive.trust", "trust", agents="refused"),

@@ -20,6 +20,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import base32, project_from
 from mesh.records.record import Verdict
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.operations.call import Call
 from node.base.projects.clones import note_clones, read_clones
 from node.learning.observe.observer import Observer
@@ -45,7 +46,7 @@ class HiveHandlers:
     gate_dir: str
     saved: Callable[[str], list[Unit]]
 
-    async def status(self, call: Call) -> object:
+    async def status(self, call: Call) -> replies.Fields:
         """Count the decisions and lessons, and list who contributes and what was rejected."""
         found = (
             self.curator.status()
@@ -71,7 +72,7 @@ class HiveHandlers:
         found = await trio.to_thread.run_sync(lambda: _statistics(self.curator.lessons()))
         return {**found, "decisions": await self.curator.database.write(store.decision_counts)}
 
-    async def lessons(self, call: Call) -> object:
+    async def lessons(self, call: Call) -> list[replies.Fields]:
         """List lessons, strongest first. An agent gets none of other projects, and no free text that was not accepted
         here.
         """
@@ -102,7 +103,7 @@ class HiveHandlers:
 
         return await trio.to_thread.run_sync(rows)
 
-    async def learn(self, call: Call) -> object:
+    async def learn(self, call: Call) -> replies.Fields:
         """Read this machine's sessions now, with notes on the progress."""
         noted_s = trio.current_time()
 
@@ -147,7 +148,7 @@ class HiveHandlers:
             "archived": status["archived"],
         }
 
-    async def contents(self, call: Call) -> object:
+    async def contents(self, call: Call) -> list[replies.Fields]:
         """Return lessons for a person to read, each with the hash that ``accept`` needs."""
         peers = self.curator.peers
         return [
@@ -184,7 +185,7 @@ class HiveHandlers:
                 await self.curator.trust.mute_lesson(lesson.key, muted=True)
         return self._current(lessons)
 
-    async def forget(self, call: Call) -> object:
+    async def forget(self, call: Call) -> replies.Changes:
         """Delete lessons on all of the user's machines; the argument ``lesson`` gives one row instead of a list."""
         if call.flag("reset"):
             return {"reset": await self.curator.lift_forgettings()}

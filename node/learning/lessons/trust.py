@@ -16,6 +16,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import name_key, project_from
 from mesh.base.ports import Directory, Member
+from node.base import replies
 from node.base.config.people import find_person
 from node.base.config.policy_rules import person_text
 from node.base.operations.call import Call
@@ -31,7 +32,7 @@ class ViewHandlers:
     directory: Directory
     gate_dir: str
 
-    async def show(self, call: Call) -> object:
+    async def show(self, call: Call) -> replies.Fields:
         """Return one lesson with its machines and the calculation of its score; to an agent, only the words that were
         accepted.
         """

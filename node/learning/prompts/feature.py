@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from hive.unit import scope_of
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
@@ -37,8 +38,9 @@ def _open(node: Node, nursery: Supervisor) -> Teacher:
     nursery.keep_running("learning", of_tasks.run)
     use = LessonUse(teacher, curator, f"{node.home.gate_dir}/told.json")
     teacher.on_told = use.started
-    for operation in ("hive.lessons", "hive.show", "hive.contents"):
-        node.wrap(operation, use.add_to)
+    node.wrap(replies.HIVE_LESSONS, use.add_to)
+    node.wrap(replies.HIVE_CONTENTS, use.add_to)
+    node.wrap(replies.HIVE_SHOW, use.add_to)
     nursery.keep_running("learning", use.run)
     at_calls = CallLessons(teacher, curator, use, node.home.gate_dir)
     at_calls.connect(node.get(HOOKS))
@@ -48,7 +50,9 @@ def _open(node: Node, nursery: Supervisor) -> Teacher:
     return teacher
 
 
-TEACHER: Feature[Teacher] = Feature("learning", _open)
+TEACHER: Feature[Teacher] = Feature(
+    "learning", _open, wraps=(replies.HIVE_LESSONS, replies.HIVE_CONTENTS, replies.HIVE_SHOW)
+)
 CURRICULUM: Feature[CurriculumHandler] = Feature(
     "learning",
     lambda node, _: CurriculumHandler(node.get(TEACHER)),

@@ -14,7 +14,8 @@ from hive.knowledge.curator import Curator
 from hive.unit import SHORT_CHARS
 from mesh.base.names import base32
 from node.base.operations.call import Call
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
+from node.base.replies import Reply
 from node.base.storage.checksummed import digest
 from node.base.storage.state_file import StateFile
 from node.base.wakeup import Wakeup
@@ -92,11 +93,12 @@ class LessonUse:
             await trio.sleep(1)
             await self._changed.wait()
 
-    async def add_to(self, handler: OperationHandler, call: Call) -> object:
+    async def add_to(self, handler: HandlerOf[Reply], call: Call) -> Reply:
         """Add the use to the lessons that an operation returns."""
-        found: Any = await handler(call)
+        found = await handler(call)
         in_use = {_id(part.key) for part in await self._teacher.accepted()}
-        for row in found if isinstance(found, list) else [found]:
+        rows: list[Any] = found if isinstance(found, list) else [found]
+        for row in rows:
             use = self._uses.get(row["lesson"], Use())
             row["in_use"] = row["lesson"] in in_use or row["state"] == "accepted"
             row["told"], row["retired"] = use.told, use.retired and row["state"] == "muted"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node.base import replies
 from node.base.agents.extras import LIBRARY_AGENT
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
@@ -22,7 +23,7 @@ def _open(node: Node, nursery: Supervisor) -> SyncHandlers:
         proposals,
     )
     curator.on_forget.append(handlers.remove_ended)
-    node.wrap("hive.forget", handlers.forget)
+    node.wrap(replies.HIVE_FORGET, handlers.forget)
     node.warnings.append(handlers.warnings)
     nursery.keep_running("learning", handlers.run)
     return handlers
@@ -36,4 +37,5 @@ AGENT_FILES: Feature[SyncHandlers] = Feature(
         Operation("hive.sync", "_sync", agents="refused"),
         Operation("hive.sync.undo", "_undo", agents="refused", command="hive sync --undo"),
     ),
+    wraps=(replies.HIVE_FORGET,),
 )

@@ -6,7 +6,6 @@ import os
 from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import trio
 
@@ -16,9 +15,10 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channels, Member
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.home.paths import EXPORTS_FOLDER, Home
 from node.base.operations.call import Call
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SYNC
 from node.base.peers.serving import serve
@@ -101,12 +101,12 @@ class SyncHandlers:
         )
         return tuple(_still_in(path, copy) for path, copy in left.items())
 
-    async def forget(self, forget: OperationHandler, call: Call) -> object:
+    async def forget(self, forget: HandlerOf[replies.Changes], call: Call) -> replies.Changes:
         """Run ``hive forget``, and remove the lesson from the files that it was exported to."""
         before = self._exports.copies()
-        result: Any = await forget(call)
+        result = await forget(call)
         await self.remove_ended(
-            named_here=[row.get("lesson") for row in (result if isinstance(result, list) else [result])]
+            named_here=[row.get("lesson", "") for row in (result if isinstance(result, list) else [result])]
         )
         left = set(self._exports.copies())
         for path, copy in before:

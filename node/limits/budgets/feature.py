@@ -150,7 +150,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     node.get(HOOKS).respond(COUNT, budgets.count)
     node.get(HOOKS).observe(budgets.observe)
     node.get(TURNS).waits_for_yes = lambda key: budgets.stopped.of(key) is not None
-    context.brakes.at_start.append(wait_of)
+    context.brakes.fill("limit", wait_of)
     context.brakes.cause_of = budgets.cause_of
     context.brakes.session_left = session_left
     everywhere.on_grant.append(budgets.wake)

@@ -36,7 +36,7 @@ def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
         partial(_is_too_old, node.keyring, node.replica),
         node.live.rights,
     )
-    context.brakes.at_start.append(holds.wait_for_unstored)
+    context.brakes.fill("hold", holds.wait_for_unstored)
     context.brakes.at_offer.append(holds.wait_for_worker)
     ender = CommandEnder(node.get(WATCHER), holds)
     handlers = HoldHandlers(holds, node.get(TASKS), node.get(FLEET).rows, node.get(INBOX).questions, ender)

@@ -367,7 +367,7 @@ async def _cancel(ask: Ask, task: replies.Task) -> Stopped:
         task["task"],
         _task_label(task),
         task["name"],
-        "cancelled" if found["ended_at"] else "cancelling",
+        "cancelled" if found.get("ended_at") else "cancelling",
         back,
         task["prompt"],
         requester,

@@ -68,7 +68,7 @@ def _open(node: Node, nursery: Supervisor) -> QuotaTracker:
         without = [agent for agent in agents if not tracker.used_pct(agent)]
         return {"quota": tracker.rows(), "unmeasured": tracker.unmeasured(agents), "without_quota": without}
 
-    context.brakes.at_start.append(brake)
+    context.brakes.fill("quota", brake)
     context.brakes.quota_pct = tracker.tasks_pct
     context.brakes.status.append(status)
     tracker.listeners.append(context.brakes.look_again)

@@ -8,8 +8,9 @@ from pathlib import Path
 import trio
 
 from mesh.base.clock import read_clock
+from node.base import replies
 from node.base.operations.call import Call
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from query.access.grant_store import Register
 from query.indexing.project_files import ProjectFiles
 
@@ -34,7 +35,7 @@ class DeletedFiles:
         """Return the warnings of the last look."""
         return [text for project, text in self._warnings if project in self._projects()]
 
-    async def look_before(self, handler: OperationHandler, call: Call) -> object:
+    async def look_before(self, handler: HandlerOf[replies.Status], call: Call) -> replies.Status:
         """Renew the warnings, and then run an operation that reports them."""
         if projects := self._projects():
             with trio.move_on_after(LOOK_S):

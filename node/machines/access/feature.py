@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
@@ -20,7 +21,7 @@ def _open(node: Node, nursery: Supervisor) -> AccessHandlers:
     )
     node.on_resume.append(handlers.apply)
     deleted = DeletedFiles(node.home.index_dir, mesh.grants)
-    node.wrap("status", deleted.look_before)
+    node.wrap(replies.STATUS, deleted.look_before)
     node.warnings += [handlers.warnings, indexes.warnings, deleted.warnings]
     for run in (AuditAnchor(node.replica, mesh.grants, node.sealer).run, handlers.run, indexes.run):
         nursery.keep_running(ACCESS.name, run)
@@ -36,4 +37,5 @@ ACCESS: Feature[AccessHandlers] = Feature(
         Operation("access.rotate", "rotate", agents="refused"),
         Operation("access.revoke", "revoke", agents="refused"),
     ),
+    wraps=(replies.STATUS,),
 )

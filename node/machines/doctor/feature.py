@@ -6,11 +6,13 @@ from functools import partial
 from itertools import chain
 
 from mesh.base.clock import read_clock
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.peers.purposes import PURPOSE_CLOCK
+from node.base.replies import Reply
 from node.base.supervisor import Supervisor
 from node.base.system.build import software
 from node.hooks.feature import HOOKS
@@ -34,7 +36,7 @@ def _open(node: Node, nursery: Supervisor) -> DoctorHandler:
 DOCTOR: Feature[DoctorHandler] = Feature(
     "doctor",
     _open,
-    operations=(Operation("doctor", "doctor", agents="allowed"),),
+    operations=(Operation(replies.DOCTOR, "doctor", agents="allowed"),),
     serves={PURPOSE_CLOCK: lambda _, incoming: tell_clock(read_clock, incoming)},
 )
 
@@ -45,7 +47,7 @@ def _open_protections(node: Node, nursery: Supervisor) -> ProtectionWatch:
         node.home, lambda: node.live.current, node.get(WATCHER).listed, "rules" in node.live.overridden
     )
 
-    async def after_look(handler: OperationHandler, call: Call) -> object:
+    async def after_look(handler: HandlerOf[Reply], call: Call) -> Reply:
         await watch.refresh()
         return await handler(call)
 
@@ -63,8 +65,8 @@ def _open_protections(node: Node, nursery: Supervisor) -> ProtectionWatch:
     everywhere.check_hooks, watch.on_look = watch.refresh, everywhere.follow_gaps
     watch.typed_in = lambda: everywhere.typed_in
     watch.is_heard = lambda state: node.get(WATCHER).hook_state(state.body.agent, state.body.session) is not None
-    node.wrap("status", after_look)
-    node.wrap("doctor", after_look)
+    node.wrap(replies.STATUS, after_look)
+    node.wrap(replies.DOCTOR, after_look)
     node.warnings.append(watch.warnings)
     node.get(FLEET).warnings = for_fleet
     nursery.keep_running(PROTECTIONS.name, watch.run)
@@ -79,5 +81,7 @@ def _open_lapses(node: Node, nursery: Supervisor) -> None:
     nursery.keep_running(LAPSES.name, watch.run)
 
 
-PROTECTIONS: Feature[ProtectionWatch] = Feature("the check of protections", _open_protections)
+PROTECTIONS: Feature[ProtectionWatch] = Feature(
+    "the check of protections", _open_protections, wraps=(replies.STATUS, replies.DOCTOR)
+)
 LAPSES: Feature[None] = Feature("the record of unguarded calls", _open_lapses)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.checks import Check
@@ -52,7 +53,7 @@ class DoctorHandler:
     machines: MachineHandlers
     software: str
 
-    async def doctor(self, call: Call) -> object:
+    async def doctor(self, call: Call) -> list[replies.Fields]:
         """Return the checks."""
         sandbox = await self.node.get(TASKS).refresh_sandbox()
         status: Any = await self.machines.status(call)

@@ -60,7 +60,9 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         node.databases["mesh.db"], node.replica, mesh.issuer, node.get(MACHINE_TRUST), node.get(INBOX).questions
     )
     nursery.keep_running(INVITES.name, scripted.run)
-    mesh.issuer.ended_rules = node.get(EVERYWHERE).ended_ids
+    everywhere = node.find(EVERYWHERE)
+    if everywhere is not None:
+        mesh.issuer.ended_rules = everywhere.ended_ids
     return InviteHandlers(
         node.identity.mesh,
         node.replica,
@@ -75,7 +77,7 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         node.get(ACCESS).try_publish,
         forwarders,
         scripted,
-        node.get(EVERYWHERE).skip,
+        everywhere.skip if everywhere else None,
     )
 
 
@@ -129,7 +131,7 @@ MEMBERS: Feature[MemberHandlers] = Feature(
     _open_members,
     operations=(
         Operation("expel.plan", "expel_plan", agents="allowed"),
-        Operation("expel", "expel", agents="refused"),
+        Operation(replies.EXPEL, "expel", agents="refused"),
         Operation("mesh.renew", "renew", agents="refused"),
         Operation("leave", "leave", agents="refused"),
     ),

@@ -100,7 +100,7 @@ class InviteHandlers:
     hide_grants: Callable[[], Awaitable[None]]
     forwarders: Forwarders
     scripted: ScriptedJoins
-    skip_rules: Callable[[Collection[bytes]], Awaitable[None]]
+    skip_rules: Callable[[Collection[bytes]], Awaitable[None]] | None
 
     async def invite(self, call: Call) -> object:
         """Create an invite; returns its link, and a code or phrase if requested."""
@@ -483,7 +483,7 @@ class InviteHandlers:
         """
         own, issuer = joined.certified, joined.issuer
         credentials = replace(credentials, addresses=tuple((joined.reached, address) for address in addresses))
-        if own.owner == issuer.owner:
+        if own.owner == issuer.owner and self.skip_rules is not None:
             await self.skip_rules(joined.ended_rules)
         await self.move(credentials)
         return {

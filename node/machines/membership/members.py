@@ -28,6 +28,7 @@ from mesh.replica.join_credentials import JoinCredentials, founding
 from mesh.replica.keystore import Identity
 from mesh.replica.promotion import members_to_certify
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.operations.call import AfterReply, Call
 from node.base.peers.machine_names import find_machine, find_other, title
 from node.learning.lessons.departed import DepartedLessons
@@ -86,7 +87,7 @@ class MemberHandlers:
         await self._save_lessons()
         return self._plan(member, self._kept(member, call))
 
-    async def expel(self, call: Call) -> object:
+    async def expel(self, call: Call) -> replies.Fields:
         """Expel a machine for good, with every key it had."""
         member = self._victim(call)
         kept = self._kept(member, call)

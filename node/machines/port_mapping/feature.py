@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from mesh.base.crypto import derive
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.supervisor import Supervisor
 from node.machines.mesh import MESH
 from node.machines.port_mapping.mapper import PortMapper
@@ -19,20 +18,20 @@ def _open(node: Node, nursery: Supervisor) -> PortMapper:
     nonce = derive(node.identity.node.seed, "pcp nonce")[:12]
     mapper = PortMapper(reach, lambda: node.live.current.port_mapping, node.overlay.speak, nonce)
 
-    async def status(handler: OperationHandler, call: Call) -> object:
-        found: Any = await handler(call)
+    async def status(handler: HandlerOf[replies.Status], call: Call) -> replies.Status:
+        found = await handler(call)
         return {**found, "port_mapping": mapper.state()}
 
-    async def doctor(handler: OperationHandler, call: Call) -> object:
-        found: Any = await handler(call)
+    async def doctor(handler: HandlerOf[list[replies.Fields]], call: Call) -> list[replies.Fields]:
+        found = await handler(call)
         return [*found, *(check._asdict() for check in mapper.checks())]
 
-    node.wrap("status", status)
-    node.wrap("doctor", doctor)
+    node.wrap(replies.STATUS, status)
+    node.wrap(replies.DOCTOR, doctor)
     node.live.on_reload(mapper.look)
     reach.on_change.append(mapper.look)
     nursery.keep_running(PORT_MAPPING.name, mapper.run)
     return mapper
 
 
-PORT_MAPPING: Feature[PortMapper] = Feature("port mapping", _open)
+PORT_MAPPING: Feature[PortMapper] = Feature("port mapping", _open, wraps=(replies.STATUS, replies.DOCTOR))

@@ -15,7 +15,7 @@ from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.supervisor import Supervisor
 from node.base.system.build import IS_TRIAL
 from node.machines.mesh import MESH
@@ -81,7 +81,9 @@ def _warnings(node: Node, server: ServerProcess) -> list[str]:
     ]
 
 
-async def _set_and_wait(node: Node, server: ServerProcess, change: OperationHandler, call: Call) -> object:
+async def _set_and_wait(
+    node: Node, server: ServerProcess, change: HandlerOf[replies.Changes], call: Call
+) -> replies.Changes:
     """Return from ``config set`` once the server has started, since ``share add`` prints its address."""
     before = server.options()
     old = node.live.current
@@ -99,7 +101,7 @@ async def _set_and_wait(node: Node, server: ServerProcess, change: OperationHand
 def _open(node: Node, nursery: Supervisor) -> ServerProcess:
     server = ServerProcess(node.home, node.live)
     node.warnings.append(partial(_warnings, node, server))
-    node.wrap("config.set", partial(_set_and_wait, node, server))
+    node.wrap(replies.CONFIG_SET, partial(_set_and_wait, node, server))
     nursery.keep_running(NAME, server.run)
     return server
 
@@ -109,7 +111,7 @@ def _resume_renewal(node: Node, nursery: Supervisor) -> None:
         node.load_soon(SERVER_SETUP)
 
 
-QUERY_SERVER: Feature[ServerProcess] = Feature(NAME, _open)
+QUERY_SERVER: Feature[ServerProcess] = Feature(NAME, _open, wraps=(replies.CONFIG_SET,))
 SERVER_SETUP: Feature[Any] = Feature(
     "the certificate for outsiders",
     "node.machines.query_server.setup:ServerSetup",

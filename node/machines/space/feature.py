@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.checks import Check
 from node.base.operations.operation import Operation
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.peers.purposes import PURPOSE_DELETED, PURPOSE_SESSION_ENDED, PURPOSE_SPACE
 from node.base.supervisor import Supervisor
 from node.base.system.free_space import DISK_WARN_BYTES
@@ -21,14 +20,14 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
     tasks = node.get(TASKS)
     keeper = tasks.space
 
-    async def status(handler: OperationHandler, call: Call) -> object:
-        answer: Any = await handler(call)
+    async def status(handler: HandlerOf[replies.Status], call: Call) -> replies.Status:
+        answer = await handler(call)
         totals = keeper.totals
         names = ("used_bytes", "budget_bytes", "limit_bytes", "free_bytes")
         return {**answer, "disk": totals and {name: getattr(totals, name) for name in names}}
 
-    async def doctor(handler: OperationHandler, call: Call) -> object:
-        checks: Any = await handler(call)
+    async def doctor(handler: HandlerOf[list[replies.Fields]], call: Call) -> list[replies.Fields]:
+        checks = await handler(call)
         if tasks.context.free_bytes(tasks.context.folder) < DISK_WARN_BYTES:
             async with keeper.paused():
                 removable = await keeper.find_removable()
@@ -37,8 +36,8 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
         excess = keeper.excess()
         return [*checks, Check("budget", "warn", *excess, "disk")._asdict()] if excess else checks
 
-    node.wrap("status", status)
-    node.wrap("doctor", doctor)
+    node.wrap(replies.STATUS, status)
+    node.wrap(replies.DOCTOR, doctor)
     nursery.keep_running("the notices of deleted output", lambda: run_sender(tasks.context))
     node.warnings.append(keeper.warnings)
     node.get(HOOKS).observe(lambda event: tasks.context.space.note_change())
@@ -66,6 +65,7 @@ SPACE: Feature[object] = Feature(
     ),
     serves={PURPOSE_SPACE: "serve", PURPOSE_DELETED: "serve_notice"},
     prepare=_report_budget,
+    wraps=(replies.STATUS, replies.DOCTOR),
 )
 ENDED_SESSIONS: Feature[object] = Feature(
     "the workspaces of agents",

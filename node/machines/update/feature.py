@@ -10,10 +10,11 @@ import trio
 
 from mesh.base.errors import MeshError, Refused
 from mesh.link.ticks import next_tick
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.peers.purposes import PURPOSE_UPDATE
 from node.base.peers.serving import serve
 from node.base.supervisor import Supervisor
@@ -44,7 +45,7 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
     forget_restart(node.home)
     sender, proposals = node.get(UPDATES).sender, node.get(INBOX).questions
     receiver = Receiver(node.home, node.live.rights, node.replica, node.channels, proposals, node.journal, node.end)
-    node.wrap("status", partial(_status, receiver))
+    node.wrap(replies.STATUS, partial(_status, receiver))
     node.warnings += [receiver.warnings, sender.warnings]
     nursery.keep_running("updates", receiver.run)
     answer = partial(answer_request, node.replica, receiver, sender.note)
@@ -56,7 +57,7 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
 def _restrict(node: Node, nursery: Supervisor) -> None:
     """Keep a version on trial from starting or acknowledging anything, which a way back could repeat or lose."""
 
-    async def refuse(handler: OperationHandler, call: Call) -> object:
+    async def refuse(call: Call) -> object:
         raise Refused("an update is being tried; try again in a moment", reason="busy")
 
     async def end_with_stdin() -> None:
@@ -65,16 +66,16 @@ def _restrict(node: Node, nursery: Supervisor) -> None:
         node.end()
 
     for name in node.handlers.keys() - {"status"}:
-        node.wrap(name, refuse)
+        node.handlers[name] = refuse
     for brakes in (node.get(TASKS).context.brakes.at_start, node.get(TASKS).context.brakes.at_offer):
         brakes.append(lambda task: Wait("starting", "its node is being updated"))
     nursery.start_soon(end_with_stdin)
 
 
-async def _status(receiver: Receiver, status: OperationHandler, call: Call) -> object:
+async def _status(receiver: Receiver, status: HandlerOf[replies.Status], call: Call) -> replies.Status:
     found = await status(call)
-    assert isinstance(found, dict)
-    return found | {"node": found["node"] | {"build": BUILD or None}, "update": receiver.describe()}
+    found["node"]["build"] = BUILD or None
+    return found | {"update": receiver.describe()}
 
 
 async def _watch(receiver: Receiver, children: list[int]) -> None:
@@ -92,5 +93,9 @@ async def _watch(receiver: Receiver, children: list[int]) -> None:
 
 
 UPDATES: Feature[UpdateHandler] = Feature(
-    "updates", _open, operations=(Operation("update", "update", agents="refused"),), prepare=_prepare
+    "updates",
+    _open,
+    operations=(Operation("update", "update", agents="refused"),),
+    prepare=_prepare,
+    wraps=(replies.STATUS,),
 )

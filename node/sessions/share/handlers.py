@@ -100,7 +100,7 @@ class ShareHandlers:
             "sessions": sum(row["project"] == project for row in self.rows()),
         }
 
-    async def unshare(self, call: Call) -> object:
+    async def unshare(self, call: Call) -> replies.Fields:
         """End the shares of a project, with one person or with all."""
         project, person = typed_project(call.text("project")), call.optional_text("person", bytes_max=256)
         self.check_role()
@@ -125,7 +125,7 @@ class ShareHandlers:
             "machines": await self.confirm([], found, []),
         }
 
-    async def list_shares(self, call: Call) -> object:
+    async def list_shares(self, call: Call) -> list[replies.Fields]:
         """List the shares; an agent gets those of its project."""
         shares = _effective([share for share in self.table.shares() if call.may_read(share.project)])
         return [

@@ -19,7 +19,7 @@ from node.base.messages.hold import MACHINE, PROJECT, Hold
 from node.base.messages.spend import FleetUse
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent
-from node.base.supervisor import contained
+from node.base.supervisor import contained, unfilled
 from node.base.wakeup import Wakeup
 from node.tasks.state.task import DETAIL_BYTES_MAX, REASON_BYTES_MAX, Task
 
@@ -73,8 +73,7 @@ class ResultCheck:
 class StartConditions:
     """The brakes of this machine. Terminals that a person opens pass them all.
 
-    Args:
-        ready: False makes every task wait until :meth:`set_ready`, so that none starts before the brakes are added.
+    Every task waits until the brakes of holds, quotas and limits are filled, and :meth:`set_ready` was called.
 
     Attributes:
         at_start: Asked before a task that this machine accepted moves to ``starting``.
@@ -92,20 +91,21 @@ class StartConditions:
         status: Each returns further fields of ``hold status``.
     """
 
-    def __init__(self, *, ready: bool = True) -> None:
+    def __init__(self) -> None:
         self.at_start: list[Brake] = []
         self.at_offer: list[Brake] = []
-        self.has_claims: Callable[[], bool] = bool
+        self.has_claims: Callable[[], bool] = unfilled
         self.at_result: list[Callable[[ResultCheck], Awaitable[None]]] = []
         self.quota_pct: Callable[[str], int | None] = lambda agent: None
-        self.session_left: Callable[[CallingAgent], tuple[int, int] | None] = lambda agent: None
-        self.job_cents: Callable[[bytes, int], int] = lambda caller, since_ms: 0
-        self.use_elsewhere: Callable[[NodeId, str], FleetUse | None] = lambda worker, project: None
+        self.session_left: Callable[[CallingAgent], tuple[int, int] | None] = unfilled
+        self.job_cents: Callable[[bytes, int], int] = unfilled
+        self.use_elsewhere: Callable[[NodeId, str], FleetUse | None] = unfilled
         self.with_counted: Callable[[Task, AgentReport], Awaitable[AgentReport]] | None = None
         self.book_run: Callable[[str, str, list[Event]], Awaitable[None]] | None = None
         self.cause_of: Callable[[Task], bytes] = lambda task: b""
         self.status: list[Callable[[], Mapping[str, object]]] = []
-        self._ready = ready
+        self._ready = False
+        self._unfilled = {"hold", "quota", "limit"}
         self._changed = Wakeup()
 
     async def check_result(self, check: ResultCheck) -> None:
@@ -118,6 +118,11 @@ class StartConditions:
         if not is_ignored and self.has_claims():
             for brake in self.at_result:
                 await brake(check)
+
+    def fill(self, name: str, brake: Brake) -> None:
+        """Add one of the brakes without which no task starts."""
+        self._unfilled.remove(name)
+        self.at_start.append(brake)
 
     def set_ready(self) -> None:
         """Declare that all brakes are added."""
@@ -138,7 +143,7 @@ class StartConditions:
         """Return the first reason that some brakes have for a task."""
         if not is_braked(task):
             return None
-        if not self._ready:
+        if self._unfilled or not self._ready:
             return NODE_STARTING
         with contained("checking holds and limits") as failure:
             wait = next((wait for brake in brakes if (wait := brake(task)) is not None), None)

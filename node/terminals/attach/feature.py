@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from node.base import replies
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
@@ -54,7 +55,7 @@ ATTACH: Feature[AttachHandlers] = Feature(
     "terminals",
     _open,
     operations=(
-        Operation("terminal.attach", "attach", agents="refused", command="attach"),
+        Operation(replies.TERMINAL_ATTACH, "attach", agents="refused", command="attach"),
         Operation("terminal.type", "type_text", agents="refused", command="type", shows_presence=True),
     ),
     serves={PURPOSE_ATTACH: "server.serve_channel"},

@@ -10,6 +10,7 @@ import trio
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.features import Node
 from node.base.messages.attach import ATTACH_MESSAGES, CELLS_MAX, MESSAGE_BYTES_MAX, Enter
 from node.base.operations.call import Call
@@ -55,7 +56,7 @@ class AttachHandlers:
             nursery.cancel_scope.cancel()
         return {**self._describe(terminal), "bytes": len(text)}
 
-    async def attach(self, call: Call) -> object:
+    async def attach(self, call: Call) -> replies.Fields:
         """Connect a viewer: each piece of its data is a message to the terminal's machine, and each output a message
         from there.
         """

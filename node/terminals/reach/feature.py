@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_REACH
@@ -25,8 +26,8 @@ def _open(node: Node, nursery: Supervisor) -> ReachHandlers:
     requests = Requests(node.channels, node.replica, server.serve)
     nursery.keep_running("terminals", server.run_sweeps)
     handlers = ReachHandlers(node, server, requests, Forwarder(requests))
-    node.wrap("terminal.attach", handlers.with_window)
-    node.wrap("run.watch", partial(with_port, handlers))
+    node.wrap(replies.TERMINAL_ATTACH, handlers.with_window)
+    node.wrap(replies.RUN_WATCH, partial(with_port, handlers))
     return handlers
 
 
@@ -39,4 +40,5 @@ REACH: Feature[ReachHandlers] = Feature(
         Operation("put", "put", agents="refused"),
     ),
     serves={PURPOSE_REACH: "server.serve"},
+    wraps=(replies.TERMINAL_ATTACH, replies.RUN_WATCH),
 )

@@ -31,7 +31,7 @@ from node.base.messages.reach import (
 )
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.peers.asking import too_old
 from node.base.peers.machine_names import title
 from node.sessions.feature import FLEET, WATCHER
@@ -77,7 +77,7 @@ class ReachHandlers:
     forwarder: Forwarder
     _attached: dict[int, str] = field(default_factory=dict)
 
-    async def with_window(self, attach: OperationHandler, call: Call) -> object:
+    async def with_window(self, attach: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
         """Run ``attach``, and remember meanwhile which terminal the caller's window shows, so that ``open`` can focus
         it.
         """

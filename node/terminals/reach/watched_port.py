@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Any
 
@@ -10,6 +10,7 @@ import trio
 
 from mesh.base.errors import Refused
 from node.base.operations.call import Call
+from node.base.operations.server import HandlerOf
 from node.tasks.feature import TASKS
 from node.tasks.state.task import Task
 from node.terminals.reach import loopback
@@ -20,7 +21,7 @@ SERVER_START_S = 30.0
 """Time for which a connection waits for the server of a running task; then it is reset."""
 
 
-async def with_port(reach: ReachHandlers, watch: Callable[[Call], Awaitable[object]], call: Call) -> object:
+async def with_port(reach: ReachHandlers, watch: HandlerOf[None], call: Call) -> None:
     """Add the port to the operation ``run.watch``. Between two runs, connections wait in the listener's backlog."""
     port = call.optional_integer("port", low=1, high=65535)
     if port is None:

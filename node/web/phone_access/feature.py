@@ -36,8 +36,8 @@ def _open(node: Node, nursery: Supervisor) -> _Handlers:
     remote = Remote(node, web, nursery)
     route = WatchRoute(node.get(FLEET).rows, partial(node.replica.changes, {SESSION, MEMBER_CHANGED}))
     links = LinkHandlers(remote, route, node.handler(replies.SESSION_SHOW))
-    node.wrap("share.list", links.list_shares)
-    node.wrap("unshare", links.unshare)
+    node.wrap(replies.SHARE_LIST, links.list_shares)
+    node.wrap(replies.UNSHARE, links.unshare)
     web.routes.append(
         Route("GET", "/api/watch", "watch", route.watch, "Server-sent events with the one session of a link, redacted.")
     )
@@ -63,6 +63,7 @@ PHONES: Feature[_Handlers] = Feature(
         Operation("phone.push", "push", agents="refused", command="phone --push"),
         Operation("share.watch", "links.share", agents="refused", command="share --watch"),
     ),
+    wraps=(replies.SHARE_LIST, replies.UNSHARE),
 )
 PHONE_SETUP: Feature[Any] = Feature(
     "access for phones",

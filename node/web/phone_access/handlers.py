@@ -17,7 +17,7 @@ from node.base import replies
 from node.base.config.settings import set_setting
 from node.base.features import Node
 from node.base.operations.call import Call
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf, OperationHandler
 from node.base.supervisor import Supervisor
 from node.machines.certificates.certificate import Certificate
 from node.machines.query_server.places import ordered_host
@@ -411,15 +411,15 @@ class LinkHandlers:
         }
         return self.remote.row(token) | Watched.of(token)._asdict() | share
 
-    async def list_shares(self, of_projects: OperationHandler, call: Call) -> object:
+    async def list_shares(self, of_projects: HandlerOf[list[replies.Fields]], call: Call) -> list[replies.Fields]:
         """List the shared projects and the links; an agent gets those of its project."""
-        projects: Any = await of_projects(call)
+        projects = await of_projects(call)
         return [
             *projects,
             *(row for row in map(self._row, self.remote.tokens.listed("watch")) if call.may_read(row["project"])),
         ]
 
-    async def unshare(self, of_projects: OperationHandler, call: Call) -> object:
+    async def unshare(self, of_projects: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
         """End the shares of a project. Without a person, also end the links of that project, or with that name, id or
         session.
         """
@@ -436,7 +436,7 @@ class LinkHandlers:
         rows = list(map(self._row, links))
         await self.remote.revoke(links)
         try:
-            found: Any = await of_projects(call)
+            found = await of_projects(call)
         except Usage:
             if not links:
                 raise

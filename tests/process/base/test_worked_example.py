@@ -1,4 +1,4 @@
-"""The example "Add a fleet-wide command" of ``docs/internals/architecture.md`` works as it is printed."""
+"""The example "Add a fleet-wide command" of ``docs/internals/extending.md`` works as it is printed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.process.nodes import ROOT, open_network, until
 
 def apply_example(copy: Path) -> set[str]:
     """Write the example's blocks into a copy of the source; returns the files that it touched."""
-    page = (ROOT / "docs/internals/architecture.md").read_text()
+    page = (ROOT / "docs/internals/extending.md").read_text()
     blocks = re.findall(r"```(?:python|toml)\n(.*?)```", page, re.DOTALL)
     parts = re.findall(r"^# (node/[\w/.]+)(?:, before: (.*))?\n((?:(?!# node/).*\n)*)", "".join(blocks), re.MULTILINE)
     for name, following, code in parts:

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import json
+from contextlib import AbstractAsyncContextManager
 from importlib.util import find_spec
 from operator import attrgetter
 from pathlib import Path
 
+import pytest
 import trio
 
-from node.app import FEATURES, open_node
+from node.app import FEATURES, Inside, open_node
 from node.base.config.settings import load_settings
+from node.base.features import Node
 from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.base.operations.caller import CallerGuard
+from node.base.supervisor import unfilled
 from node.hooks import command as hook_command
 from node.hooks.mcp import command as mcp_command
+from node.tasks.feature import TASKS
 from tests.fakes.operations import OPERATIONS
 
 ROOT = Path(__file__).parents[3]
@@ -27,16 +32,23 @@ def test_operations_and_their_rights_change_only_on_purpose():
     declared = {
         name: {key: value for key in fields if (value := getattr(one, key))} for name, one in OPERATIONS.items()
     }
+    for feature in FEATURES:
+        for name in feature.wraps:
+            declared[name].setdefault("wrapped_by", []).append(feature.name)
     assert declared == json.loads((ROOT / "tests/vectors/operations.json").read_text()), "edit that file by hand"
 
 
-async def test_every_feature_loads_and_has_the_handlers_that_it_declares(tmp_path, monkeypatch):
+def open_plain_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AbstractAsyncContextManager[Inside]:
     monkeypatch.setenv("HOME", str(tmp_path))
     home = find_home(str(tmp_path / "h"), {})
     make_home(home)
     home.config_file.write_text('listen = ["127.0.0.1:0"]\ndiscovery = false\n[api]\nlisten = "off"\n')
     settings = load_settings(home, {"HOME": str(tmp_path)}, {})
-    async with open_node(home, settings, {}, CallerGuard(frozenset()), trio.Event()) as inside:
+    return open_node(home, settings, {}, CallerGuard(frozenset()), trio.Event())
+
+
+async def test_every_feature_loads_and_has_the_handlers_that_it_declares(tmp_path, monkeypatch):
+    async with open_plain_node(tmp_path, monkeypatch) as inside:
         late = [feature for feature in FEATURES if isinstance(feature.open, str)]
         assert [feature.open for feature in late if inside.node.find(feature) is not None] == []
         for feature in FEATURES:
@@ -45,6 +57,19 @@ async def test_every_feature_loads_and_has_the_handlers_that_it_declares(tmp_pat
                 one for one in feature.serves.values() if isinstance(one, str)
             ]
             assert all(callable(attrgetter(method)(service)) for method in methods)
+
+
+async def test_every_declared_wrapper_and_every_guard_is_in_place(tmp_path, monkeypatch):
+    wrapped, wrap = [], Node.wrap
+    monkeypatch.setattr(Node, "wrap", lambda node, name, wrapper: (wrapped.append(name), wrap(node, name, wrapper)))
+    async with open_plain_node(tmp_path, monkeypatch) as inside:
+        assert sorted(wrapped) == sorted(name for feature in FEATURES for name in feature.wraps)
+        node = inside.node
+        brakes = node.get(TASKS).context.brakes
+        services = [brakes, *(service for feature in FEATURES if (service := node.find(feature)) is not None)]
+        slots = [(type(one), name, value) for one in services for name, value in getattr(one, "__dict__", {}).items()]
+        assert [(kind, name) for kind, name, value in slots if value is unfilled] == []
+        assert brakes._unfilled == set()
 
 
 def test_the_paths_that_installed_versions_use_stay():

@@ -10,6 +10,7 @@ from typing import Any
 
 from mesh.base.errors import Damaged, MeshError
 from node import VERSION
+from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.agents.registry import title_of
 from node.base.config.addresses import Endpoint
@@ -137,7 +138,7 @@ def check_node(home: Home, environ: Mapping[str, str], settings: Settings | None
         faults = [Check("start", "fail", fault.message, fault.hint) for fault in faults_of(home)]
         return [_stopped(home), *faults, check_sandbox(environ, settings)]
     try:
-        status: Any = call(home, "status", timeout_s=STATUS_S)
+        status = call(home, replies.STATUS, timeout_s=STATUS_S)
         found: Any = call(home, "doctor", timeout_s=CHECKS_S)
     except NodeError as error:
         return [Check("node", "fail", f"pid {pid}: {error.message}", error.hint or f"its log is {home.log_file}")]

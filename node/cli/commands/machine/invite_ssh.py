@@ -408,7 +408,7 @@ class RemoteMachine:
         Raises:
             Refused: It is this machine, or in a mesh with other machines.
         """
-        own: Any = call(self._console.home, "status")
+        own = call(self._console.home, replies.STATUS)
         if status["node"]["id"] == own["node"]["id"]:
             raise Refused(f"{self._host} is this machine", reason="member", hint="name another machine")
         if status["mesh"]["id"] == own["mesh"]["id"]:
@@ -432,7 +432,7 @@ class RemoteMachine:
             The result of ``join``, and whether it has reached this machine by itself.
         """
         home = self._console.home
-        own: Any = call(home, "status")
+        own = call(home, replies.STATUS)
         request = json.dumps({"invite": invite["link"], "addresses": own["advertise"]}).encode() + b"\n"
         issuer: Conversation | None = None
         with ExitStack() as stack:
@@ -486,7 +486,7 @@ class RemoteMachine:
     def _connect_directly(self, node: str, announced: Sequence[str], port: int) -> str | None:
         """Connect to the machine's port, and have it announce the public address; returns the one that has answered."""
         home, host = self._console.home, self._connection.host_name()
-        own: Any = call(home, "status")
+        own = call(home, replies.STATUS)
         is_local = all(address.startswith(("127.", "[::1]")) for address in own["listen"])
         by_ssh = resolve(host, port)
         addresses = [one for one in dict.fromkeys((*by_ssh, *announced)) if dialable(one, loopback=is_local)]
@@ -523,7 +523,7 @@ class RemoteMachine:
     def _introduce(self, added: Mapping[str, Any], invite: str, *, is_guided: bool) -> None:
         """Have the other machines ask about the new one, and ask what they may do on it."""
         console = self._console
-        own: Any = call(console.home, "status")
+        own = call(console.home, replies.STATUS)
         name = shown(added["name"])
         for note in offer_removal(console, call(console.home, "invite.state", {"id": invite})):
             console.note(note)
@@ -546,7 +546,7 @@ class RemoteMachine:
     def _offer_rights(self, added: Mapping[str, Any], *, has_sandbox: bool) -> bool:
         """Ask once what the two machines may do on each other, and set that; returns whether both got terminals."""
         console = self._console
-        own: Any = call(console.home, "status")
+        own = call(console.home, replies.STATUS)
         here, there = shown(own["node"]["name"]), shown(added["name"])
         rights_there = offered_rights(has_sandbox=has_sandbox)
         rights_here = offered_rights(has_sandbox=own["sandbox"] != "none")

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.config.settings import load_settings
 from node.base.peers.rights import SHARED_RIGHTS, in_words, speak_question
 from node.cli.client import call
@@ -84,7 +85,7 @@ def ask_after_join(console: Console) -> None:
     """On a machine that has just joined, ask once what the person's other machines may do here."""
     with after_joining(console):
         announce(console, to_inviter=True)
-        status: Any = call(console.home, "status")
+        status = call(console.home, replies.STATUS)
         has_sandbox = status["sandbox"] != "none"
         guests = undecided_machines(console)
         sentence = consent(list(guests.values()) or ["no further machine"], ["here"], has_sandbox=has_sandbox)

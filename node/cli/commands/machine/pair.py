@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
+from node.base import replies
 from node.base.config.settings import load_settings
 from node.cli.client import Conversation, NodeError, call, stream
 from node.cli.commands.machine.key_promote import offer_promotion
@@ -264,7 +265,7 @@ class _RightsScreen(_Screen):
 
     def __init__(self, console: Console, offered: str = "", *, is_full_screen: bool = False) -> None:
         super().__init__(console)
-        status: Any = call(console.home, "status")
+        status = call(console.home, replies.STATUS)
         self._has_sandbox = status["sandbox"] != "none"
         self.rights = offered_rights(has_sandbox=self._has_sandbox)
         self.chooses, self.issuer_key = False, ""

@@ -170,7 +170,7 @@ def _print_next_steps(console: Console, results: Sequence[Any]) -> None:
 
 
 def _leave(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "status")
+    found = call(console.home, replies.STATUS)
     members = found["mesh"]["members"]
     question = f"Leave the mesh of {members} machines for good? This machine gets a new key and a mesh of its own."
     if members == 1:
@@ -182,7 +182,7 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
         raise Refused("this machine stays in its mesh", reason="needs_yes", hint="to confirm, answer y or add --yes")
     console.show(call(console.home, "leave", {"yes": console.yes}), _print_left, members)
     with suppress(MeshError):  # The node opens its new mesh, which can cut the first call off.
-        call(console.home, "status")
+        call(console.home, replies.STATUS)
     _offer_lessons(console, ["all"], may_ask=False)
     return 0
 
@@ -200,7 +200,7 @@ def offer_to_leave(console: Console) -> bool:
     # Without "yes" the node refuses if work is unfinished, and on an admin, which may hold the only root key.
     call(console.home, "leave")
     with suppress(MeshError):  # The node opens its new mesh, which can cut the first call off.
-        call(console.home, "status")
+        call(console.home, replies.STATUS)
     return True
 
 

@@ -275,7 +275,7 @@ def _run_one(words: list[str], arguments: argparse.Namespace, console: Console) 
 
 
 def start(
-    operation: replies.Contract[replies.Task], work: dict[str, object], arguments: argparse.Namespace, console: Console
+    operation: replies.Contract[replies.Task], work: replies.TaskArgs, arguments: argparse.Namespace, console: Console
 ) -> int:
     """Start a task, and follow it unless ``--detach`` is given.
 
@@ -312,8 +312,8 @@ def start(
     return code
 
 
-def _task_arguments(work: dict[str, object], arguments: argparse.Namespace, console: Console) -> dict[str, object]:
-    args: dict[str, object] = {
+def _task_arguments(work: replies.TaskArgs, arguments: argparse.Namespace, console: Console) -> replies.TaskArgs:
+    args: replies.TaskArgs = {
         **work,
         "node": arguments.node,
         "cwd": current_folder(),
@@ -333,9 +333,11 @@ def _task_arguments(work: dict[str, object], arguments: argparse.Namespace, cons
         if arguments.no_tree:
             raise Usage("--no-tree sends no history", hint="leave out --history or --no-tree")
         args["history"] = arguments.history
-    options = {"ref": arguments.ref, "artifacts": arguments.artifact, "where": arguments.where}
-    options |= {"warm": arguments.warm, "fresh": arguments.fresh}
-    args |= {name: value for name, value in options.items() if value}
+    if arguments.artifact:
+        args["artifacts"] = arguments.artifact
+    for name in ("ref", "where", "warm", "fresh"):
+        if value := getattr(arguments, name):
+            args[name] = value
     args |= _access_arguments(arguments)
     if arguments.env:
         values = {name: value_here(name, console) for name in arguments.env}
@@ -366,10 +368,12 @@ def _end_and_apply(task: replies.Task, console: Console, patterns: list[str]) ->
     return code
 
 
-def _access_arguments(arguments: argparse.Namespace) -> dict[str, object]:
+def _access_arguments(arguments: argparse.Namespace) -> replies.TaskArgs:
     """Return the given options that say what a task gets of both machines."""
-    names = ("as_me", "isolated", "reach", "gpu", "with", "keep_dirty", "auto", "split")
-    given = {name: value for name in names if (value := getattr(arguments, name, None))}
+    given: replies.TaskArgs = {}
+    for name in ("as_me", "isolated", "reach", "gpu", "with", "keep_dirty", "auto", "split"):
+        if value := getattr(arguments, name, None):
+            given[name] = value
     if "as_me" in given and "isolated" in given:
         raise Usage("--as-me and --isolated are opposites", hint="leave out one of them")
     return given
@@ -389,13 +393,13 @@ def value_here(name: str, console: Console) -> str:
     return console.environ[name]
 
 
-def variables_of(task: str, console: Console) -> dict[str, object]:
+def variables_of(task: str, console: Console) -> replies.TaskArgs:
     """Return the present values of the variables that a task was started with; the earlier values are not stored."""
     names = call(console.home, replies.TASK, {"task": task}).get("env")
     return {"env": [f"{name}={value_here(name, console)}" for name in names]} if names else {}
 
 
-def begin(console: Console, operation: replies.Contract[replies.Task], args: dict[str, object]) -> int:
+def begin(console: Console, operation: replies.Contract[replies.Task], args: replies.TaskArgs) -> int:
     """Call an operation that starts a task, and follow the task unless ``args`` has ``detach``.
 
     Returns:
@@ -404,7 +408,7 @@ def begin(console: Console, operation: replies.Contract[replies.Task], args: dic
     return _end_or_detach(_submit(console, operation, args), console, args)
 
 
-def _end_or_detach(task: replies.Task, console: Console, args: dict[str, object]) -> int:
+def _end_or_detach(task: replies.Task, console: Console, args: replies.TaskArgs) -> int:
     if not args["detach"]:
         return end(task, console, tree=args.get("tree"))
     if args.get("tree") and not task["tree"] and console.is_typed():
@@ -412,7 +416,7 @@ def _end_or_detach(task: replies.Task, console: Console, args: dict[str, object]
     return console.show(task, lambda *_: console.line(shown(task["task"])))
 
 
-def _submit(console: Console, operation: replies.Contract[replies.Task], args: dict[str, object]) -> replies.Task:
+def _submit(console: Console, operation: replies.Contract[replies.Task], args: replies.TaskArgs) -> replies.Task:
     if operation == replies.RUN_WITH_TTY:
         from node.cli.commands.run.remote_tty import follow_tty
 
@@ -421,6 +425,6 @@ def _submit(console: Console, operation: replies.Contract[replies.Task], args: d
         return follow(conversation, console, cancels=True, sends_input=operation == replies.RUN_WITH_INPUT)
 
 
-def live_argument(console: Console) -> dict[str, object]:
+def live_argument(console: Console) -> replies.TaskArgs:
     """Return the argument that requests progress events, if a terminal shows them."""
     return {"live": True} if LiveLine(console).wanted else {}

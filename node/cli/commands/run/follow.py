@@ -64,9 +64,9 @@ def exit_of_task(task: replies.Task) -> int:
     return _EXIT_OF_REASON.get(str(task.get("reason")), EXIT_OF_RUN_FAULT)
 
 
-def note_arguments(console: Console) -> dict[str, object]:
+def note_arguments(console: Console) -> replies.TaskArgs:
     """Return the arguments that tell the node which notes of a command's run this console shows."""
-    args: dict[str, object] = {"compare": True}
+    args: replies.TaskArgs = {"compare": True}
     conda = os.environ.get("CONDA_PREFIX") if os.environ.get("CONDA_DEFAULT_ENV") != "base" else None
     if active := os.environ.get("VIRTUAL_ENV") or conda:
         args["python_environment"] = active

@@ -56,11 +56,10 @@ def _wait_for_end(console: Console, task_id: str, deadline_s: float) -> replies.
         time.sleep(_LOOK_S)
 
 
-def _ask(console: Console, operation: replies.Contract[replies.Task], task_id: str) -> replies.Task:
+def _ask(console: Console, operation: replies.Contract, task_id: str) -> replies.Task:
     """Call an operation that returns a task; empty if the node does not answer."""
     try:
-        task = call(console.home, operation, {"task": task_id})
+        task: replies.Task = call(console.home, operation, {"task": task_id})
     except MeshError:
         return {}
-    assert isinstance(task, dict)
     return task

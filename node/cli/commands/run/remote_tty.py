@@ -39,7 +39,7 @@ UNSENT_BYTES_MAX = 1 << 20
 """Bytes of frames that wait for the node; further keys are refused."""
 
 
-def check_terminal(console: Console) -> dict[str, object]:
+def check_terminal(console: Console) -> replies.TaskArgs:
     """Return size and type of this terminal as arguments of ``run_with_tty``; raises Usage without one."""
     if console.as_json or not (os.isatty(0) and os.isatty(1)):
         raise Usage(

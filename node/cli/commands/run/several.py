@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from types import FrameType
 from typing import Any, NoReturn
 
+from node.base import replies
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.commands.run.follow import handling_interrupts, note_arguments, reconnect
 from node.cli.commands.run.lost_reader import leave_tasks
@@ -20,7 +21,7 @@ _FOR_ONE_RUN = ("may_send", "may_set_up", "may_install", "must_not_install", "as
 """Arguments that must not count again when a watch is resumed after a question."""
 
 
-def run_several(console: Console, args: dict[str, object]) -> int:
+def run_several(console: Console, args: replies.TaskArgs) -> int:
     """Run a command on several machines, even across a restart of this one's node; returns the highest exit code."""
     view, known = PartsView(console, fails_fast="fail_fast" in args), {"task": ""}
     with ExitStack() as stack:
@@ -50,7 +51,7 @@ def run_several(console: Console, args: dict[str, object]) -> int:
     return view.end_detached() if args["detach"] else view.end(tasks, tree=args["tree"])
 
 
-def run_parts(console: Console, args: dict[str, object]) -> int:
+def run_parts(console: Console, args: replies.TaskArgs) -> int:
     """Run a command in parts; returns the highest exit code. The node cancels the run when this command ends."""
     view = ScheduleView(console)
     view.line.show("preparing the tree")
@@ -88,7 +89,7 @@ def _cancelling(conversation: Conversation, console: Console, view: ScheduleView
         signal.signal(signal.SIGINT, before)
 
 
-def watch(console: Console, args: dict[str, object], *, is_several: bool) -> NoReturn:
+def watch(console: Console, args: replies.TaskArgs, *, is_several: bool) -> NoReturn:
     """Print one run after another. The node cancels the last one when this command ends."""
     view = PartsView(console, is_plain=not is_several, fails_fast="fail_fast" in args)
     is_superseded = False
@@ -99,7 +100,7 @@ def watch(console: Console, args: dict[str, object], *, is_several: bool) -> NoR
             if kind == "parts":
                 is_superseded = False
                 for name in _FOR_ONE_RUN:
-                    args.pop(name, None)
+                    args.pop(name, None)  # type: ignore[misc]
             if kind == "changed":
                 is_superseded = True
                 _print_change(console, event)
@@ -145,7 +146,7 @@ def _print_change(console: Console, event: Mapping[str, Any]) -> None:
     console.note(f"\n--- changed: {paths}; running again", quotes=True)
 
 
-def _print_port(console: Console, event: Mapping[str, Any], args: dict[str, object]) -> None:
+def _print_port(console: Console, event: Mapping[str, Any], args: replies.TaskArgs) -> None:
     if args.get("local_port") == event["local_port"]:
         return
     args["local_port"] = event["local_port"]

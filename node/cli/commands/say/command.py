@@ -16,6 +16,8 @@ from node.cli.tree_questions import ask_until_started
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any
+
     from node.cli.parser import ArgumentParser
 
 
@@ -64,7 +66,7 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
     if target.facts.get("kind") == "terminal":
         raise Usage("that terminal was removed", hint="hivemesh fleet")
     check_known_here(target, "say")
-    args = {"task": target.id, "text": text, "detach": arguments.detach} | _task_options(arguments)
+    args: Any = {"task": target.id, "text": text, "detach": arguments.detach} | _task_options(arguments)
     args |= variables_of(target.id, console)
     if console.yes:
         args["send_anyway"] = True

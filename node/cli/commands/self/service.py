@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Usage
+from node.base import replies
 from node.base.agents.all_records import FOLDER_VARIABLES, PROGRAMS
 from node.base.config.addresses import is_loopback
 from node.base.config.file import Value
@@ -148,7 +149,7 @@ def _require(service: Service) -> None:
 
 def _status_of(home: Home) -> Any:
     try:
-        return call(home, "status")
+        return call(home, replies.STATUS)
     except MeshError:
         return {}
 
@@ -208,7 +209,7 @@ def _run_by_service(console: Console, service: Service) -> dict[str, Any] | None
         time.sleep(0.2)
     while time.monotonic() < began_s + READY_S:
         try:
-            status: Any = call(console.home, "status")
+            status = call(console.home, replies.STATUS)
             facts = {key: status[key] for key in ("listen", "advertise", "api", "warnings")}
             return {"name": status["node"]["name"], "fingerprint": status["node"]["fingerprint"], **facts}
         except MeshError:
@@ -439,7 +440,7 @@ def check_service(console: Console) -> Check:
 def _is_relay(console: Console) -> bool:
     """Return whether the running node is only a relay, at which nobody logs in."""
     try:
-        status: Any = call(console.home, "status", timeout_s=2)
+        status = call(console.home, replies.STATUS, timeout_s=2)
     except MeshError:
         return False
     return bool(status["mesh"]["roles"] == ["relay"])

@@ -139,7 +139,7 @@ def _fork(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
 
 
 def _open(arguments: argparse.Namespace, console: Console) -> Any:
-    args: dict[str, object] = {name: value for name in _TEXTS if (value := getattr(arguments, name))}
+    args: Any = {name: value for name in _TEXTS if (value := getattr(arguments, name))}
     if arguments.node and arguments.dir and f"{arguments.dir}/".startswith(f"{(home := os.path.expanduser('~'))}/"):
         # The user's shell has expanded a ~ that means the home there.
         args["dir"] = "~" + arguments.dir.removeprefix(home)

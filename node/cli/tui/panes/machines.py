@@ -56,19 +56,19 @@ class MachinesPane(ListPane):
     async def follow(self) -> None:
         """Read the machines again and again."""
         while True:
-            status, peers = await self.client.call("status"), await self.client.call(replies.PEERS, {"members": True})
+            status = await self.client.call(replies.STATUS)
+            peers = await self.client.call(replies.PEERS, {"members": True})
             with suppress(MeshError):  # A node that still runs an older version lacks it.
                 self._quota = await self.client.call("quota")
-            own = {
+            own: Any = {
+                **status["node"],
                 "node": status["node"]["id"],
                 "mine": True,
                 "roles": status["mesh"]["roles"],
                 "addresses": status["advertise"] or status["listen"],
             }
-            self._status, self._rows = (
-                status,
-                [status["node"] | own | {"state": "here", "link": None, "rtt_ms": None, "last_seen_s": None}, *peers],
-            )
+            own |= {"state": "here", "link": None, "rtt_ms": None, "last_seen_s": None}
+            self._status, self._rows = dict(status), [own, *peers]
             self.set_trouble("")
             self.draw()
             await asyncio.sleep(READ_S)

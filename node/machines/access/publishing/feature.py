@@ -9,7 +9,7 @@ from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
-from node.base.operations.server import OperationHandler
+from node.base.operations.server import HandlerOf
 from node.base.peers.purposes import PURPOSE_PUBLISH
 from node.base.supervisor import Supervisor
 from node.base.system.build import IS_TRIAL
@@ -21,25 +21,25 @@ if TYPE_CHECKING:
 
 
 def _prepare(node: Node, nursery: Supervisor) -> None:
-    async def unpublish(on_source: OperationHandler, call: Call) -> object:
+    async def unpublish(on_source: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
         one = node.get(MESH).grants.publications().get(typed_project(call.text("project")))
         if not one or one.state != "hosted":
             return await on_source(call)
         await (await node.load(INDEX_HOST)).remove(one.project)
         return {"project": one.project, "node": node.replica.me.name, "problem": None}
 
-    async def expel(remove: OperationHandler, call: Call) -> object:
+    async def expel(remove: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
         """Unpublish first, because a removed machine can no longer be told."""
         ended = []
         if any(one.state != "hosted" for one in node.get(MESH).grants.publications().values()):
             plan: Any = await node.handlers["expel.plan"](call)
             leaving = {plan["node"], *(one["node"] for one in plan["issued"] if not one["kept"])}
             ended = await (await node.load(INDEX_SOURCE)).unpublish_from(leaving)
-        found: Any = await remove(call)
+        found = await remove(call)
         return found | {"unpublished": ended}
 
-    node.wrap("query.unpublish", unpublish)
-    node.wrap("expel", expel)
+    node.wrap(replies.QUERY_UNPUBLISH, unpublish)
+    node.wrap(replies.EXPEL, expel)
     if not IS_TRIAL:
         for is_host in {one.state == "hosted" for one in node.get(MESH).grants.publications().values()}:
             node.load_soon(INDEX_HOST if is_host else INDEX_SOURCE)
@@ -57,7 +57,8 @@ INDEX_SOURCE: Feature[Source] = Feature(
     operations=(
         Operation("query.publish", "publish", agents="refused"),
         Operation(replies.QUERY_HOST_SERVER, "host_server", agents="refused", command="share add --outsider"),
-        Operation("query.unpublish", "unpublish", agents="refused"),
+        Operation(replies.QUERY_UNPUBLISH, "unpublish", agents="refused"),
     ),
     prepare=_prepare,
+    wraps=(replies.QUERY_UNPUBLISH, replies.EXPEL),
 )

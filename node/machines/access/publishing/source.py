@@ -171,7 +171,7 @@ class Source:
         names = [parse_address(endpoint_of(address))[0] for address in known]
         return min(names, key=lambda name: (not is_public_host(name), ":" in name), default="")
 
-    async def unpublish(self, call: Call) -> object:
+    async def unpublish(self, call: Call) -> replies.Fields:
         """End a publication. A host that is away is told when it is back."""
         project = typed_project(call.text("project"))
         if not (one := self._publications().get(project)):

@@ -57,9 +57,12 @@ async def test_nothing_starts_before_the_brakes_are_added_or_when_one_fails():
     def broken(task: Task) -> Wait:
         raise OurFault("/home/ana/tasks.db cannot be read")
 
-    brakes = StartConditions(ready=False)
+    brakes = StartConditions()
     assert (brakes.ask([], TASK), brakes.ask([broken], TERMINAL)) == (NODE_STARTING, None)
     brakes.set_ready()
+    for name in ("hold", "quota", "limit"):
+        assert brakes.ask([], TASK) == NODE_STARTING
+        brakes.fill(name, lambda task: None)
     wait = brakes.ask([broken], TASK)
     assert (wait.reason, "/home" in wait.detail, brakes.ask([], TASK)) == (UNREADABLE, False, None)
 
