@@ -78,7 +78,7 @@ class TaskGate:
 @cache
 def collect_hook_modules() -> bytes:
     """Compile the hook's bundle; blocks. The node does so once it is ready, since an update replaces the files."""
-    modules = collect(_ENTRY, _TOOLS_ENTRY, IMPORTER, *_AGENT_MODULES)
+    modules = collect(_ENTRY, _TOOLS_ENTRY, "query.server.mcp.envelope", IMPORTER, *_AGENT_MODULES)
     return zlib.compress(marshal.dumps(modules), level=1)  # It stays in memory.
 
 

@@ -59,7 +59,7 @@ def collect(*entries: str) -> dict[str, tuple[bool, bytes]]:
 
 def _imported(code: CodeType) -> set[str]:
     """List the modules of ours that a code object names; only module names contain a dot."""
-    names = {name for name in code.co_names if name.startswith(("mesh.", "hive.", "query.", "node."))}
+    names = {name for name in code.co_names if name.startswith(("mesh.", "hive.", "node."))}
     # In ``from package import module``, the module's name is in a tuple among the constants.
     listed = {one for value in code.co_consts if isinstance(value, tuple) for one in value if one in code.co_names}
     for package in [name for name in names if (spec := find_spec(name)) and spec.submodule_search_locations]:
