@@ -80,7 +80,7 @@ class Connection:
                 )
             except OSError:
                 self._peer = Peer("unknown")
-        return Peer("remote") if self._peer.place == "foreign" and self.entrance.proxied else self._peer
+        return self._peer
 
     def is_allowed(self) -> bool:
         """Return whether the listener serves the client's address."""

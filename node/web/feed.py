@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -36,8 +35,6 @@ _KEYS = {
     "peers": ("node",),
     "workers": ("node",),
 }
-
-_log = logging.getLogger(__name__)
 
 
 def _timeless(value: Any) -> Any:

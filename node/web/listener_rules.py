@@ -22,7 +22,6 @@ class Entrance:
         hosts: Allowed Host headers in lower case, against DNS rebinding; one without a port stands for all ports.
         kinds: Kinds of the tokens that are valid here.
         private: Nobody else can read connections from other machines, because of TLS or a VPN.
-        proxied: Another user's process on this machine passes on connections from other machines, and adds TLS.
         any_address: Every IP address is allowed as Host too.
         on_use: Gets each valid token with the client's IP address, before its request is served; may raise Refused.
         way: Only devices that were paired by this way are valid here.
@@ -35,7 +34,6 @@ class Entrance:
     kinds: frozenset[str]
     tls: ssl.SSLContext | None = None
     private: bool = False
-    proxied: bool = False
     any_address: bool = False
     on_use: Callable[[Token, str], None] | None = None
     way: str = DIRECT
@@ -61,4 +59,4 @@ class Entrance:
 
     def allows_origin(self, origin: str, host: str) -> bool:
         """Return whether an Origin header, in lower case, is that of the node's own page."""
-        return origin == f"{'https' if self.tls or self.proxied else 'http'}://{host}"
+        return origin == f"{'https' if self.tls else 'http'}://{host}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import cast
@@ -13,8 +12,6 @@ from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.operations.server import Admit, OperationHandler
 from node.base.replies import Name, Reply
 from node.base.supervisor import explain
-
-_log = logging.getLogger(__name__)
 
 
 class _Call(Call):

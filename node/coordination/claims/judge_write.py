@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -39,7 +38,6 @@ LOOKS_MAX = 16
 """Commands after which held files are looked at at once; after a further one they are not."""
 
 Found = list[tuple[Claim, str]]
-_log = logging.getLogger(__name__)
 
 
 def _reply(verdict: str, found: Found, why: str, event: HookEvent) -> HookReply:

@@ -7,7 +7,6 @@ a restart repeats only the last one.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -47,8 +46,6 @@ LOOK_S = 0.5
 """Interval at which an interrupt that waits for its session, or for the end of a turn, is looked at."""
 _OBEYED = ("pause", "stop", "resume", "release", "input", "unblocked", "compact")
 _MAY_BE_TOLD = ("unblocked", "compact")
-
-_log = logging.getLogger(__name__)
 
 
 def _address(session: Party) -> Address:

@@ -4,7 +4,6 @@ commit.
 
 from __future__ import annotations
 
-import logging
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from dataclasses import replace
@@ -43,8 +42,6 @@ LOOK_S = 60.0
 """Longest time between two looks at the deadlines, because timers stand still while a machine sleeps."""
 RETRY_S = 5.0
 """Pause after the database failed."""
-
-_log = logging.getLogger(__name__)
 
 
 class DraftRank(IntEnum):

@@ -7,7 +7,6 @@ restarted.
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -69,8 +68,6 @@ END_S = 15.0
 _OF_ONE_ATTEMPT = ("exit", "exit.new", "birth", "trouble")
 _LOST = "its machine, its tmux server or the process that ran it was stopped"
 _Result = TypeVar("_Result")
-
-_log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)

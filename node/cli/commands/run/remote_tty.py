@@ -122,7 +122,7 @@ class _Viewer:
         return ended
 
     def _take_terminal(self) -> None:
-        terminal = self._stack.enter_context(open_local_terminal(alternate=False))
+        terminal = self._stack.enter_context(open_local_terminal())
         terminal.filter.machine = self.known["name"]
         self._keys = _Keys(self._console, terminal, self.known["task"], self.known["name"], self.at)
         self._keys.start()

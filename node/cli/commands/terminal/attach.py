@@ -77,7 +77,7 @@ def attach(console: Console, terminal: str, *, watch: bool = False) -> int:
         found, first = _wait_accepted(link)
         request["terminal"] = f"{found['node']}:{found['terminal']}"
         prefix = parse_prefix(found["prefix"], environ)
-        with open_local_terminal(alternate=False, switches_screens=False) as local:
+        with open_local_terminal(switches_screens=False) as local:
             closed = AttachView(
                 local, link, size, connect, prefix, found["name"], copies=bool(found.get("clipboard"))
             ).run(first)

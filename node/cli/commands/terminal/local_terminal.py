@@ -37,8 +37,8 @@ class LocalTerminal:
         stale: The last ``wait`` discarded keys, because they may have waited for too long.
     """
 
-    def __init__(self, signals: int, *, alternate: bool, switches_screens: bool = True) -> None:
-        self.filter = OutputFilter(switches_screens=switches_screens and not alternate)
+    def __init__(self, signals: int, *, switches_screens: bool = True) -> None:
+        self.filter = OutputFilter(switches_screens=switches_screens)
         self.typed_ms = self._looked_ms = steady_ms()
         self.stale = False
         self._signals = signals
@@ -102,12 +102,11 @@ class LocalTerminal:
 
 
 @contextmanager
-def open_local_terminal(*, alternate: bool, switches_screens: bool = True) -> Iterator[LocalTerminal]:
+def open_local_terminal(*, switches_screens: bool = True) -> Iterator[LocalTerminal]:
     """Take over the terminal during the block; signals that end a process raise SystemExit in it.
 
     Args:
-        alternate: Draw on the alternate screen, and stay there whatever the output asks for.
-        switches_screens: Without ``alternate``, the output may enter and leave that screen.
+        switches_screens: The output may enter and leave the alternate screen.
 
     Raises:
         Usage: stdin or stdout is no terminal.
@@ -122,11 +121,9 @@ def open_local_terminal(*, alternate: bool, switches_screens: bool = True) -> It
         stack.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(wakeup, warn_on_full_buffer=False))
         for number in (*_ENDING, signal.SIGWINCH, signal.SIGCONT, signal.SIGTSTP):
             stack.callback(signal.signal, number, signal.signal(number, _end if number in _ENDING else lambda *_: None))
-        terminal = LocalTerminal(signals, alternate=alternate, switches_screens=switches_screens)
+        terminal = LocalTerminal(signals, switches_screens=switches_screens)
         stack.callback(_restore, terminal, termios.tcgetattr(0))
         tty.setraw(0)
-        if alternate:
-            terminal.use_screen(alternate=True)
         yield terminal
 
 
