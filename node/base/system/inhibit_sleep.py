@@ -69,15 +69,12 @@ class SleepInhibitor:
     def held(self) -> Iterator[None]:
         """Prevent sleep for a ``with`` block."""
         self._wanted += 1
-        self._wake()
+        self._changed.set()
         try:
             yield
         finally:
             self._wanted -= 1
-            self._wake()
-
-    def _wake(self) -> None:
-        self._changed.set()
+            self._changed.set()
 
     async def run(self) -> None:
         """Run the helper program whenever sleep must be prevented.

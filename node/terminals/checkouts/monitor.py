@@ -153,9 +153,6 @@ class GitMonitor:
         self._wake.set()
         return self._looks
 
-    def _advance(self) -> None:
-        self._progress.set()
-
     async def run(self) -> None:
         """Read the checkouts that are due, until cancelled. No timer runs while nobody watches and nothing
         is written.
@@ -194,7 +191,7 @@ class GitMonitor:
                 checkout.is_due |= is_look or len(paths) > WRITTEN_MAX or any(is_within(path, top) for path in paths)
                 checkout.is_asked |= is_look
         self._looks_taken = looks
-        self._advance()
+        self._progress.set()
 
     def _assign(self, trees: dict[str, WorkTree | None]) -> None:
         before = dict(self._folders)
@@ -267,7 +264,7 @@ class GitMonitor:
         if before != (replace(state, at_ms=before.at_ms) if state and before else state):
             checkout.state = state
             self._on_change()
-        self._advance()
+        self._progress.set()
         self._wake.set()
 
 

@@ -120,7 +120,7 @@ class Runner:
             self._unread |= self.cores.keys()
             self.cores.clear()
             self._tell_gate()
-        self._wake()
+        self.changed.set()
 
     async def handle(self, repository: bytes, event: Event) -> None:
         """Give an event to a core; returns once its effects are committed.
@@ -182,7 +182,7 @@ class Runner:
             if any(one.table == "standing" for one in saves):
                 self.on_register()
         finally:
-            self._wake()
+            self.changed.set()
 
     def _tell_gate(self, *opened: Core) -> None:
         """Write the ends of the sessions' claims to the file from which the hook decides."""
@@ -206,9 +206,6 @@ class Runner:
                 os.unlink(self.around.gate_file)
         except OSError as error:
             _log.warning("%s was not written: %s", self.around.gate_file, error.strerror)
-
-    def _wake(self) -> None:
-        self.changed.set()
 
     def _act(self, actions: list[Action]) -> None:
         for action in actions:
