@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from node.base.projects.work_tree import is_within, resolved
 from node.base.storage.checksummed import write_object
 from node.base.storage.disk_budget import CHOSEN, SNAPSHOTS
+from node.base.system.disk import Descriptor
 from node.undo.deleted import Deleted, naming
 from node.undo.history import list_entries
 from node.undo.loss import Deadline, NotSaved
@@ -86,11 +87,8 @@ def delete_file(store: str, wanted: WantedFile, now_ms: int, *, is_confirmed: bo
         places += _from_copy(copy, wanted, now_ms, is_confirmed=is_confirmed)
     for tree in TreeStore.all_in(store):
         try:
-            lock = tree.lock(Deadline(LOCK_S))
-            try:
+            with Descriptor(tree.lock(Deadline(LOCK_S))):
                 places += _from_snapshots(tree, wanted, now_ms, is_confirmed=is_confirmed)
-            finally:
-                os.close(lock)
         except (NotSaved, OSError):
             places.append(Place(SNAPSHOTS, "", "", 1, 0, FAILED))
     return places

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from mesh.base.disk import sync_to_disk
 from node.base.storage.checksummed import digest, write_object
+from node.base.system.disk import Descriptor
 from node.base.system.fast_json import dumps
 from node.base.system.open_at import open_file
 from node.undo.folders import Parents, is_work_tree
@@ -373,8 +374,5 @@ def _sync(folder: str, deadline: Deadline) -> None:
 
 
 def _sync_one(path: str, sync: Any) -> None:
-    handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
-    try:
+    with Descriptor(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)) as handle:
         sync(handle)
-    finally:
-        os.close(handle)

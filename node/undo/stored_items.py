@@ -24,6 +24,7 @@ from node.base.storage.disk_budget import (
     plan_deletions,
     room_for,
 )
+from node.base.system.disk import Descriptor
 from node.undo.loss import Deadline, NotSaved
 from node.undo.output_copies import drop_files, read_manifest
 from node.undo.save import TASK_MARK
@@ -102,11 +103,8 @@ def delete_stored(deletions: Iterable[Deletion], now_ms: int) -> None:
     for (folder, reason), names in calls.items():
         tree = TreeStore(folder)
         try:
-            lock = tree.lock(Deadline(LOCK_S))
-            try:
+            with Descriptor(tree.lock(Deadline(LOCK_S))):
                 prune(tree, tree.read_cache("state"), now_ms, chosen=names, reason=reason)
-            finally:
-                os.close(lock)
         except (NotSaved, OSError) as error:
             _log.warning("snapshots in %s were not deleted: %s", folder, error)
 

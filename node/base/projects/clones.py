@@ -20,7 +20,7 @@ from node.base.projects.identity import (
     valid_marks,
 )
 from node.base.storage.checksummed import read_object, write_object
-from node.base.system.disk import lock_folder
+from node.base.system.disk import Descriptor, lock_folder
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -122,12 +122,9 @@ def note_clones(gate_dir: str, pairs: Iterable[tuple[str, str]]) -> bool:
     if not new:
         return True
     try:
-        lock = lock_folder(gate_dir, 0.5)
-        try:
+        with Descriptor(lock_folder(gate_dir, 0.5)):
             stored = list(dict.fromkeys([*read_clones(gate_dir).pairs, *new]))[-CLONES_MAX:]
             write_object(f"{gate_dir}/{FILE_NAME}", {"clones": [list(pair) for pair in stored]}, durable=False)
-        finally:
-            os.close(lock)
     except OSError:
         return False
     return True

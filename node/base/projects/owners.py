@@ -13,7 +13,7 @@ from node.base.config.project_names import NAMELESS, names_of
 from node.base.projects.identity import differs, identify, is_same, quick_identity
 from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 from node.base.storage.checksummed import digest, read_object, write_object
-from node.base.system.disk import lock_folder
+from node.base.system.disk import Descriptor, lock_folder
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -130,8 +130,7 @@ def change_names(gate_dir: str, change: Callable[[dict[str, Name]], object], *, 
         OSError: It is damaged or cannot be written.
     """
     os.makedirs(gate_dir, 0o700, exist_ok=True)
-    lock = lock_folder(gate_dir, 5.0 if anew else 0.5)
-    try:
+    with Descriptor(lock_folder(gate_dir, 5.0 if anew else 0.5)):
         names = read_names(gate_dir)
         if names is None and not anew:
             raise OSError("it is damaged")
@@ -140,8 +139,6 @@ def change_names(gate_dir: str, change: Callable[[dict[str, Name]], object], *, 
         if ascii(after := {name: one.fields() for name, one in names.items()}) != before:
             write_object(f"{gate_dir}/{FILE_NAME}", {"names": after})
         return names
-    finally:
-        os.close(lock)
 
 
 def assign(

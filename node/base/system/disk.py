@@ -20,17 +20,27 @@ TEMPORARY_PATTERN = r"\.[0-9a-f]{12}\.tmp"
 """Ending of the temporary file that a killed :func:`replace_file` leaves behind."""
 
 
+class Descriptor:
+    """A file descriptor that is closed at the end of a ``with`` block, which gets its number."""
+
+    def __init__(self, handle: int) -> None:
+        self._handle = handle
+
+    def __enter__(self) -> int:
+        return self._handle
+
+    def __exit__(self, *_: object) -> None:
+        os.close(self._handle)
+
+
 def read_start(path: str, bytes_max: int) -> bytes | None:
     """Read the start of a regular file; None if there is none that can be read."""
     try:
         found = os.stat(path)
         if not stat.S_ISREG(found.st_mode):
             return None
-        handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
-        try:
+        with Descriptor(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)) as handle:
             return os.pread(handle, min(bytes_max, os.fstat(handle).st_size), 0)
-        finally:
-            os.close(handle)
     except (OSError, ValueError):
         return None
 

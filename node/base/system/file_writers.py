@@ -17,6 +17,7 @@ from typing import NamedTuple, TypeVar
 import outcome
 
 from node.base.system import darwin, processes
+from node.base.system.disk import Descriptor
 from node.base.system.process_table import process_table
 
 SEARCH_S = 10.0
@@ -161,11 +162,8 @@ def _is_locked(path: str) -> bool:
     request = bytearray(32)
     struct.pack_into("h", request, type_at, fcntl.F_WRLCK)
     try:
-        handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
-        try:
+        with Descriptor(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)) as handle:
             answer = fcntl.fcntl(handle, fcntl.F_GETLK, bytes(request))
-        finally:
-            os.close(handle)
     except OSError:  # It is missing, or its file system has no locks.
         return False
     return bool(struct.unpack_from("h", answer, type_at)[0] != fcntl.F_UNLCK)

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import trio
 
+from node.base.system.disk import Descriptor
 from node.base.system.files import opened_user_folder
 from node.base.system.open_at import open_inner, open_parent
 from node.base.system.processes import LINUX
@@ -74,19 +75,13 @@ async def _remove(path: Path, remove: Callable[[], None]) -> None:
 
 
 def _remove_now(folder: Path, inode: int, names: tuple[str, ...] | None) -> None:
-    above = open_parent(folder)
-    try:
-        at = _open(above, folder.name, inode)
-        try:
+    with Descriptor(open_parent(folder)) as above:
+        with Descriptor(_open(above, folder.name, inode)) as at:
             for name in names if names is not None else os.listdir(at):
                 remove_name(at, name)
-        finally:
-            os.close(at)
         if names is None:
             # rmdir deletes only an empty directory, even if the name was replaced meanwhile.
             os.rmdir(folder.name, dir_fd=above)
-    finally:
-        os.close(above)
 
 
 def remove_name(at: int, name: str) -> None:
@@ -99,12 +94,9 @@ def remove_name(at: int, name: str) -> None:
         with suppress(FileNotFoundError):
             os.unlink(name, dir_fd=at)
         return
-    top = _open(at, name)
-    try:
+    with Descriptor(_open(at, name)) as top:
         while _empty_once(top):
             continue
-    finally:
-        os.close(top)
     os.rmdir(name, dir_fd=at)
 
 
@@ -116,11 +108,8 @@ def _empty_once(top: int) -> bool:
         if not _is_folder(top, name):
             os.unlink(name, dir_fd=top)
         else:
-            inner = _open(top, name)
-            try:
+            with Descriptor(_open(top, name)) as inner:
                 _raise_up(inner, top)
-            finally:
-                os.close(inner)
             os.rmdir(name, dir_fd=top)
         progress = True
     return progress
@@ -163,9 +152,6 @@ def _make_writable(at: int, name: str, inode: int) -> None:
         return
     # O_PATH opens the directory without any permission on it; its mode is then changed through the descriptor, not the
     # path.
-    handle = os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=at)
-    try:
+    with Descriptor(os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=at)) as handle:
         if not inode or os.fstat(handle).st_ino == inode:
             os.chmod(f"/proc/self/fd/{handle}", 0o700)
-    finally:
-        os.close(handle)

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from node.base.storage.disk_budget import EXPIRED, OVER_BOUND, SNAPSHOTS, YOUNG_MS
+from node.base.system.disk import Descriptor
 from node.undo.deleted import Deleted, forget_old, naming
 from node.undo.loss import Deadline, NotSaved
 from node.undo.snapshots import tree_store
@@ -26,11 +27,8 @@ def expire(store: str, now_ms: int) -> None:
         with suppress(NotSaved, OSError):
             is_unused = now_ms - 1000 * os.lstat(tree.folder).st_mtime >= KEPT_MS
             if is_unused or any(_is_expired(name, now_ms) for name in tree.calls()[:1]):
-                lock = tree.lock(Deadline(1))
-                try:
+                with Descriptor(tree.lock(Deadline(1))):
                     prune(tree, tree.read_cache("state"), now_ms)
-                finally:
-                    os.close(lock)
     forget_old(store, now_ms)
     for folder in (f"{store}/{UNPROTECTED}", f"{store}/{RESTORED}"):
         for name in names_in(folder):
@@ -70,16 +68,12 @@ def _fair_share(used: Mapping[str, int], space_bytes: int) -> int:
 
 def _cut_idle(used: Mapping[str, int], share: int, now_ms: int) -> None:
     for tree in (TreeStore(folder) for folder, size in used.items() if size > share):
-        with suppress(NotSaved):  # It is in use, and its own hook comes here too.
-            lock = tree.lock(Deadline(0))
-            try:
-                prune(tree, other := tree.read_cache("state"), now_ms, share)
-                is_idle = not any(os.path.lexists(call["marker"]) for call in other.get("open", {}).values())
-                if is_idle and tree.used_bytes() > share:  # Its latest snapshot alone is too large.
-                    os.truncate(f"{tree.folder}/state", 0)
-                    prune(tree, {}, now_ms, share)
-            finally:
-                os.close(lock)
+        with suppress(NotSaved), Descriptor(tree.lock(Deadline(0))):  # If it is in use, its own hook comes here too.
+            prune(tree, other := tree.read_cache("state"), now_ms, share)
+            is_idle = not any(os.path.lexists(call["marker"]) for call in other.get("open", {}).values())
+            if is_idle and tree.used_bytes() > share:  # Its latest snapshot alone is too large.
+                os.truncate(f"{tree.folder}/state", 0)
+                prune(tree, {}, now_ms, share)
 
 
 def prune(

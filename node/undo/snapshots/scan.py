@@ -12,6 +12,7 @@ import stat
 import time
 import zlib
 
+from node.base.system.disk import Descriptor
 from node.base.system.open_at import open_file
 from node.undo.build_output import is_tool_folder
 from node.undo.folders import Parents, is_work_tree
@@ -96,14 +97,11 @@ def _is_unchanged(path: str, known: tuple[Any, ...]) -> bool:
     if not known[_SUM]:
         return False
     try:
-        at = os.open(path, _FOLDER)
-        try:
+        with Descriptor(os.open(path, _FOLDER)) as at:
             lstat, total = os.lstat, mark_of(os.fstat(at))
             for name in known[_NAMES].split(b"/") if known[_NAMES] else ():  # Most of a large project's time.
                 status = lstat(name, dir_fd=at)
                 total += status.st_ctime_ns + status.st_size
-        finally:
-            os.close(at)
     except OSError:
         return False
     return bool(total == known[_SUM])
@@ -281,15 +279,12 @@ class Scan:
         if known and _is_unchanged(path, known):
             return known
         try:
-            at = os.open(path, _FOLDER)
-            try:
+            with Descriptor(os.open(path, _FOLDER)) as at:
                 if self._store.folder.startswith(f"{path}/undo/"):  # HiveMesh's own home, with its keys.
                     return None
                 if not (folder and is_work_tree(path)):
                     return self._read_folder(folder, at, room)
                 problem = _NESTED
-            finally:
-                os.close(at)
         except OSError as error:
             if isinstance(error, FileNotFoundError | NotADirectoryError) or os.path.islink(path):
                 self._forget(folder, is_deleted=True)
