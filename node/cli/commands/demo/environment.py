@@ -67,19 +67,8 @@ class DemoEnvironment:
         """
         command = self._command(name, words)
         stderr = self.folder / f"{name}-{words[0]}.stderr"
-        with stderr.open("w") as errors, _uninterrupted():
-            process = subprocess.Popen(
-                command,
-                cwd=self.folder,
-                env=self.environ,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=errors,
-                text=True,
-                start_new_session=True,
-                preexec_fn=_be_child,
-            )
-            self._running.append(process)
+        with stderr.open("w") as errors:
+            process = self._spawn(command, self.folder, stdin=subprocess.DEVNULL, stderr=errors, start_new_session=True)
         assert process.stdout is not None
         line = first_line(process)
         try:
@@ -92,23 +81,10 @@ class DemoEnvironment:
 
     def start_shell(self, name: str, folder: Path) -> subprocess.Popen[str]:
         """Start a shell whose process has this name, and that reads its commands from a pipe."""
-        program, pipe = self.folder / name, subprocess.PIPE
+        program = self.folder / name
         if not program.is_symlink():
             program.symlink_to("/bin/sh")
-        with _uninterrupted():
-            process = subprocess.Popen(
-                ["sh"],
-                executable=program,
-                cwd=folder,
-                env=self.environ,
-                stdin=pipe,
-                stdout=pipe,
-                text=True,
-                start_new_session=True,
-                preexec_fn=_be_child,
-            )
-            self._running.append(process)
-        return process
+        return self._spawn(["sh"], folder, executable=program, stdin=subprocess.PIPE, start_new_session=True)
 
     def call(self, name: str, *words: str, cwd: Path | None = None) -> Any:
         """Run a command with ``--json`` and return the last line of its output.
@@ -130,19 +106,7 @@ class DemoEnvironment:
         return self._finish(self._command(name, words), cwd or self.folder)
 
     def _finish(self, command: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
-        pipe = subprocess.PIPE
-        with _uninterrupted():
-            process = subprocess.Popen(
-                command,
-                cwd=folder,
-                env=self.environ,
-                stdin=subprocess.DEVNULL,
-                stdout=pipe,
-                stderr=pipe,
-                text=True,
-                preexec_fn=_be_child,
-            )
-            self._running.append(process)
+        process = self._spawn(command, folder, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE)
         with process:
             try:
                 out, err = process.communicate(timeout=COMMAND_S)
@@ -154,6 +118,21 @@ class DemoEnvironment:
                 raise
         self._running.remove(process)
         return subprocess.CompletedProcess(command, process.returncode, out, err)
+
+    def _spawn(self, command: list[str], folder: Path, **options: Any) -> subprocess.Popen[str]:
+        """Start a process whose output is read, and which :meth:`end` ends."""
+        with _uninterrupted():
+            process = subprocess.Popen(
+                command,
+                cwd=folder,
+                env=self.environ,
+                stdout=subprocess.PIPE,
+                text=True,
+                preexec_fn=_be_child,
+                **options,
+            )
+            self._running.append(process)
+        return process
 
     def _command(self, name: str, words: Sequence[str]) -> list[str]:
         return [*command_line(), "--home", str(self.home(name)), "--json", *words]
