@@ -15,7 +15,7 @@ from node.cli.commands.rule.log import decision_cells, subject_of
 from node.cli.commands.rule.mode import MODES
 from node.cli.commands.rule.review import STILL_HOLDS, decision_facts, decision_head, verdict_keys
 from node.cli.console import counted
-from node.cli.table import Column, table_lines
+from node.cli.table import Column
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
@@ -102,13 +102,7 @@ class GatePane(ListPane):
                 for key, one in found.items()
             ]
         else:
-            head, *rows = table_lines(
-                _HEADS, [decision_cells(one)[1:] for one in found.values()], columns=self.entries.columns
-            )
-            lines = [
-                Line(head, DIM, one_row=True),
-                *(Line(row, item=key, one_row=True) for key, row in zip(found, rows, strict=True)),
-            ]
+            lines = self.table(_HEADS, [decision_cells(one)[1:] for one in found.values()], found)
         self.entries.display = bool(found)
         self.entries.show(lines)
         one = found.get(str(self.entries.item))

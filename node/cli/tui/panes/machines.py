@@ -11,7 +11,7 @@ from mesh.base.errors import MeshError
 from node.base import replies
 from node.cli.commands.machine.command import PEERS_HEADS, peer_cells
 from node.cli.console import age
-from node.cli.table import local_time, table_lines
+from node.cli.table import local_time
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
@@ -79,17 +79,9 @@ class MachinesPane(ListPane):
         self.set_title("Machines", f"{linked} of {len(self._rows) - 1} others linked" if len(self._rows) > 1 else "")
         if not self._rows:
             return
-        head, *texts = table_lines(PEERS_HEADS, list(map(self._cells, self._rows)), columns=self.entries.columns)
-        rows = zip(self._rows, texts, strict=True)
-        self.entries.show(
-            [
-                Line(head, DIM, one_row=True),
-                *(
-                    Line(text, "" if row["state"] in ("here", "live") else DIM, item=row["node"], one_row=True)
-                    for row, text in rows
-                ),
-            ]
-        )
+        nodes = [row["node"] for row in self._rows]
+        styles = ["" if row["state"] in ("here", "live") else DIM for row in self._rows]
+        self.entries.show(self.table(PEERS_HEADS, list(map(self._cells, self._rows)), nodes, styles))
         chosen = next(row for row in self._rows if row["node"] == self.entries.item)
         self.show_detail(chosen["node"], self._details(chosen))
 

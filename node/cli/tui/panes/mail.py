@@ -14,7 +14,7 @@ from node.base import replies
 from node.base.operations.unheard import away_names
 from node.cli.commands.mail.role import address_of
 from node.cli.names.targets import split_machine, targets_of
-from node.cli.table import Column, local_time, table_lines
+from node.cli.table import Column, local_time
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.panes.line_view import BOLD, DIM, Line
@@ -156,16 +156,8 @@ class MailPane(ListPane):
         """Show the tab."""
         rows = self._rows or {}
         self.set_tabs(TABS, self._tab)
-        head, *lines = table_lines(
-            _HEADS[self._tab], [_cells(self._tab, row) for row in rows.values()], columns=self.entries.columns
-        )
         self.entries.display = bool(rows)
-        self.entries.show(
-            [
-                Line(head, DIM, one_row=True),
-                *(Line(line, item=key, one_row=True) for key, line in zip(rows, lines, strict=True)),
-            ]
-        )
+        self.entries.show(self.table(_HEADS[self._tab], [_cells(self._tab, row) for row in rows.values()], rows))
         row = rows.get(str(self.entries.item))
         self.show_detail(
             self.entries.item,

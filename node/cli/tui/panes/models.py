@@ -10,7 +10,7 @@ from typing import Any
 from mesh.base.errors import Usage, explained
 from node.base.agents.roles import check_field
 from node.cli.folder import current_folder
-from node.cli.table import Column, table_lines
+from node.cli.table import Column
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
@@ -83,19 +83,9 @@ class ModelsPane(ListPane):
         if not rows:
             self.entries.show([Line("asking the agents for their models…", DIM)])
             return
-        head, *lines = table_lines(
-            _HEADS, [[row[name] for name in ("role", *_FIELDS, "from")] for row in rows], columns=self.entries.columns
-        )
+        cells = [[row[name] for name in ("role", *_FIELDS, "from")] for row in rows]
         styles = [YELLOW if (self._scope, row["role"]) in self._changes else "" for row in rows]
-        self.entries.show(
-            [
-                Line(head, DIM, one_row=True),
-                *(
-                    Line(line, style, item=row["role"], one_row=True)
-                    for row, line, style in zip(rows, lines, styles, strict=True)
-                ),
-            ]
-        )
+        self.entries.show(self.table(_HEADS, cells, [row["role"] for row in rows], styles))
         self.show_detail(
             None,
             [

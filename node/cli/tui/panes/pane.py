@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, ClassVar
@@ -17,12 +17,13 @@ from textual.widgets import Static
 from mesh.base.errors import MeshError, explained
 from node.base.operations.unheard import unheard_note
 from node.cli.console import counted, shown
+from node.cli.table import Column, table_lines
 from node.cli.tui import keys, lines
 from node.cli.tui.client import RETRY_S, NodeClient
 from node.cli.tui.dialogs import CANCEL, Field
 from node.cli.tui.keys import Command, find_command
 from node.cli.tui.messages import ClosePane, HintsChanged, Notice
-from node.cli.tui.panes.line_view import BOLD, RED, Line, LineView
+from node.cli.tui.panes.line_view import BOLD, DIM, RED, Line, LineView
 
 TROUBLE_CHARS_MAX = 300
 """Characters of the text above the content; the rest is cut off."""
@@ -339,6 +340,19 @@ class ListPane(Pane):
         self.entries, self.detail = LineView(cursor=True, blanks=False, classes="list"), LineView(classes="detail")
         super().__init__(client, self.entries, self.detail)
         self._detailed: object = None
+
+    def table(
+        self,
+        heads: Sequence[Column | str],
+        cells: Sequence[Sequence[object]],
+        items: Iterable[Hashable],
+        styles: Sequence[str] = (),
+    ) -> list[Line]:
+        """Format a table as wide as the list; each row stands for one of ``items``."""
+        head, *texts = table_lines(heads, cells, columns=self.entries.columns)
+        rows = zip(texts, styles or [""] * len(texts), items, strict=True)
+        lines = [Line(text, style, item=item, one_row=True) for text, style, item in rows]
+        return [Line(head, DIM, one_row=True), *lines]
 
     def show_detail(self, entry: object, lines: Sequence[Line]) -> None:
         """Show an entry in full, from its top if it is another one than before."""
