@@ -8,12 +8,11 @@ from node.base.agents.calls import tool_call
 from node.base.agents.registry import hook_of
 from node.base.system.late_keys import steady_ms
 from node.hooks.event import HookEvent
-from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
+from node.hooks.protocol import AFTER_CALL, PERMISSION_REQUEST, PRE_TOOL_USE
 from node.terminals.keystroke_guard import HOLD_MS, KeyGuard
 
 CALLS_MAX = 256
 """Tool calls that are remembered while they hold keys back; the oldest is forgotten, and its hold runs out."""
-_ENDS = ("PostToolUse", "PostToolUseFailure")
 
 
 class PromptWatch:
@@ -34,7 +33,7 @@ class PromptWatch:
             event.name == "Notification" and event.reason == "elicitation_dialog"
         )
         if (
-            not (asks or event.name in (PRE_TOOL_USE, *_ENDS))
+            not (asks or event.name in (PRE_TOOL_USE, *AFTER_CALL))
             or event.interactive is False
             or (found := self._find_tty(event)) is None
         ):
@@ -45,7 +44,7 @@ class PromptWatch:
             for call, at_ms in list(self._calls.items())[-CALLS_MAX:]
             if now_ms - at_ms < HOLD_MS and call != (tty, event.call_id)
         }
-        if event.name in _ENDS:
+        if event.name in AFTER_CALL:
             if all(other != tty for other, _ in self._calls):
                 self._guard.no_prompt(tty)
         elif asks or tool_call(event.call_id, event.tool, dict(event.tool_input)).question:

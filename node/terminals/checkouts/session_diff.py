@@ -12,7 +12,7 @@ import trio
 
 from hive.redaction.redact import TEXT_CHARS_MAX, redact
 from mesh.base.errors import MeshError
-from mesh.base.printable import one_line
+from mesh.base.printable import first_few, one_line
 from node.base.home.paths import Home
 from node.base.messages.sessions import DIFF_PART_CHARS, DiffPart
 from node.base.projects.work_tree import WorkTree
@@ -81,9 +81,7 @@ def _withheld_notes(withheld: set[bytes]) -> list[DiffPart]:
         return []
     # A folder of packages must not crowd out a file at the top.
     paths = sorted(withheld, key=lambda path: (path.count(b"/"), path))
-    names = ", ".join(_line(path.decode(errors="replace")) for path in paths[:_WITHHELD_NAMED])
-    if more := paths[_WITHHELD_NAMED:]:
-        names += f" and {len(more)} more"
+    names = first_few([path.decode(errors="replace") for path in paths], _WITHHELD_NAMED, _line)
     return [DiffPart("note", f"now ignored, so not shown: {names}. Still in git's history, which a push publishes.")]
 
 
