@@ -41,6 +41,7 @@ def start_fleet(network: Network) -> Fleet:
     assert {node.ask("status")["runs"] for node in (laptop, tower)} == {"ask"}, (
         "without a word nobody runs anything unasked"
     )
+    tower.run("machine", "trust", "mini", "--approvals", "yes")  # Without a sandbox, a yes gives all rights there.
     ben = network.node("bens").up("--runs", "mine")
     network.pair(laptop, ben, "--for", "ben")
     until("ben sees all", lambda: ben.sees(laptop, mini, tower) and mini.sees(ben))
