@@ -1,4 +1,4 @@
-"""Records: signed entries that only their author can replace. Functions to sign, parse, admit, merge and expire them.
+"""Records: signed entries that only their author can replace. Functions to sign, parse, admit and expire them.
 
 A record is ``head || signature``. Its id is the hash of the head alone, since one author can make several valid
 signatures of the same bytes. The merge keeps the greatest (version, id) per (author, kind, key), and of those
@@ -10,7 +10,7 @@ always outlives the one it replaced.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 from typing import Annotated
@@ -265,27 +265,3 @@ def check_rights(record: Record, author: Author, author_of: AuthorOf, bodies: di
 def quota_group(kind: int) -> int:
     """Return the group of records that share one quota: each known kind is its own, all unknown kinds are one (-1)."""
     return kind if kind in KINDS else -1
-
-
-def join(records: Iterable[Record]) -> dict[tuple[bytes, int, bytes], Record]:
-    """Merge admitted records into the store's content: the reference that the SQL store is tested against.
-
-    Args:
-        records: In any order, duplicates allowed.
-
-    Returns:
-        Each register with the version that is kept.
-    """
-    newest: dict[tuple[bytes, int, bytes], Record] = {}
-    for record in records:
-        held = newest.get(record.register)
-        if held is None or record.order > held.order:
-            newest[record.register] = record
-    groups: dict[tuple[bytes, int], list[Record]] = {}
-    for record in newest.values():
-        groups.setdefault((record.author, quota_group(record.kind)), []).append(record)
-    survivors: list[Record] = []
-    for (_, group), members in groups.items():
-        members.sort(key=lambda record: record.order, reverse=True)
-        survivors.extend(members[: rule_of(group).quota])
-    return {record.register: record for record in survivors}

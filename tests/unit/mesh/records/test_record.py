@@ -24,7 +24,6 @@ from mesh.records.record import (
     Verdict,
     admit,
     expires_ms,
-    join,
     make,
     parse_untrusted,
     quota_group,
@@ -33,6 +32,7 @@ from mesh.records.record import (
 from mesh.records.rotation import RotationBody
 from mesh.records.schemas import BODIES, AboutBody, SealedBody
 from tests.fakes.meshes import NOW, Mesh
+from tests.fakes.record_join import join
 
 MESH = Mesh("records")
 MINE = MESH.machine("mine")

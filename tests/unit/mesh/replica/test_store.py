@@ -21,11 +21,12 @@ from mesh.records import kinds
 from mesh.records.certificates import Expulsion
 from mesh.records.invite import InviteBody
 from mesh.records.kinds import DAY_MS, KINDS, SKEW_MS, Category, Role, rule_of
-from mesh.records.record import KEPT_IF_EXPELLED, Record, expires_ms, join, make
+from mesh.records.record import KEPT_IF_EXPELLED, Record, expires_ms, make
 from mesh.records.schemas import AboutBody, SealedBody
 from mesh.replica import store
 from mesh.replica.category_index import CategoryIndexes
 from tests.fakes.meshes import NOW, NOW_S, Mesh
+from tests.fakes.record_join import join
 
 MESH = Mesh("store")
 MINE = MESH.machine("mine")
