@@ -133,6 +133,7 @@ class Git:
         args: list[str],
         *,
         cwd: Path | None = None,
+        git_dir: Path | None = None,
         env: Mapping[str, str] | None = None,
         config: Mapping[str, str] | None = None,
         feed: bytes = b"",
@@ -144,6 +145,7 @@ class Git:
         Args:
             args: Arguments without ``git``.
             cwd: Working folder; one that no task can write to, or the user's own.
+            git_dir: A repository to name to git and to work in, in place of ``cwd``.
             env: Additional variables.
             config: Additional configuration, applied after the fixed overrides.
             feed: Standard input.
@@ -162,7 +164,7 @@ class Git:
         with tempfile.TemporaryFile() as out:
             try:
                 async with self.open(
-                    args, cwd=cwd, env=env, config=config, stdout=out.fileno(), warnings=warnings
+                    args, cwd=cwd, git_dir=git_dir, env=env, config=config, stdout=out.fileno(), warnings=warnings
                 ) as process:
                     await feed_all(process, feed)
             except GitFailed as failed:
@@ -181,6 +183,7 @@ class Git:
         args: list[str],
         *,
         cwd: Path | None = None,
+        git_dir: Path | None = None,
         env: Mapping[str, str] | None = None,
         config: Mapping[str, str] | None = None,
         stdout: int = subprocess.DEVNULL,
@@ -195,6 +198,7 @@ class Git:
         Args:
             args: Arguments without ``git``.
             cwd: Working folder.
+            git_dir: As for :meth:`run`.
             env: Additional variables.
             config: Additional configuration.
             stdout: DEVNULL, a descriptor, or PIPE if the caller reads it.
@@ -212,6 +216,8 @@ class Git:
         If cancelled: git and its children are killed.
         """
         limit_s = time_limit_s or self._time_limit_s
+        if git_dir is not None:
+            cwd, env = git_dir, {"GIT_DIR": str(git_dir), **(env or {})}
         if cwd in self.private_repositories:
             env = {"GIT_DIR": str(self.private_repositories[cwd]), "GIT_WORK_TREE": str(cwd), **(env or {})}
         with tempfile.TemporaryFile() as errors:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 import trio
@@ -80,7 +80,9 @@ def _read_level(top: Path, level: list[bytes], with_files: set[bytes]) -> tuple[
     return without_files, subfolders
 
 
-async def find_ignored(git: Git, top: Path, paths: list[bytes], *, is_sparse: bool = False) -> set[bytes]:
+async def find_ignored(
+    git: Git, top: Path, paths: Collection[bytes], *, is_sparse: bool = False, env: Mapping[str, str] | None = None
+) -> set[bytes]:
     """Return those of some paths that git's rules ignore.
 
     With ``is_sparse``, git also reads the rules that only its index has, which is slow for many paths.
@@ -91,7 +93,7 @@ async def find_ignored(git: Git, top: Path, paths: list[bytes], *, is_sparse: bo
     feed = b"".join(b"./" + path + b"\0" for path in paths)
     try:
         options = () if is_sparse else ("--no-index",)
-        listed = await git.run(["check-ignore", *options, "-z", "--stdin"], cwd=top, feed=feed)
+        listed = await git.run(["check-ignore", *options, "-z", "--stdin"], cwd=top, env=env, feed=feed)
     except GitFailed as failed:
         if failed.code != _NONE_IGNORED:
             raise

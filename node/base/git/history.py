@@ -91,7 +91,7 @@ async def rest_fits(git: Git, sent: Path, commit: str, known: str) -> bool:
 
 async def _disk_usage(git: Git, sent: Path, revisions: Sequence[str], env: Mapping[str, str] = {}) -> int:
     args = ["rev-list", "--disk-usage", "--objects-edge-aggressive", *revisions, "--"]
-    return int((await git.run(args, cwd=sent, env={"GIT_DIR": str(sent), **env})).split()[-1])
+    return int((await git.run(args, git_dir=sent, env=env)).split()[-1])
 
 
 def _stored_bytes(objects: Path, seen: set[Path]) -> int:

@@ -111,7 +111,7 @@ class Mirror:
             listed = file.read_bytes()
         if not listed.endswith(b"\n"):
             args = ["rev-list", "--all", f"--max-count={KNOWN_COMMITS_MAX}"]
-            listed = await git.run(args, cwd=self.folder, env={"GIT_DIR": str(self.folder)})
+            listed = await git.run(args, git_dir=self.folder)
             with suppress(OSError):
                 file.write_bytes(listed)
         return listed.decode("ascii", "replace").split()
@@ -336,7 +336,7 @@ class Mirrors:
         for folder in self.folders(".git"):
             if folder.name.endswith(_PLAIN) and folder not in self._held and folder not in in_use():
                 with suppress(GitFailed, Refused):
-                    await git.run(["prune", f"--expire={PRUNE_D}.days.ago"], cwd=folder, env={"GIT_DIR": str(folder)})
+                    await git.run(["prune", f"--expire={PRUNE_D}.days.ago"], git_dir=folder)
             if folder in self._held or folder in self._packing or not Mirror(folder).marks.is_dir():
                 continue
             needed = in_use().get(folder, frozenset())
@@ -385,9 +385,7 @@ class Mirrors:
                 for torn in (folder / "objects" / "pack").glob("*tmp*"):
                     torn.unlink()
                 args = ["repack", "-a", "-d", "-q"]
-                async with git.open(
-                    args, cwd=folder, env={"GIT_DIR": str(folder)}, config={"pack.threads": "1"}, wrap=("nice",)
-                ):
+                async with git.open(args, git_dir=folder, config={"pack.threads": "1"}, wrap=("nice",)):
                     pass
                 self._unswept.discard(folder)
                 Mirror(folder).mark_intact()

@@ -178,9 +178,8 @@ async def _write_stand_in(git: Git, sent: Path, head: str, dated_s: int) -> str:
 
     A boundary at HEAD would keep its id, but all files would be sent again after each new commit.
     """
-    env = {"GIT_DIR": str(sent)}
-    tree = (await git.run(["rev-parse", f"{head}^{{tree}}"], cwd=sent, env=env)).decode().strip()
-    if await git.run(["rev-list", "--objects", "--quiet", "--missing=print", tree], cwd=sent, env=env):
+    tree = (await git.run(["rev-parse", f"{head}^{{tree}}"], git_dir=sent)).decode().strip()
+    if await git.run(["rev-list", "--objects", "--quiet", "--missing=print", tree], git_dir=sent):
         return ""
     return write_commit(sent, tree, (), b"the files of %s" % head.encode(), dated_s)
 

@@ -233,11 +233,7 @@ async def _choose_parent(
 async def _delete_unneeded(git: Git, sent: Path, commit: str, shared: dict[str, Path]) -> None:
     """Delete large objects of an earlier snapshot that this one does not contain."""
     listing = ["rev-list", "--objects", "--no-object-names", f"{commit}^{{tree}}"]
-    needed = (
-        (await git.run(listing, cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=LISTED_BYTES_MAX))
-        .decode()
-        .split()
-    )
+    needed = (await git.run(listing, git_dir=sent, stdout_bytes_max=LISTED_BYTES_MAX)).decode().split()
     for name in shared.keys() - set(needed):
         shared[name].unlink()
 
@@ -262,12 +258,11 @@ async def setup_in(git: Git, repository: Path, commit: str) -> bytes:
     Raises:
         GitFailed: The commit is missing.
     """
-    env = {"GIT_DIR": str(repository)}
-    entry = await git.run(["ls-tree", "-z", commit, "--", SETUP_PATH], cwd=repository, env=env)
+    entry = await git.run(["ls-tree", "-z", commit, "--", SETUP_PATH], git_dir=repository)
     mode, _, rest = entry.partition(b" blob ")
     if mode == b"120000":  # A link counts as its target, so that a consent is for the code that runs.
         args = ["cat-file", "--batch-check=%(objecttype) %(objectname)", "--follow-symlinks"]
-        found = (await git.run(args, cwd=repository, env=env, feed=f"{commit}:{SETUP_PATH}\n".encode())).split()
+        found = (await git.run(args, git_dir=repository, feed=f"{commit}:{SETUP_PATH}\n".encode())).split()
         return bytes.fromhex(found[1].decode()) if found[0] == b"blob" else b""
     return bytes.fromhex(rest.partition(b"\t")[0].decode())
 

@@ -177,7 +177,7 @@ async def _entries_that_differ(git: Git, repository: Path, commit: str, other: s
 async def _read_bounded(git: Git, repository: Path, args: list[str], feed: bytes = b"") -> bytes:
     """Run git and end it at the limit, since a few received objects can give any amount of output."""
     output = bytearray()
-    async with git.open(args, cwd=repository, env={"GIT_DIR": str(repository)}, stdout=subprocess.PIPE) as process:
+    async with git.open(args, git_dir=repository, stdout=subprocess.PIPE) as process:
         assert process.stdin is not None
         assert process.stdout is not None
         async with process.stdout:

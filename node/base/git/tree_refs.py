@@ -92,7 +92,7 @@ async def cut_tree_refs(git: Git, repository: Repository, commit: str, sent: Pat
     end = stored_tree_refs(sent)
     if not end.refs:
         return []
-    reached = set((await git.run(["rev-list", commit], cwd=sent, env={"GIT_DIR": str(sent)})).decode().split())
+    reached = set((await git.run(["rev-list", commit], git_dir=sent)).decode().split())
     kept = tuple(ref for ref in end.refs if ref.commit.hex() in reached)
     (sent / STORED).write_bytes(encode(replace(end, refs=kept)))
     tags = [ref for ref in end.refs if ref.name.startswith("refs/tags/")]

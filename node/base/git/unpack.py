@@ -139,9 +139,7 @@ async def take_tree_untrusted(
         else:
             # The walk finds objects that the mirror has lost, also in folders that are not measured again.
             walk = ["rev-list", "--objects", "--quiet", "--no-walk", commit]
-            _, totals = await run_both(
-                partial(git.run, walk, cwd=repo, env={"GIT_DIR": str(repo)}), partial(count_tree, git, repo, commit)
-            )
+            _, totals = await run_both(partial(git.run, walk, git_dir=repo), partial(count_tree, git, repo, commit))
         refuse_clashes(totals, case_sensitive=is_case_sensitive(folder))
         if mirror is not None:
             mirror.store_pack(repo, commit)
@@ -188,9 +186,8 @@ async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes]) -> bool
         return False
     strict = "--strict=" + ",".join(f"{name}=ignore" for name in _HARMLESS)
     args = ["index-pack", "--stdin", "--fix-thin", strict, f"--max-input-size={PACK_BYTES_MAX}"]
-    env = {"GIT_DIR": str(repo)}
     wrap = _limits(PACK_BYTES_MAX)
-    async with git.open(args, cwd=repo, env=env, config=TAKE_CONFIG, wrap=wrap, time_limit_s=ARRIVAL_S_MAX) as process:
+    async with git.open(args, git_dir=repo, config=TAKE_CONFIG, wrap=wrap, time_limit_s=ARRIVAL_S_MAX) as process:
         assert process.stdin is not None
         # If git ended early, its exit code reports the reason.
         with suppress(trio.BrokenResourceError):
@@ -218,8 +215,7 @@ async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit")
         BadTree: The tree is incomplete, contains a forbidden entry, or exceeds a limit.
         GitFailed: The repository cannot be read.
     """
-    env = {"GIT_DIR": str(repo)}
-    async with git.open(["cat-file", "--batch"], cwd=repo, env=env, stdout=subprocess.PIPE) as process:
+    async with git.open(["cat-file", "--batch"], git_dir=repo, stdout=subprocess.PIPE) as process:
         assert process.stdin is not None
         assert process.stdout is not None
         async with process.stdout:
@@ -227,7 +223,7 @@ async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit")
             root = await reader.root_tree(top, kind)
             trees, totals = await _read_new_trees(reader, root, git.measured)
     files = {entry.object_id for entries in trees.values() for entry in entries if not entry.is_tree}
-    lines = await git.run(["cat-file", "--buffer", "--batch-check"], cwd=repo, env=env, feed=_id_lines(files))
+    lines = await git.run(["cat-file", "--buffer", "--batch-check"], git_dir=repo, feed=_id_lines(files))
     sizes = {unhexlify(name): int(size) for name, size in _OBJECT_LINE.findall(lines)}
     found = await trio.to_thread.run_sync(measure, root, trees, sizes, totals)
     if len(git.measured) + len(totals) > MEASURED_MAX:
@@ -331,8 +327,9 @@ async def list_tree(git: Git, repo: Path, commit: str, below: Collection[str]) -
     """
     if not below:
         return {}
-    env = {"GIT_DIR": str(repo), "GIT_LITERAL_PATHSPECS": "1"}
-    listed = await git.run(["ls-tree", "-r", "-z", commit, "--", *below], cwd=repo, env=env)
+    listed = await git.run(
+        ["ls-tree", "-r", "-z", commit, "--", *below], git_dir=repo, env={"GIT_LITERAL_PATHSPECS": "1"}
+    )
     entries = (entry.partition("\t") for entry in os.fsdecode(listed).split("\0")[:-1])
     return {path: head.replace(" blob ", " ") for head, _, path in entries}
 

@@ -91,7 +91,7 @@ class PersonsRepository:
 
 
 async def _run_git(git: Git, git_dir: Path, *args: str, feed: bytes = b"") -> bytes:
-    return await git.run(list(args), cwd=git_dir, env={"GIT_DIR": str(git_dir)}, feed=feed)
+    return await git.run(list(args), git_dir=git_dir, feed=feed)
 
 
 async def find_repositories(git: Git, folders: Iterable[str], below: Path | None) -> list[PersonsRepository]:

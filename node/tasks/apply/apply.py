@@ -210,7 +210,7 @@ class Results:
         """List the files that a task with a result ended with, except ignored ones."""
         back, commit = self.repository_of(task), (task.result and task.result.tip) or str(task.spec.tree)
         args = ["ls-tree", "-r", "-z", "--name-only", commit]
-        return (await self._context.isolated_git.run(args, cwd=back, env={"GIT_DIR": str(back)})).split(b"\0")
+        return (await self._context.isolated_git.run(args, git_dir=back)).split(b"\0")
 
     async def known_run_later(self, task: Task, repository: Repository) -> tuple[str, ...]:
         """List the files and directories of a work tree that are run whatever their names."""

@@ -16,6 +16,7 @@ from pathlib import Path
 from mesh.base.errors import Refused
 from node.base.git.bare import copy_alternates, copy_objects
 from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.empty_folders import find_ignored
 from node.base.git.repository import Repository, read_config
 from node.base.git.snapshot import take_snapshot
 from node.base.git.unpack import TAKE_CONFIG
@@ -25,7 +26,7 @@ from node.tasks.apply.plan import FileChange, runs_later
 MERGE_SINCE = "2.38"
 """First version of git that can merge without a work tree."""
 _USAGE = 129
-_CONFLICT = _NONE_IGNORED = 1
+_CONFLICT = 1
 _RAW = re.compile(rb":([0-7]+) ([0-7]+) ([0-9a-f]+) ([0-9a-f]+) [A-Z]")
 
 
@@ -51,9 +52,7 @@ class TreeMerge:
 
     async def _run(self, *args: str, **env: str) -> bytes:
         """Run git in the task's repository."""
-        return await self._git.run(
-            list(args), cwd=self._back, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG
-        )
+        return await self._git.run(list(args), git_dir=self._back, env=env, config=TAKE_CONFIG)
 
     async def find_run_later(self) -> tuple[str, ...]:
         """List files and directories of the work tree that are run whatever their names.
@@ -155,20 +154,7 @@ class TreeMerge:
         with tempfile.TemporaryDirectory(prefix="ignored-", dir=self._back.parent) as folder:
             if rules := [name for name in names if os.path.basename(name) == b".gitignore"]:
                 await self.export_files(tree, rules, Path(folder))
-            # After "./", a colon at the start of a name is no pathspec magic.
-            args, feed = (
-                ["check-ignore", "--no-index", "-z", "--stdin"],
-                b"".join(b"./" + path + b"\0" for path in paths),
-            )
-            try:
-                found = await self._own_git.run(
-                    args, cwd=self._repository.top, env={"GIT_WORK_TREE": folder}, feed=feed
-                )
-            except GitFailed as failed:
-                if failed.code != _NONE_IGNORED:
-                    raise
-                return set()
-        return {path.removeprefix(b"./") for path in found.split(b"\0") if path}
+            return await find_ignored(self._own_git, self._repository.top, paths, env={"GIT_WORK_TREE": folder})
 
     async def without(self, tree: str, changes: Collection[FileChange]) -> str:
         """Return a tree in which some files are as they were before their changes."""
@@ -225,7 +211,7 @@ async def list_changes(git: Git, back: Path, before: str, after: str) -> list[di
         Path, added and deleted lines of each file; None for the counts of a binary file.
     """
     args = ["diff", "--numstat", "-z", "--no-renames", "--no-ext-diff", "--no-textconv", before, after]
-    output = await git.run(args, cwd=back, env={"GIT_DIR": str(back)}, config=TAKE_CONFIG)
+    output = await git.run(args, git_dir=back, config=TAKE_CONFIG)
     rows = [line.split(b"\t", 2) for line in output.split(b"\0") if line]
     return [
         {"path": os.fsdecode(path), "insertions": line_count(added), "deletions": line_count(deleted)}

@@ -262,8 +262,7 @@ class _Blobs:
         run = partial(
             self.git.run,
             ["cat-file", "--batch=%(objectsize)"],
-            cwd=self.git_dir,
-            env={"GIT_DIR": str(self.git_dir)},
+            git_dir=self.git_dir,
             feed="".join(f"{self.entries[path].split()[-1]}\n" for path in paths).encode(),
             stdout_bytes_max=INSTRUCTIONS_BYTES_MAX,
         )

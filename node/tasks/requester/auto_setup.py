@@ -154,9 +154,7 @@ async def plan_setup(
     """
 
     async def git(*words: str, bytes_max: int, feed: bytes = b"") -> bytes:
-        return await context.isolated_git.run(
-            list(words), cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=bytes_max, feed=feed
-        )
+        return await context.isolated_git.run(list(words), git_dir=sent, stdout_bytes_max=bytes_max, feed=feed)
 
     try:
         listed = await git("ls-tree", "-r", "-z", "--name-only", commit, bytes_max=LISTED_BYTES_MAX)

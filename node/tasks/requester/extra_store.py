@@ -83,7 +83,7 @@ def _load(mirror: Mirror, record: Path) -> tuple[str, int, dict[str, str]]:
 async def _import_files(git: Git, repo: Path, listing: Listing, paths: Sequence[str]) -> dict[str, str]:
     """Write files into one pack, which is later sent without being compressed again; returns their ids."""
     args = ["fast-import", "--quiet", "--depth=0", "--export-marks=marks"]
-    async with git.open(args, cwd=repo, env={"GIT_DIR": str(repo)}, config=_CONFIG) as process:
+    async with git.open(args, git_dir=repo, config=_CONFIG) as process:
         assert process.stdin is not None
         with suppress(trio.BrokenResourceError):  # Git's exit code reports the reason.
             await trio.to_thread.run_sync(_feed, process.stdin, listing, paths)

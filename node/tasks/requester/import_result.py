@@ -114,9 +114,7 @@ class _Import:
         self._is_measured = False
 
     async def _run(self, *args: str, **env: str) -> bytes:
-        return await self._git.run(
-            list(args), cwd=self._back, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG
-        )
+        return await self._git.run(list(args), git_dir=self._back, env=env, config=TAKE_CONFIG)
 
     async def take(self, result: int) -> ImportedResult:
         """Import the result.

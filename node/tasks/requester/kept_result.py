@@ -38,17 +38,16 @@ async def pin_objects(git: Git, back: Path, sent: str, tip: str, received: Colle
     Raises:
         GitFailed, OSError: Git or the disk failed.
     """
-    env = {"GIT_DIR": str(back)}
     args = ["diff-tree", "--stdin", "--always", "--format=commit %H %T", "-r", "-t", "--raw", "--no-abbrev"]
     feed = f"{sent}\n{tip} {sent}\n".encode()
-    listed = await git.run(args, cwd=back, env=env, feed=feed, stdout_bytes_max=LISTED_BYTES_MAX)
+    listed = await git.run(args, git_dir=back, feed=feed, stdout_bytes_max=LISTED_BYTES_MAX)
     of_snapshot, _, of_task = listed.partition(b"\ncommit ")
     needed = {*_ids_in(b"commit " + of_task), *_ids_in(of_snapshot.partition(b"\n")[0])}.difference(received)
     # Staged files are loose objects that only the index protects. `apply --branch` needs them too.
     unpinned = await trio.to_thread.run_sync(_link_loose, back, needed | _ids_in(of_snapshot))
     if packed := needed & unpinned:
         args = ["pack-objects", "--delta-base-offset", "-q", str(back / "objects" / "pack" / "pack")]
-        await git.run(args, cwd=back, env=env, config=TAKE_CONFIG, feed=b"".join(name + b"\n" for name in packed))
+        await git.run(args, git_dir=back, config=TAKE_CONFIG, feed=b"".join(name + b"\n" for name in packed))
 
 
 def _ids_in(listed: bytes) -> set[bytes]:

@@ -30,7 +30,7 @@ the task's directory.
 async def _list(git: Git, back: Path, *tops: str) -> bytes:
     """List the objects that the given ones reach."""
     args = ["rev-list", "--objects", "--no-object-names", *tops]
-    return await git.run(args, cwd=back, env={"GIT_DIR": str(back)}, stdout_bytes_max=LISTED_BYTES_MAX)
+    return await git.run(args, git_dir=back, stdout_bytes_max=LISTED_BYTES_MAX)
 
 
 async def _list_changed(git: Git, back: Path, *revisions: str) -> bytes:
@@ -39,7 +39,7 @@ async def _list_changed(git: Git, back: Path, *revisions: str) -> bytes:
     That includes all that :func:`_list` finds. A folder that occurs many times is read each time.
     """
     args = ["log", "--format=%H%n%T", "--raw", "-t", "--no-abbrev", "--no-renames", "--diff-merges=first-parent"]
-    log = await git.run([*args, *revisions], cwd=back, env={"GIT_DIR": str(back)}, stdout_bytes_max=LISTED_BYTES_MAX)
+    log = await git.run([*args, *revisions], git_dir=back, stdout_bytes_max=LISTED_BYTES_MAX)
     ids = []
     for line in log.split(b"\n"):
         if line.startswith(b":"):
@@ -120,9 +120,7 @@ async def copy_missing(
         return
     with tempfile.TemporaryFile(dir=back.parent) as pack:
         args = ["pack-objects", "--stdout", "--delta-base-offset", "-q"]
-        async with git.open(
-            args, cwd=back, env={"GIT_DIR": str(back)}, config=TAKE_CONFIG, stdout=pack.fileno()
-        ) as process:
+        async with git.open(args, git_dir=back, config=TAKE_CONFIG, stdout=pack.fileno()) as process:
             await feed_all(process, b"".join(one + b"\n" for one in missing))
         into = ["unpack-objects", "-q"] if len(missing) < LOOSE_MAX else ["index-pack", "--stdin"]
         async with own_git.open(into, cwd=top, config=TAKE_CONFIG) as process:

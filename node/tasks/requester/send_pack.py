@@ -318,7 +318,7 @@ async def copy_all_objects(git: Git, sent: Path, commit: str) -> None:
     args = ["pack-objects", "--revs", "--delta-base-offset", "-q", str(came)]
     try:
         _check_size(await estimate_pack(git, sent, [commit]))
-        await git.run(args, cwd=sent, env={"GIT_DIR": str(sent)}, feed=commit.encode() + b"\n")
+        await git.run(args, git_dir=sent, feed=commit.encode() + b"\n")
     except GitFailed as failed:
         raise explain(failed) from failed
     _check_size(_packed_bytes(sent))

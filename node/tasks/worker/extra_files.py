@@ -114,7 +114,7 @@ async def _plan_times(
     folder = context.folder_of(task.key)
     repo = folder / EXTRA / "repo"
     listed = await context.isolated_git.run(
-        ["cat-file", "blob", entry.split()[-1]], cwd=repo, env={"GIT_DIR": str(repo)}, stdout_bytes_max=LISTED_BYTES_MAX
+        ["cat-file", "blob", entry.split()[-1]], git_dir=repo, stdout_bytes_max=LISTED_BYTES_MAX
     )
     # Output of an unknown age may lie in the real home, or in the cache of a setup script.
     if not after_ns and (task.spec.access.as_me or task.spec.setup):

@@ -39,8 +39,7 @@ async def describe_head(git: Git, repository: Path, commit: str) -> str:
     Raises:
         GitFailed, OSError: The repository cannot be read.
     """
-    env = {"GIT_DIR": str(repository)}
-    text = await git.run(["cat-file", "commit", commit], cwd=repository, env=env, stdout_bytes_max=_COMMIT_BYTES_MAX)
+    text = await git.run(["cat-file", "commit", commit], git_dir=repository, stdout_bytes_max=_COMMIT_BYTES_MAX)
     header, _, message = text.partition(b"\n\n")
     head = commit.encode()
     if message.strip() == SNAPSHOT_MESSAGE:  # Uncommitted edits make a new commit each time, on top of HEAD.

@@ -360,7 +360,7 @@ async def list_sources(context: TaskContext, task: Task) -> bytes:
     repo = context.folder_of(task.key) / "repo"
     try:
         listed = await context.isolated_git.run(
-            [*LIST_TREE, str(task.spec.tree)], cwd=repo, env={"GIT_DIR": str(repo)}, stdout_bytes_max=LISTED_BYTES_MAX
+            [*LIST_TREE, str(task.spec.tree)], git_dir=repo, stdout_bytes_max=LISTED_BYTES_MAX
         )
         # Each step of a job has another commit, and installing the project again for each would only cost time.
         follows_head = task.spec.step is None and not has_own_setup(task)

@@ -124,8 +124,6 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
 
 async def _tree_bytes(context: TaskContext, repository: Path, commit: str) -> int:
     """Return the total size of a commit's files."""
-    listed = await context.isolated_git.run(
-        ["ls-tree", "-r", "-l", "-z", commit], cwd=repository, env={"GIT_DIR": str(repository)}
-    )
+    listed = await context.isolated_git.run(["ls-tree", "-r", "-l", "-z", commit], git_dir=repository)
     sizes = (entry.partition(b"\t")[0].split()[-1] for entry in listed.split(b"\0") if entry)
     return sum(int(size) for size in sizes if size.isdigit())

@@ -122,7 +122,7 @@ async def bundle_result(git: Git, folder: Path, mirrors_dir: Path, base: str | N
                 if not await _write_bundle(git, repo, refs, lender) and base and head.tip:
                     with suppress(MeshError):
                         args = ["diff-tree", "--binary", f"--output={PATCH}", base, head.tip]
-                        await git.run(args, cwd=repo, env={"GIT_DIR": str(repo)})
+                        await git.run(args, git_dir=repo)
                         os.rename(repo / PATCH, PATCH, dst_dir_fd=top)
                 if (repo / BUNDLE).exists():
                     os.rename(repo / BUNDLE, BUNDLE, dst_dir_fd=top)
@@ -141,7 +141,7 @@ def _lenders(folder: Path, mirrors_dir: Path) -> list[Path]:
 
 async def _write_bundle(git: Git, repo: Path, refs: dict[str, str], lender: Path) -> bool:
     """Write BUNDLE into a repository, unless objects are missing; returns whether it has the whole history."""
-    run = partial(git.run, cwd=repo, env={"GIT_DIR": str(repo)}, config=TAKE_CONFIG)
+    run = partial(git.run, git_dir=repo, config=TAKE_CONFIG)
     try:
         for name, commit in refs.items():
             await run(["update-ref", name, commit])
@@ -157,6 +157,6 @@ async def _large_history(git: Git, sent: Path) -> bytes:
     with suppress(OSError, IndexError, MeshError):
         objects = read_alternates(sent / "objects")[0]
         if (await run_sync(measure, objects)).size_bytes > HISTORY_BYTES_MAX:
-            run = partial(git.run, cwd=objects.parent, env={"GIT_DIR": str(objects.parent)})
+            run = partial(git.run, git_dir=objects.parent)
             return await run(["rev-parse", "--not", "--remotes"]) or await run(["rev-parse", "--not", "--branches"])
     return b""

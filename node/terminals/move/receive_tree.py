@@ -151,11 +151,7 @@ class TreeReceiver:
 
     async def _run(self, *args: str) -> str:
         repo = self.folder / "repo"
-        return (
-            (await self.context.tasks.isolated_git.run(list(args), cwd=repo, env={"GIT_DIR": str(repo)}))
-            .decode()
-            .strip()
-        )
+        return (await self.context.tasks.isolated_git.run(list(args), git_dir=repo)).decode().strip()
 
     async def _unpack(self, tree: Tree, base: Base | None) -> None:
         git, repo, commit = self.context.tasks.isolated_git, self.folder / "repo", tree.snapshots[-1]
@@ -176,11 +172,7 @@ class TreeReceiver:
             with (self.folder / "head").open("wb") as listing:
                 bounded = ("sh", "-c", f'ulimit -f {HEAD_LISTED_BYTES_MAX // 512}; exec "$@"', "sh")
                 async with git.open(
-                    ["ls-tree", "-r", "-t", tree.head],
-                    cwd=repo,
-                    env={"GIT_DIR": str(repo)},
-                    stdout=listing.fileno(),
-                    wrap=bounded,
+                    ["ls-tree", "-r", "-t", tree.head], git_dir=repo, stdout=listing.fileno(), wrap=bounded
                 ):
                     pass
         if tree.branch:

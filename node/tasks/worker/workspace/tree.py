@@ -88,12 +88,7 @@ class KeptTree:
     async def sent_paths(self) -> list[str]:
         """List the files as they were last checked out; in a large tree git does that faster than this process."""
         return _split(
-            await self.git.run(
-                ["ls-files", "-z"],
-                cwd=self.repository,
-                env={"GIT_DIR": str(self.repository)},
-                stdout_bytes_max=LISTED_BYTES_MAX,
-            )
+            await self.git.run(["ls-files", "-z"], git_dir=self.repository, stdout_bytes_max=LISTED_BYTES_MAX)
         )
 
     async def unsent_paths(self) -> list[str] | None:
@@ -266,7 +261,7 @@ class KeptTree:
         """Return git's letter for each file in which the commit differs from the last one."""
         repo = self.folder / "repo"
         args = ["diff-index", "--cached", "-R", "-z", "--no-renames", self.commit]
-        fields = _split(await self.git.run(args, cwd=repo, env={"GIT_DIR": str(repo)}))
+        fields = _split(await self.git.run(args, git_dir=repo))
         changes = {path: head.split() for head, path in zip(fields[::2], fields[1::2], strict=True)}
         if _has_name(changes, ".gitattributes"):  # Git would not convert the unchanged files again.
             raise UnusableWorkspace(".gitattributes changed")
