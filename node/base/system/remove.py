@@ -11,8 +11,8 @@ import logging
 import os
 import secrets
 import stat
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -39,6 +39,18 @@ async def remove_folder(folder: Path, inode: int = 0) -> None:
     If cancelled, the rest is deleted at the next start.
     """
     await _remove(folder, partial(_remove_now, folder, inode, None))
+
+
+@asynccontextmanager
+async def removed_on_failure(*folders: Path) -> AsyncIterator[None]:
+    """Delete some directories if a ``with`` block fails or is cancelled."""
+    try:
+        yield
+    except BaseException:
+        with trio.CancelScope(shield=True):
+            for folder in folders:
+                await remove_folder(folder)
+        raise
 
 
 async def remove_parts(folder: Path, names: Iterable[str], inode: int = 0) -> None:

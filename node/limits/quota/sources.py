@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import logging
 import os
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice
 
@@ -127,18 +127,12 @@ class TaskMeter:
 
     def _stream(self, agent: str, task: Task, progress: _Progress) -> list[Report]:
         found: dict[str, Report] = {}
-        with self._context.opened(task) as at:
-            reader = LogReader(at, progress.offset)
-            try:
-                while pieces := reader.read():
-                    data = b"".join(
-                        piece.data for piece in pieces if isinstance(piece, Frame) and piece.stream == STDOUT
-                    )
-                    lines, _, rest = (progress.rest + data).rpartition(b"\n")
-                    progress.offset, progress.rest = reader.offset, rest[: REPORT_BYTES_MAX + 1]
-                    found |= {one.window: one for one in reports_untrusted(agent, lines)}
-            finally:
-                reader.close()
+        with self._context.opened(task) as at, closing(LogReader(at, progress.offset)) as reader:
+            while pieces := reader.read():
+                data = b"".join(piece.data for piece in pieces if isinstance(piece, Frame) and piece.stream == STDOUT)
+                lines, _, rest = (progress.rest + data).rpartition(b"\n")
+                progress.offset, progress.rest = reader.offset, rest[: REPORT_BYTES_MAX + 1]
+                found |= {one.window: one for one in reports_untrusted(agent, lines)}
         return list(found.values())
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import closing
 
 import trio
 
@@ -269,12 +270,11 @@ async def with_agent_report(context: TaskContext, task: Task, exited: Exited) ->
     """Add the agent's report and final state to the end of a task; the end of a command is returned unchanged."""
     if task.spec.agent is None or exited.outcome == "unstarted":
         return exited
-    with context.opened(task) as at:
-        monitor = AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task))
-        try:
-            account = await trio.to_thread.run_sync(monitor.read_all)
-        finally:
-            monitor.close()
+    with (
+        context.opened(task) as at,
+        closing(AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task))) as monitor,
+    ):
+        account = await trio.to_thread.run_sync(monitor.read_all)
     final_state = account.final_state(exited.code, context.directory.me.name) if exited.outcome == "exited" else None
     # The task's home is deleted next, so the conversation is copied out first.
     kept = bool(account.session) and await save_conversation(context, task, account.session)
@@ -318,14 +318,13 @@ async def enforce_budget(context: TaskContext, task: Task, end: Callable[[], Awa
     budget_cents = limit_budget(task.spec.agent, task.caps).budget_cents if task.spec.agent else 0
     if task.spec.agent is None or not budget_cents:
         return
-    with context.opened(task) as at:
-        monitor = AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task))
-        try:
-            while not monitor.account.is_overspent(max(1, budget_cents - reserved_cents(context, task))):
-                news = context.signals.next_output(task.key)
-                if not monitor.read():
-                    await news.wait()
-                await trio.lowlevel.checkpoint()
-        finally:
-            monitor.close()
+    with (
+        context.opened(task) as at,
+        closing(AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task))) as monitor,
+    ):
+        while not monitor.account.is_overspent(max(1, budget_cents - reserved_cents(context, task))):
+            news = context.signals.next_output(task.key)
+            if not monitor.read():
+                await news.wait()
+            await trio.lowlevel.checkpoint()
     await end()

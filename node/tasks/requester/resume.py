@@ -11,8 +11,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import trio
-
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
 from node.base.agents.prompt_text import Author, prompt_for
@@ -29,7 +27,7 @@ from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
-from node.base.system.remove import remove_folder
+from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import AutoSetupChoice, FurtherFiles, plan_setup
@@ -145,7 +143,7 @@ async def _continue(
     key = Key(REQUESTED, context.me, TaskId(context.entropy(16)), 1)
     folder = context.folder_of(key)
     make_folder(folder)
-    try:
+    async with removed_on_failure(folder):
         earlier = await _with_present_tree(context, submitter, before, follow_up, folder)
         origin = os.fsencode(follow_up.applied_in) if earlier and follow_up.applied_in else before.origin
         prompt = follow_up.prompt
@@ -188,10 +186,6 @@ async def _continue(
         async with limited_task(context, new_task, follow_up.calling_agent) as limited:
             task = await with_earlier_config(context, limited, before)
             await context.store.put(task)
-    except BaseException:
-        with trio.CancelScope(shield=True):
-            await remove_folder(folder)
-        raise
     context.env_values.put(key, follow_up.env)
     await tracker.track(key)
     return task

@@ -8,14 +8,12 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-import trio
-
 from mesh.base.errors import OurFault, Refused, Usage
 from node.base.config.policy_rules import NO_CAPS
 from node.base.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
-from node.base.system.remove import remove_folder
+from node.base.system.remove import removed_on_failure
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.send_pack import sent_tree
@@ -85,19 +83,17 @@ async def retry_task(
         submitter.check_can_submit(task.worker, task.spec.cluster)
         folder = context.folder_of(fresh_key)
         make_folder(folder)
-        try:
-            async with limited_task(context, _new_attempt(context, task, fresh_key), calling_agent) as limited:
-                fresh = await with_earlier_config(context, limited, task, is_retry=True)
-                changed = (
-                    []
-                    if task.final
-                    else [apply_requester_event(task, Superseded(fresh_key.attempt), context.now_ms()).task]
-                )
-                await context.store.put(*changed, fresh)
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                await remove_folder(folder)
-            raise
+        async with (
+            removed_on_failure(folder),
+            limited_task(context, _new_attempt(context, task, fresh_key), calling_agent) as limited,
+        ):
+            fresh = await with_earlier_config(context, limited, task, is_retry=True)
+            changed = (
+                []
+                if task.final
+                else [apply_requester_event(task, Superseded(fresh_key.attempt), context.now_ms()).task]
+            )
+            await context.store.put(*changed, fresh)
     context.signals.wake(key)
     tracker.wake(key)
     context.env_values.put(fresh_key, env)

@@ -17,7 +17,7 @@ from node.base.messages.extra_files import ExtraFiles
 from node.base.messages.tasks import STATES, Hop
 from node.base.operations.task_command import shard_prefix
 from node.base.system.open_at import inode_of
-from node.base.system.remove import remove_folder
+from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.submit import Draft, RunRequest, SubmittedTask, TaskSubmitter, copy_snapshot, make_folder
 from node.tasks.state.context import TaskContext
@@ -75,14 +75,10 @@ class Series:
             spec = replace(spec, workspace=replace(spec.workspace, is_fresh=False))
         key = replace(draft.key, task=part_id(context.entropy, self.run))
         folder = context.folder_of(key)
-        try:
+        async with removed_on_failure(folder):
             make_folder(folder)
             if draft.snapshot is not None:
                 await copy_snapshot(context.folder_of(draft.key), folder)
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                await remove_folder(folder)
-            raise
         now_ms = context.now_ms()
         part = replace(
             task,

@@ -48,7 +48,7 @@ from node.base.operations.caller import CallingAgent
 from node.base.peers.machine_names import expiry_of
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
-from node.base.system.remove import remove_folder
+from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
@@ -309,18 +309,13 @@ class TaskSubmitter:
                 draft.request = dataclasses.replace(draft.request, keep_dirty=False)
                 draft.notes += ("all parts get the same tree, so none gets --keep-dirty",)
         folders = [context.folder_of(draft.key) for draft in drafts]
-        try:
+        async with removed_on_failure(*folders):
             for folder in folders:
                 make_folder(folder)
             snapshot = await self._snapshot([draft.request for draft in drafts], repository, folders[0])
             for folder in folders[1:] if snapshot else ():
                 await copy_snapshot(folders[0], folder)
             await self._prepare_all(drafts, snapshot)
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                for folder in folders:
-                    await remove_folder(folder)
-            raise
         return drafts
 
     async def prepare_like(self, request: RunRequest, first: Draft) -> Draft:
@@ -329,7 +324,7 @@ class TaskSubmitter:
         self.check_can_submit(request.node, request.cluster)
         draft = await self._draft(request, snapshot.repository if snapshot else None)
         folder = context.folder_of(draft.key)
-        try:
+        async with removed_on_failure(folder):
             make_folder(folder)
             if snapshot is not None:
                 await copy_snapshot(context.folder_of(first.key), folder)
@@ -337,10 +332,6 @@ class TaskSubmitter:
                 sent_files = SentFiles(context, request.node, request.cluster, snapshot.repository.top)
                 await check_new_untracked(snapshot.untracked, snapshot.local, sent_files.in_trees)
             await self._prepare_all([draft], snapshot)
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                await remove_folder(folder)
-            raise
         return draft
 
     async def start_prepared(self, drafts: Sequence[Draft]) -> list[SubmittedTask]:

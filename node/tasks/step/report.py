@@ -5,7 +5,7 @@ conversation or output.
 from __future__ import annotations
 
 import os
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 
 import trio
@@ -39,11 +39,8 @@ async def save_report(context: TaskContext, task: Task) -> None:
 
 def _build(context: TaskContext, task: Task, agent: str, names: tuple[str, ...]) -> StepReport:
     with context.opened(task) as at:
-        monitor = AgentMonitor(at, agent)
-        try:
+        with closing(AgentMonitor(at, agent)) as monitor:
             outside = monitor.read_all().outside
-        finally:
-            monitor.close()
         files = tuple(filter(None, (read_report_file(at, name) for name in names)))
     return replace(_facts(context, task, agent), letters=files, outside=truncate(outside, 300))
 

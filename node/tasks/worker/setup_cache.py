@@ -48,8 +48,8 @@ from node.base.projects.identity import short_id
 from node.base.projects.of_task import identity_of_task
 from node.base.projects.stored_by_name import CARRY, is_stored_for
 from node.base.system.cache import set_aside
-from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
-from node.base.system.open_at import open_file, open_folder, open_inner
+from node.base.system.files import inner_place, opened_folder, opened_inner, read_inner, read_plain
+from node.base.system.open_at import open_file, open_inner
 from node.base.system.processes import LINUX
 from node.base.system.remove import remove_parts
 from node.tasks.environment.installers import INSTALLERS, is_input
@@ -500,8 +500,7 @@ def _find_inputs(at: int, folder: str) -> Iterator[str]:
         if not is_folder:
             yield from filter(is_input, [folder + name])
         elif _is_searched(f"{folder}{name}/"):
-            with suppress(OSError), ExitStack() as stack:
-                stack.callback(os.close, inner := open_inner(at, name))
+            with suppress(OSError), opened_inner(at, name) as inner:
                 yield from _find_inputs(inner, f"{folder}{name}/")
 
 
@@ -666,11 +665,8 @@ def _list_mentions(entry: Path) -> None:
     """
     if not (entry / ROOT).exists() or (entry / NAMED).exists():
         return
-    files = open_folder(entry / "files")
-    try:
+    with opened_folder(entry / "files") as files:
         named = b"\0".join(find_mentions(files, (entry / ROOT).read_bytes()))
-    finally:
-        os.close(files)
     (entry / HALF).write_bytes(named)
     (entry / HALF).rename(entry / NAMED)
 
@@ -773,11 +769,8 @@ def find_mentions(at: int, wanted: bytes, path: bytes = b"") -> Iterable[bytes]:
         if is_folder and path.count(b"/") >= DEPTH_MAX:
             continue
         if is_folder:
-            inner = open_inner(at, os.fsdecode(name))
-            try:
+            with opened_inner(at, os.fsdecode(name)) as inner:
                 yield from find_mentions(inner, wanted, here)
-            finally:
-                os.close(inner)
         elif wanted in (os.readlink(name, dir_fd=at) if is_link else _text(at, name)):
             yield here
 

@@ -23,7 +23,7 @@ from node.base.git.tree_check import is_commit_id, refuse_clashes
 from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive, read_chunks
 from node.base.messages.move import Expect, Offer, Tree
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
-from node.base.system.remove import remove_folder
+from node.base.system.remove import removed_on_failure
 from node.tasks.apply.change import TreeChange, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import MergePlan, check_plan
@@ -183,7 +183,7 @@ class TreeReceiver:
         git, commit, top = self.context.checkout_git, tree.snapshots[-1], self._new_place(record)
         create_tree_refs(self.folder / "repo", tree.refs, commit)
         top.mkdir(parents=True)
-        try:
+        async with removed_on_failure(top.parent):
             await trio.to_thread.run_sync(shutil.move, self.folder / "repo", top / ".git")
             record_source(top / ".git", tree.identity)
             settings = {"core.bare": "false", "core.logAllRefUpdates": "true", "include.path": IDENTITY}
@@ -192,10 +192,6 @@ class TreeReceiver:
             await git.run(["read-tree", "-u", "--reset", commit], cwd=top, config=TAKE_CONFIG)
             await self._set_head(top, tree)
             await keep(git, top, record.session, commit, ())
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                await remove_folder(top.parent)
-            raise
         return top
 
     async def _set_head(self, top: Path, tree: Tree) -> None:
