@@ -31,6 +31,12 @@ class Wakeup:
             self._next.set()
             self._next = None
 
+    async def follow(self, changes: trio.MemoryReceiveChannel[None]) -> None:
+        """Take each notification of a subscription as a change, and close the subscription at the end."""
+        with changes:
+            async for _ in changes:
+                self.set()
+
     def clear(self) -> None:
         """Forget the changes so far, because the work that follows sees them."""
         self._is_set = False

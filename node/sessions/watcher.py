@@ -19,6 +19,8 @@ from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, OurFault
 from mesh.link.ticks import next_tick
+from mesh.records.kinds import SESSION
+from mesh.replica.kind_watchers import KindWatchers
 from node.base.agents.formats import AgentFolders, sessions_of
 from node.base.agents.pricing import PRICES, PriceTable
 from node.base.agents.registry import names_with
@@ -118,7 +120,7 @@ class Watcher:
         self._hurry_until_s = 0.0
         self._listing = Listing(PRICES, redact, listed_h)
         self._processes = AgentProcesses(folders, tasks_dir=tasks_dir)
-        self._readers: list[trio.MemorySendChannel[None]] = []
+        self._readers = KindWatchers()
         self._pass = trio.Lock()
         self._transcripts = Transcripts(database, folders, redact)
         self._places: dict[str, Workspace] = {}
@@ -183,7 +185,7 @@ class Watcher:
 
     def announce(self) -> None:
         """Notify the subscribers that the list has changed."""
-        self._wake()
+        self._readers.wake({SESSION})
 
     def running(self) -> list[RunningSession]:
         """List the sessions that have a process, as of the latest hook event; a terminal that was guessed
@@ -263,13 +265,15 @@ class Watcher:
         """
         self._moved, self._listing.guard.arrived_ms = moved, arrived_ms
         self._transcripts.arrived_ms = arrived_ms
-        self._wake()
+        self._readers.wake({SESSION})
+
+    def state_of(self, key: Key) -> SessionState | None:
+        """Return a listed session."""
+        return next((state for state in self.listed() if (state.body.agent, state.body.session) == key), None)
 
     def changes(self) -> trio.MemoryReceiveChannel[None]:
         """Subscribe to changes of the sessions, until the channel is closed; at most one notification waits."""
-        send, receive = trio.open_memory_channel[None](1)
-        self._readers = [*(reader for reader in self._readers if reader.statistics().open_receive_channels), send]
-        return receive
+        return self._readers.watch({SESSION})
 
     def life(self, agent: str, session: str) -> Life:
         """Return the evidence about a session's process."""
@@ -408,7 +412,7 @@ class Watcher:
         row = row or next((detail.unstored_row(s.body) for s in self.listed() if s.body.session == prefix), None)
         if row is None:
             return None
-        state = next((s for s in self.listed() if (s.body.agent, s.body.session) == (row.agent, row.session)), None)
+        state = self.state_of((row.agent, row.session))
         life, loaded = self._listing.life((row.agent, row.session)), detail.load(self._database.reader, row)
         kept = [one for find in self.in_sandboxes for one in find(row.session) if one.known.session == row.session]
         if kept and loaded.position is None:
@@ -456,7 +460,7 @@ class Watcher:
             if look is not None:
                 self.has_looked.set()
             if read.decisions:
-                self._wake()
+                self._readers.wake({SESSION})
             return ScanReport(read.files, read.bytes_read, read.lines, read.decisions, changed, read.more)
 
     async def wait_due(self) -> None:
@@ -529,24 +533,15 @@ class Watcher:
             reader = self._database.reader
             keys = [(row.agent, row.session) for row in store.sessions_since(reader, oldest_ms, KEPT_MAX)]
             await trio.to_thread.run_sync(shared.judge_all, {key: store.main_path(reader, *key) or "" for key in keys})
-            self._wake()
+            self._readers.wake({SESSION})
         if shared.arrived_ms:
             self._listing.guard.arrived_ms = {**self._transcripts.arrived_ms, **shared.arrived_ms}
 
     def _update(self, only: Key | None = None) -> bool:
         changed = self._listing.update(self._places, self._clock().wall_ms, only, self._unread)
         if changed:
-            self._wake()
+            self._readers.wake({SESSION})
         return changed
-
-    def _wake(self) -> None:
-        for reader in list(self._readers):
-            try:
-                reader.send_nowait(None)
-            except trio.WouldBlock:
-                continue
-            except trio.BrokenResourceError:
-                self._readers.remove(reader)
 
     def _load_session(self, key: Key) -> None:
         """Load a session from the database into the list."""

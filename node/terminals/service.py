@@ -105,6 +105,10 @@ class Terminals:
         task = self._tasks.get(id_)
         return None if task is None else self._terminal(task)
 
+    def running(self, session: str) -> Terminal | None:
+        """Return the terminal of this machine in which a session runs."""
+        return next((one for one in self.local() if one.alive and one.has_session and one.session == session), None)
+
     def is_here(self, terminal: Terminal) -> bool:
         """Return whether a terminal is one of this machine."""
         return terminal.node == self.context.me

@@ -16,6 +16,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Sealer
 from mesh.records.kinds import SESSION
+from mesh.replica.kind_watchers import KindWatchers
 from mesh.replica.replica import Replica
 from node.base.journal.journal import Journal
 from node.base.peers.member_changes import MEMBER_CHANGED
@@ -86,7 +87,7 @@ class Roles:
         self._heirs: dict[str, str] = {}
         self._remote: list[tuple[NodeId, SessionBody, int]] | None = None
         self._records_changed = self._replica.changes({SESSION})
-        self._readers: list[trio.MemorySendChannel[None]] = []
+        self._readers = KindWatchers()
         self._due = Wakeup()
         self.expected: list[Callable[[], list[Holder]]] = []
         self.on_lost: list[Callable[[Key, Address, str], None]] = []
@@ -186,9 +187,7 @@ class Roles:
 
     def changes(self) -> trio.MemoryReceiveChannel[None]:
         """Subscribe to changes of the holders, until the channel is closed; at most one notification waits."""
-        send, receive = trio.open_memory_channel[None](1)
-        self._readers = [*(reader for reader in self._readers if reader.statistics().open_receive_channels), send]
-        return receive
+        return self._readers.watch({SESSION})
 
     def wake(self) -> None:
         """Have the holders checked, after a change that neither the sessions nor the records show."""
@@ -227,22 +226,16 @@ class Roles:
     async def run(self) -> None:
         """Follow the sessions here and elsewhere, until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._wake_at, self._watcher.changes())
-            nursery.start_soon(self._wake_at, self._replica.changes({SESSION, MEMBER_CHANGED}))
+            nursery.start_soon(self._due.follow, self._watcher.changes())
+            nursery.start_soon(self._due.follow, self._replica.changes({SESSION, MEMBER_CHANGED}))
             known: list[Holder] = []
             while True:
                 if (sessions := self.sessions()) != known:
                     known = sessions
-                    for reader in self._readers:
-                        with suppress(trio.WouldBlock, trio.BrokenResourceError):
-                            reader.send_nowait(None)
+                    self._readers.wake({SESSION})
                 await self._store_moved()
                 await trio.sleep(PAUSE_S)
                 await self._due.wait()
-
-    async def _wake_at(self, changes: trio.MemoryReceiveChannel[None]) -> None:
-        async for _ in changes:
-            self._due.set()
 
     async def _store_moved(self) -> None:
         try:

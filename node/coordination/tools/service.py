@@ -27,13 +27,13 @@ from node.coordination.roles.feature import ROLES
 from node.coordination.roles.proven_caller import Party
 from node.coordination.tools.results import SUCCEEDED, Results, check_started, has_ended
 from node.coordination.tools.run_command import run_command
-from node.coordination.tools.start import Starter, first_tree, read_order, running_task
+from node.coordination.tools.start import Starter, first_tree, read_order
 from node.coordination.tools.submissions import Order, Submission, Submissions
 from node.coordination.tools.task_socket import party_with_tools
 from node.sessions.feature import WATCHER
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.feature import TASKS
-from node.tasks.requester.agent_limits import OPEN_MAX
+from node.tasks.requester.agent_limits import OPEN_MAX, running_task
 from node.tasks.service import may_read_task
 from node.tasks.state.task import Task
 

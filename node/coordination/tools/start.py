@@ -28,7 +28,7 @@ from node.base.peers.on_demand import is_reachable
 from node.coordination.tools.feature import AGENT_TOOLS
 from node.coordination.tools.submissions import Order, Submission
 from node.tasks.feature import TASKS
-from node.tasks.requester.agent_limits import BUDGET_CENTS
+from node.tasks.requester.agent_limits import BUDGET_CENTS, running_task
 from node.tasks.requester.placement import ANSWER_S, request_capacity
 from node.tasks.state.agent_spec import check_prompt
 from node.tasks.state.context import TaskContext
@@ -190,22 +190,6 @@ class Starter:
                 ).agents
                 agents.sort(key=lambda agent: agent not in there)
         return agents[:1] if member else agents
-
-
-def running_task(context: TaskContext, id_: str) -> Task | None:
-    """Return the unfinished task with an id that this machine runs."""
-    return (
-        next(
-            (
-                task
-                for task in context.store.find(id_)
-                if task.key.side == "worked" and task.text_id == id_ and not task.final
-            ),
-            None,
-        )
-        if id_
-        else None
-    )
 
 
 def first_tree(context: TaskContext, task: Task) -> str:

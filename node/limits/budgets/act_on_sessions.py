@@ -87,19 +87,9 @@ class Acts:
         if done:
             self.announce(f"session.{kind}", f"{about}: {done}")
 
-    def _terminal(self, subject: Subject) -> Terminal | None:
-        return next(
-            (
-                one
-                for one in self.host.terminals.local()
-                if one.alive and one.has_session and one.session == subject.session
-            ),
-            None,
-        )
-
     async def end(self, subject: Subject, reason: str) -> str:
         """End a session's process or a task."""
-        terminal = self._terminal(subject)
+        terminal = self.host.terminals.running(subject.session)
         pid = self._own_pid(subject)
         is_served = self.turns.can_interrupt(subject.agent, subject.session)
         # A session in a shared server would work on without its window.
@@ -177,7 +167,7 @@ class Acts:
         told = False
         try:
             with trio.move_on_after(TURN_S):
-                while (terminal := self._terminal(subject)) is not None:
+                while (terminal := self.host.terminals.running(subject.session)) is not None:
                     if self._is_idle(subject):
                         box = await read_input_box(pane := await self.host.server.pane(terminal.id))
                         if box is not None and not box.text and self._is_idle(subject):

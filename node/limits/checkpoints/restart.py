@@ -73,7 +73,7 @@ class Restarts:
         return sentence
 
     def _check_session(self, key: Key) -> None:
-        state = self.checkpoints.state_of(key)
+        state = self.checkpoints.watcher.state_of(key)
         if not self.checkpoints.is_on():
             raise Refused("the setting sessions.checkpoints is off", reason="off")
         if state is None or state.body.task:
@@ -138,7 +138,7 @@ class Restarts:
             Refused: It is no longer to be restarted.
         """
         self._check_session(key)
-        state, terminal = self.checkpoints.state_of(key), self._terminal(key)
+        state, terminal = self.checkpoints.watcher.state_of(key), self._terminal(key)
         if state is None or terminal is None or terminal.id != id_:
             raise Refused("it has left its terminal", reason="ended")
         is_busy = (

@@ -33,7 +33,7 @@ from node.limits.checkpoints.checkpoint import (
 )
 from node.limits.checkpoints.store import FILES_MAX, CheckpointStore
 from node.sessions.show.hook_rows import HookRows
-from node.sessions.status.summary import NO_PROJECT, SessionState
+from node.sessions.status.summary import NO_PROJECT
 from node.sessions.transcripts.reader import last_rows, open_transcript
 from node.sessions.transcripts.store import Key, main_position
 from node.sessions.watcher import Watcher
@@ -83,13 +83,9 @@ class Checkpoints:
         self.nursery.keep_running("checkpoints", self._run_watching)
         self.nursery.keep_running("checkpoints", self._run_pruning)
 
-    def state_of(self, key: Key) -> SessionState | None:
-        """Return a listed session."""
-        return next((state for state in self.watcher.listed() if (state.body.agent, state.body.session) == key), None)
-
     def project_of(self, key: Key) -> str | None:
         """Return the project of a listed session."""
-        state = self.state_of(key)
+        state = self.watcher.state_of(key)
         return None if state is None or state.body.project == NO_PROJECT else state.body.project
 
     async def save(self, key: Key, reason: str, *, hands_over: bool = False) -> Checkpoint | None:

@@ -75,7 +75,7 @@ class SshRoutes:
         self._file = StateFile[list[_Route]](node.home.ssh_routes_file, [], _decode, _encode)
         self._changed = Wakeup()
         node.overlay.other_dialler = self
-        nursery.keep_running(_SUBJECT, self._run_changes, node.replica.changes({PRESENCES_CAME}))
+        nursery.keep_running(_SUBJECT, self._changed.follow, node.replica.changes({PRESENCES_CAME}))
         for route in self._file.state:
             nursery.start_soon(self._keep, route)
 
@@ -161,10 +161,6 @@ class SshRoutes:
             route.scope.cancel()
             if route.link is not None:
                 route.link.close_nowait("replaced" if new else "no longer wanted")
-
-    async def _run_changes(self, changes: trio.MemoryReceiveChannel[None]) -> None:
-        async for _ in changes:
-            self._changed.set()
 
     async def _keep(self, route: _Route) -> None:
         with route.scope:

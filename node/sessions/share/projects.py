@@ -133,8 +133,8 @@ class Projects:
     async def run(self) -> None:
         """Look again whenever sessions, rules or shares have changed, until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._wake_at, self._watcher.changes)
-            nursery.start_soon(self._wake_at, self._table.changes)
+            nursery.start_soon(self._due.follow, self._watcher.changes())
+            nursery.start_soon(self._due.follow, self._table.changes())
             known: object = None
             while True:
                 repositories = set(self._watcher.repositories().items()), read_clones(self.home.gate_dir).pairs
@@ -143,11 +143,6 @@ class Projects:
                     await self.look()
                 await trio.sleep(PAUSE_S)
                 known = known if await self._due.wait(LOOK_S) else None
-
-    async def _wake_at(self, subscribe: Callable[[], trio.MemoryReceiveChannel[None]]) -> None:
-        with subscribe() as changes:
-            async for _ in changes:
-                self._due.set()
 
     async def look(self) -> None:
         """Note the repositories of each name, give new subjects to the only one, and let other machines know that of

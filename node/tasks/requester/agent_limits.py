@@ -70,7 +70,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     has_files = task.spec.extra_files or (task.spec.agent_config and task.spec.agent_config.attached)
     if option := "--with" if has_files else task.spec.access.shell_option:
         raise Refused(f"only a person can start a task with {option}", reason="agent_caller", hint=RUN_IT_YOURSELF)
-    parent, caller = _own_task(context, agent), caller_id(context, agent)
+    parent, caller = running_task(context, agent.task), caller_id(context, agent)
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):
         depth = parent.agent_depth + 1 if parent else 1
         if depth > DEPTH_MAX:
@@ -107,7 +107,7 @@ def caller_id(context: TaskContext, agent: CallingAgent) -> TaskId:
     """Return the id that is recorded with an agent's tasks: that of the task in which it works, or a hash of its
     process.
     """
-    parent = _own_task(context, agent)
+    parent = running_task(context, agent.task)
     return parent.key.task if parent else process_caller_id(agent.process)
 
 
@@ -127,9 +127,10 @@ def process_caller_id(process: ProcessKey) -> TaskId:
     return TaskId(digest(b"%d %d" % process, person=b"hivemesh-caller")[:16])
 
 
-def _own_task(context: TaskContext, agent: CallingAgent) -> Task | None:
-    running = (one for one in context.store.find(agent.task) if one.key.side == WORKED and not one.final)
-    return next((one for one in running if one.text_id == agent.task), None)
+def running_task(context: TaskContext, id_: str) -> Task | None:
+    """Return the unfinished task with an id that this machine runs."""
+    running = (one for one in context.store.find(id_) if one.key.side == WORKED and not one.final)
+    return next((one for one in running if one.text_id == id_), None)
 
 
 def limits_note(task: Task) -> str:

@@ -61,13 +61,9 @@ class TerminalTypist:
     server: TmuxServer
     guard: KeyGuard
 
-    def _terminal(self, key: Key) -> Terminal | None:
-        running = (terminal for terminal in self.terminals.local() if terminal.alive and terminal.has_session)
-        return next((terminal for terminal in running if terminal.session == key[1]), None)
-
     def way(self, key: Key, sender: NodeId, phone: str) -> str:
         """Return TYPED if a machine's message can be typed to a session, else the reason against it."""
-        terminal = self._terminal(key)
+        terminal = self.terminals.running(key[1])
         if terminal is None:
             return NO_TERMINAL
         if key[0] not in TERMINAL_AGENTS or not terminal_part(key[0]).has_known_input_box:
@@ -87,7 +83,7 @@ class TerminalTypist:
 
     async def type(self, key: Key, text: str, is_idle: Callable[[], bool], *, may_attach: bool) -> Typing:
         """Type a message into an empty input box, while ``is_idle`` holds, and send it."""
-        terminal = self._terminal(key)
+        terminal = self.terminals.running(key[1])
         if terminal is None:
             return Typing("untouched", "its terminal has ended")
         try:

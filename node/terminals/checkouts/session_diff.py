@@ -90,10 +90,8 @@ def _folder_and_start(tasks: TaskContext, watcher: Watcher, agent: str, session:
     for task in tasks.store.terminals(WORKED):
         if task.spec.tree and task.terminal and task.terminal.session == session:
             return str(tasks.folder_of(task.key) / "tree"), task.spec.tree, 0
-    for state in watcher.listed():
-        if (state.body.agent, state.body.session) == (agent, session):
-            return state.cwd, "", state.started_ms
-    return "", "", 0
+    state = watcher.state_of((agent, session))
+    return (state.cwd, "", state.started_ms) if state else ("", "", 0)
 
 
 async def session_diff(home: Home, tasks: TaskContext, watcher: Watcher, agent: str, session: str) -> list[DiffPart]:

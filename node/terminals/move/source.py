@@ -245,9 +245,7 @@ class Source:
             await self._snapshot(order, record, scratch)
 
     def _body(self, key: Key) -> SessionBody | None:
-        return next(
-            (one.body for one in self.context.watcher.listed() if (one.body.agent, one.body.session) == key), None
-        )
+        return listed.body if (listed := self.context.watcher.state_of(key)) else None
 
     def _status(self, key: Key) -> str:
         return body.status if (body := self._body(key)) else ""

@@ -480,12 +480,8 @@ def _complete(payload: dict[str, Any], at_ms: int | None) -> Row:
     return _error(error, at_ms) if error else Row(Kind.ENDED, at_ms)
 
 
-def _legacy_prompt(payload: dict[str, Any], at_ms: int | None) -> Row:
-    return Row(Kind.PROMPT, at_ms, text=word(payload.get("message"), PROSE_CHARS_MAX) or "")
-
-
-def _legacy_reply(payload: dict[str, Any], at_ms: int | None) -> Row:
-    return Row(Kind.REPLY, at_ms, text=word(payload.get("message"), PROSE_CHARS_MAX) or "")
+def _legacy_message(kind: Kind, payload: dict[str, Any], at_ms: int | None) -> Row:
+    return Row(kind, at_ms, text=word(payload.get("message"), PROSE_CHARS_MAX) or "")
 
 
 _EVENT_READERS = {
@@ -494,8 +490,8 @@ _EVENT_READERS = {
     "turn_aborted": lambda payload, at_ms: Row(Kind.INTERRUPTED, at_ms),
     "token_count": _count,
     "item_completed": _item_done,
-    "user_message": _legacy_prompt,
-    "agent_message": _legacy_reply,
+    "user_message": lambda payload, at_ms: _legacy_message(Kind.PROMPT, payload, at_ms),
+    "agent_message": lambda payload, at_ms: _legacy_message(Kind.REPLY, payload, at_ms),
     "error": _error,
     "thread_settings_applied": _settings,
     "thread_goal_updated": _goal,
