@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 
+from node.base.recent import put_newest
 from node.coordination.claims.claim import Claim
 from node.coordination.claims.paths import covers
 from node.coordination.claims.reported_writes import Write, tops_untrusted, writes_untrusted
@@ -76,10 +77,8 @@ class Calls:
         )
         if not (call.writes or call.tops):
             return None
-        self._of[key] = self._of.pop(key, deque(maxlen=CALLS_MAX))
+        put_newest(self._of, key, self._of.get(key, deque(maxlen=CALLS_MAX)), SESSIONS_MAX)
         self._of[key].append(call)
-        if len(self._of) > SESSIONS_MAX:
-            del self._of[next(iter(self._of))]
         return call
 
     def running(self, event: HookEvent) -> ToolCall | None:

@@ -17,6 +17,7 @@ from mesh.base.crypto import digest
 from node.base import replies
 from node.base.config.gate_rules import SESSION_ACTS, Rule, format_rule
 from node.base.config.project_names import names_of
+from node.base.recent import put_newest
 from node.sessions.share.named_repositories import RESTRICTING_ACTS
 from node.sessions.status.summary import BACKGROUND_WAIT_S
 
@@ -191,10 +192,7 @@ class Schedule:
             self.next_s = min(self.next_s, due_s)
             return False
         period.done = True
-        self.sent.pop(key, None)
-        self.sent[key] = Sent(period.since_ms, times + (not repeats))
-        if len(self.sent) > REMEMBERED_MAX:
-            del self.sent[next(iter(self.sent))]
+        put_newest(self.sent, key, Sent(period.since_ms, times + (not repeats)), REMEMBERED_MAX)
         if not repeats:
             self._quiet[event] = (now_s + QUIET_S, period.since_ms)
         return not repeats

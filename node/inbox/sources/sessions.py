@@ -16,6 +16,7 @@ from node.base.agents.registry import hook_of
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.base.recent import put_newest
 from node.base.supervisor import contained
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import ASK_AGAIN, COUNT, WAS_UNCOUNTED
@@ -141,11 +142,7 @@ class SessionInbox:
     def observe(self, event: HookEvent) -> None:
         """Close the items that a hook's event shows to be over."""
         if event.name == "PreToolUse" and event.call_id:
-            key = call_key(event)
-            self._call_ids.pop(key, None)
-            self._call_ids[key] = event.call_id
-            if len(self._call_ids) > CALLS_MAX:
-                del self._call_ids[next(iter(self._call_ids))]
+            put_newest(self._call_ids, call_key(event), event.call_id, CALLS_MAX)
         self._note_question(event)
         for one in self._items.of((event.agent, event.session), DIALOG, THERE, PASS):
             if event.name == "SessionEnd" and not one.outlives_process:

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from hive.unit import APPROVE, DENY
 from node.base.agents.calls import QUESTION_TOOLS, tool_call
+from node.base.recent import put_newest
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE, UNCOUNTED, WAS_UNCOUNTED
 from node.inbox.items.dialog import call_key
@@ -40,10 +41,7 @@ class Dialogs:
     def observe(self, event: HookEvent) -> None:
         """Take a hook's event."""
         if event.name == PRE_TOOL_USE:
-            self._call_ids.pop(key := call_key(event), None)
-            self._call_ids[key] = event.call_id
-            if len(self._call_ids) > DIALOGS_MAX:
-                del self._call_ids[next(iter(self._call_ids))]
+            put_newest(self._call_ids, call_key(event), event.call_id, DIALOGS_MAX)
         elif event.name == PERMISSION_REQUEST and event.interactive is not False and teaches(event):
             asked = self.decision(replace(event, call_id=event.call_id or self._call_ids.get(call_key(event), "")), "")
             self._open[asked.source_id] = asked

@@ -18,6 +18,7 @@ from node.base.agents.extras import QUOTAS
 from node.base.agents.formats import sessions_of
 from node.base.agents.registry import names_with
 from node.base.config.project_names import names_of
+from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.pauses import LIMITS
@@ -146,10 +147,8 @@ class Budgets:
         )
         subject = Subject(*key, project[:66] if isinstance(project, str) else None)
         doubt = await self._catch_up_with(event)
-        self._callers.pop(key, None)
-        self._callers[key] = caller = _Caller(subject, lines, size if isinstance(size, int) else -1, doubt)
-        if len(self._callers) > CALLERS_MAX:
-            del self._callers[next(iter(self._callers))]
+        caller = _Caller(subject, lines, size if isinstance(size, int) else -1, doubt)
+        put_newest(self._callers, key, caller, CALLERS_MAX)
         self.meter.begin()
         held = _holding(self.meter.standings(caller.lines, subject, doubt=doubt))
         denying = [limit for limit in held if limit.is_reached and limit.line.then != "ask"]

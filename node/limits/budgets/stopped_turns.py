@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, replace
 
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import Kind
+from node.base.recent import put_newest
 from node.base.storage.state_file import StateFile
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PRE_TOOL_USE, USER_PROMPT
@@ -64,10 +65,7 @@ class StoppedTurns:
 
     def add(self, key: Key, reached: Sequence[Standing], at_ms: int, *, is_certain: bool) -> None:
         """Note that some limits end a session's turn."""
-        self._stops.pop(key, None)
-        self._stops[key] = Stop(at_ms, {limit.key: limit.bound for limit in reached}, is_certain)
-        if len(self._stops) > STOPS_MAX:
-            del self._stops[next(iter(self._stops))]
+        put_newest(self._stops, key, Stop(at_ms, {limit.key: limit.bound for limit in reached}, is_certain), STOPS_MAX)
 
     def hold(self, key: Key, limit: Standing) -> None:
         """Note a limit that holds a stopped session now, so that its mere end wakes nothing."""

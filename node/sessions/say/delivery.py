@@ -26,6 +26,7 @@ from node.base.agents.registry import find_hook, title_of
 from node.base.agents.say_label import LABEL, with_label
 from node.base.agents.transcript import encodable
 from node.base.messages.say import TEXT_BYTES_MAX
+from node.base.recent import put_newest
 from node.base.supervisor import Supervisor, explain, open_supervisor, run_supervised
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks
@@ -256,10 +257,7 @@ class SayDelivery:
     def _finish(self, entries: list[Entry], state: str, reason: str = "") -> None:
         if state != "queued":
             key = entries[0].message.key
-            self._last.pop(key, None)
-            self._last[key] = _Handover(self.clock().wall_ms, entries)
-            if len(self._last) > SESSIONS_MAX:
-                del self._last[next(iter(self._last))]
+            put_newest(self._last, key, _Handover(self.clock().wall_ms, entries), SESSIONS_MAX)
         for entry in entries:
             self.messages.settle(entry, state, reason)
 

@@ -27,6 +27,7 @@ from node.base.agents.transcript import (
     ToolResult,
     fit,
 )
+from node.base.recent import put_newest
 from node.hooks.protocol import MAIL_SENTENCE
 from node.sessions.transcripts.activity import NO_ACTIVITY, Activity
 from node.sessions.transcripts.call_tracker import CallTracker, absolute, checksums
@@ -505,10 +506,7 @@ class TranscriptReducer:
             self.tracker.unattributed.add(result.call_id)
 
     def _note_edit(self, path: str, at_ms: int) -> None:
-        self.edits.pop(path, None)
-        self.edits[path] = at_ms
-        if len(self.edits) > EDITS_MAX:
-            del self.edits[next(iter(self.edits))]
+        put_newest(self.edits, path, at_ms, EDITS_MAX)
 
     def _note_patched(self, row: Row) -> PromptOutcome | None:
         """Note the outcome of a patch (Codex), which names the files more exactly than the call; it proves

@@ -24,6 +24,7 @@ from node.base.git.parallel import run_both
 from node.base.git.snapshot import explain
 from node.base.messages.tasks import TASK_MESSAGES, packed_commit
 from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk, WantPack
+from node.base.recent import put_newest
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.pack_prefix import hash_prefix
@@ -97,10 +98,7 @@ class PackSender:
         assert commit is not None, "only a tree is sent"
         sent = sent_tree(self._context, task)
         await self._send_commit(channel, task.key, want, sent, commit)
-        self._earlier.pop(bytes.fromhex(commit), None)
-        self._earlier[bytes.fromhex(commit)] = sent
-        if len(self._earlier) > EARLIER_MAX:
-            del self._earlier[next(iter(self._earlier))]
+        put_newest(self._earlier, bytes.fromhex(commit), sent, EARLIER_MAX)
 
     async def _send_extra_files(self, channel: Channel, task: Task, want: WantPack) -> None:
         extra, mirror = task.spec.extra_files, self._context.extra_mirror_of(task)

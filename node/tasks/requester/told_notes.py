@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from node.base.recent import put_newest
 from node.tasks.state.differences import Difference, Files, OtherPackage
 from node.tasks.state.task import Key, Task
 
@@ -68,10 +69,8 @@ class ToldNotes:
     def of(self, task: Task) -> Told:
         """Return what was told about a task's workspace; without one, about its work tree on that worker."""
         place = _place(task)
-        told = self._told.pop(place, Told())
-        self._told[place] = told  # The last one is the latest.
-        if len(self._told) > WORKSPACES_MAX:
-            del self._told[next(iter(self._told))]
+        told = self._told.get(place, Told())
+        put_newest(self._told, place, told, WORKSPACES_MAX)
         return told
 
     def forget(self, task: Task) -> None:

@@ -19,6 +19,7 @@ from node.base.agents.transcript import fit
 from node.base.messages.move import TEXT_BYTES_MAX, Arrived, Done, Expect, Marked, Offer, Part, Want
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk
+from node.base.recent import put_newest
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.move import state
@@ -74,10 +75,7 @@ class Target:
         expected = _Expected(order, asker, self.context.tasks.now_ms())
         await self._check_free(expected.key)
         self.context.host.check_can_open(TerminalSpec(order.agent, order.name))
-        self._expected.pop(expected.key, None)
-        self._expected[expected.key] = expected
-        if len(self._expected) > EXPECTED_MAX:
-            del self._expected[next(iter(self._expected))]
+        put_newest(self._expected, expected.key, expected, EXPECTED_MAX)
         self._offered &= {one.order.move for one in self._expected.values()}
         return Done()
 

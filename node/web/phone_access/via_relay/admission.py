@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from ipaddress import ip_network
 
 from mesh.overlay.dial_policy import TokenBucket
+from node.base.recent import put_newest
 
 PORTS_MAX = 8
 """Ports, and so members, of one relay; a further member is refused."""
@@ -50,10 +51,8 @@ class Admission:
         source = _source(address)
         if self._open.total() >= CONNECTIONS_MAX or self._open[source] >= CONNECTIONS_EACH_MAX:
             return False
-        rate = self._rates.pop(source, None) or TokenBucket(2 * CONNECTIONS_EACH_MAX, RATE_EACH_MAX, now_s)
-        self._rates[source] = rate
-        if len(self._rates) > SOURCES_MAX:
-            del self._rates[next(iter(self._rates))]
+        rate = self._rates.get(source) or TokenBucket(2 * CONNECTIONS_EACH_MAX, RATE_EACH_MAX, now_s)
+        put_newest(self._rates, source, rate, SOURCES_MAX)
         # In this order, so that one address cannot use up the rate of all.
         if not (rate.take(now_s) and self._rate.take(now_s)):
             return False
