@@ -275,16 +275,12 @@ async def _remove_placed_orphan(context: TaskContext, name: str) -> None:
         for task in context.store.find(name[:FOLDER_CHARS])
         if task.key.side == WORKED and folder_name(task.key) == name
     ]
-    if folder is not None and not await _may_clean(context, folder, known):
+    if folder is None or not await _may_clean(context, folder, known):
         return
-    if folder is not None and not known:
+    if not known:
         await remove_folder(folder)
         context.clusters.forget(name)
-    elif (
-        folder is not None
-        and known[0].final
-        and (left := await trio.to_thread.run_sync(_leftovers, folder, abandon_on_cancel=True))
-    ):
+    elif known[0].final and (left := await trio.to_thread.run_sync(_leftovers, folder, abandon_on_cancel=True)):
         await remove_parts(folder, left, known[0].inode)
 
 
