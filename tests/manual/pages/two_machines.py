@@ -16,7 +16,7 @@ def two_machines(read: Reader) -> None:
         """Read both terminals meanwhile, since a screen that nobody reads stands still."""
         until(text, lambda: sum(not one.has_ended() and text in one.printed for one in shells) == 2, START_S)
 
-    for text, keys in (("[Y/n]", "y" + ENTER), ("[y/N]", "n" + ENTER), ("is on this network", "A")):
+    for text, keys in (("[Y/n]", "y" + ENTER), ("is on this network", "A")):
         wait_on_both(text)
         for one in shells:
             one.type(keys)
