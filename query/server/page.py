@@ -163,7 +163,9 @@ def agent_setup(steps: dict[str, str], url: str) -> str:
         f'<details id="setup" data-url="{html.escape(url)}"><summary>Use in your agent</summary>'
         "<p>In a shell, type <code>TOKEN=</code> and your token, which follows <code>token=</code> in your link. "
         f"Paste what you need there.</p>{blocks}<p>Start the agent in that shell. For later shells, "
-        "add the <code>export</code> commands to your profile, with the token written out.</p></details>"
+        "add the <code>export</code> commands to your profile, with the token written out. "
+        "To replace an earlier link in Claude Code, first run <code>claude mcp remove</code> with its name."
+        "</p></details>"
     )
 
 

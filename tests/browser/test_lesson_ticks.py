@@ -22,6 +22,7 @@ def test_only_ticked_lessons_are_accepted_and_one_in_other_words(page: Page, mac
     page.find(".request .primary", "Accept 3")
     page.click(".ticks label", second)
     page.click(".ticks li:nth-child(3) button", "Reword")
+    page.find(".ticks textarea:focus")
     page.type(".ticks textarea", " Really.")
     page.click(".request .primary", "Accept 2")
     page.find(".outcome", "accepted 2 of 3")

@@ -207,6 +207,10 @@ class Answers:
         """Add a tick to the mark of a choice, such as ``[2] ``, if that is ticked."""
         return mark.replace("] ", "]\u2713") if mark in (f"[{number}] " for number in self._marked) else mark
 
+    def reworded(self, mark: str, text: str) -> str:
+        """Return the text of the choice with a mark, or the person's own words for it."""
+        return next((words for number, words in self._reworded.items() if mark == f"[{number}] "), text)
+
     def _reword(self, item: replies.InboxItem, choices: list[replies.ItemChoice], typed: str) -> None:
         number = int(typed) if typed.strip().isdecimal() else 0
         if not 1 <= number <= len(choices):

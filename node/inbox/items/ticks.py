@@ -12,7 +12,8 @@ from node.base.messages.inbox import DECISION, PROPOSAL, Pick
 ALL = "all"
 """First option of such a proposal. Released pages hide a choice beside an option that they take for a plain yes."""
 _NUMBERS = re.compile(r"[0-9]{1,3}(?:[ ,]+[0-9]{1,3})*")
-_REWORDED = re.compile(r"([0-9]{1,3}): *(\S.*)")
+_REWORDED = re.compile(r"((?:[0-9]{1,3}[ ,]+)*)([0-9]{1,3}): *(\S.*)")
+"""Further numbers may precede it, as in ``1, 3: NEW TEXT``."""
 
 
 def takes_ticks(row: replies.InboxItem) -> bool:
@@ -39,7 +40,8 @@ def read_ticks(answer: str, count: int) -> dict[int, str]:
         elif _NUMBERS.fullmatch(line):
             ticks = dict.fromkeys(map(int, re.findall("[0-9]+", line)), "") | ticks
         elif reworded:
-            ticks[int(reworded[1])] = reworded[2]
+            ticks = dict.fromkeys(map(int, re.findall("[0-9]+", reworded[1])), "") | ticks
+            ticks[int(reworded[2])] = reworded[3]
         else:
             raise Refused(f'answer with {ALL}, numbers such as 1,3, or "2: NEW TEXT"', reason="answers")
     if not ticks or not ticks.keys() <= set(range(1, count + 1)):

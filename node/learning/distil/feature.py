@@ -118,7 +118,7 @@ class _Distilling:
         warnings = [f"hive.read_sessions gives no lessons now: {why}" for _, why in troubles]
         for row in self._message_rows():
             if row["trouble"]:
-                warnings.append(f"your messages in {row['project']} give no lessons now: {row['trouble']}")
+                warnings.append(f"your messages to {row['agent']} in {row['project']} were not read: {row['trouble']}")
         return warnings
 
     def _message_rows(self) -> list[replies.MessagesRead]:

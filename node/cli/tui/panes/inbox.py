@@ -184,7 +184,7 @@ class InboxPane(ListPane):
         self.set_title("Inbox", counted(count, "item") if count else "")
         if item is not None:
             lines = list(item_lines(item, self.machine_name(item), datetime.now(UTC)))
-            lines = [line._replace(head=self._answers.with_tick(line.head)) for line in lines]
+            lines = list(map(self._as_answered, lines))
         elif ready := self._chosen_ready():
             lines = _ready_lines(self.with_usual_project(ready), self.machine_name(ready))
         elif self.entries.item == _RUNS:
@@ -194,6 +194,9 @@ class InboxPane(ListPane):
         self._pin_choices(lines)
         self.show_detail(identity(item), lines)
 
+    def _as_answered(self, line: Line) -> Line:
+        return line._replace(text=self._answers.reworded(line.head, line.text), head=self._answers.with_tick(line.head))
+
     def _pin_choices(self, lines: Sequence[Line]) -> None:
         choices = question["choices"] if (question := self._answers.question) else []
         room = self.detail.size.height + (self._pinned.outer_size.height if self._pinned.display else 0)
@@ -201,7 +204,7 @@ class InboxPane(ListPane):
         self._pinned.display = bool(choices) and next(islice(rows, room, None), None) is not None
         self._pinned.show(
             [
-                Line(one["label"], "", self._answers.with_tick(f"[{at}] "), None, mark_style("["), one_row=True)
+                self._as_answered(Line(one["label"], "", f"[{at}] ", None, mark_style("["), one_row=True))
                 for at, one in enumerate(choices, 1)
             ]
         )

@@ -132,7 +132,7 @@ function ticks(/** @type {InboxItem} */ item) {
     };
     return h("li", { key: number },
       h("label", may && h("input", { type: "checkbox", checked: picked.includes(number), onchange }), h("span", choice.label)),
-      drafts.has(name) ? field("textarea", name, { "aria-label": `Your words for proposal ${number}` }) : may && button("Reword", reword, { class: "quiet" }),
+      drafts.has(name) ? field("textarea", name, { "aria-label": `Your words for proposal ${number}`, created: (box) => box.focus() }) : may && button("Reword", reword, { class: "quiet" }),
       h("span.hint", choice.about), choice.quotes?.map((quote) => h("q.hint", quote)));
   }));
 }

@@ -38,6 +38,7 @@ async def test_one_key_ticks_all_and_enter_sends_the_ticked_with_their_new_words
             await host.sees("accept 1,2,3", "[2]\u2713Use tabs.")
             await host.press("2", "i", late_s=60)
             await host.press("3", "enter", "!", "enter")
+            await host.sees("[3]\u2713Lint first.!")
             await host.press("enter", late_s=60)
             await host.until("it is sent", lambda: sent)
     assert sent == [(["1,3"], ["3: Lint first.!"])]
