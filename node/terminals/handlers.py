@@ -80,6 +80,9 @@ class OrderHandlers:
         terminal, name = self._find(call), call.text("name")
         check_name(name)
         await self.orders.send(terminal.node, order_for(terminal.id, "rename", name))
+        async with self.tasks.results.lock:  # On a mere worker, this machine knows the name only from its task.
+            if (task := self._opened(terminal.id)) is not None and task.terminal is not None:
+                await self.tasks.context.store.put(replace(task, terminal=replace(task.terminal, name=name)))
         return await self._settled(terminal, lambda now: now is not None and now.name == name)
 
     async def restart(self, call: Call) -> object:

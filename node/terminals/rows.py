@@ -115,6 +115,8 @@ def _actions(row: replies.Session, terminal: Terminal | None, fleet: Fleet) -> I
     if host is None:
         return
     access = fleet.access.get(host.node)
+    if terminal is not None and "member" not in host.roles:  # It publishes no settings, and judges each order itself.
+        access = Access(answer_from=(fleet.me.node,))
     away = f"{host.label} is not connected now" if row["stale"] else None
     subject = terminal or outside_terminal(host.node, row["agent"], row["session"] or "", row["project"] or "")
 

@@ -4,7 +4,7 @@ this machine's.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -19,7 +19,7 @@ from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.wakeup import Wakeup
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import WORKED, Task, TerminalState
+from node.tasks.state.task import REQUESTED, WORKED, Task, TerminalState
 from node.tasks.state.terminal_spec import is_session_id
 from node.terminals.rights import Access, machine_refusal, refusal
 from node.terminals.terminal import NoSuchTerminal, Terminal, matching, terminal_of
@@ -68,7 +68,7 @@ class Terminals:
             if task.final:
                 self._with_session.discard(task.text_id)
                 self._keep_awake(task.text_id, awake=False)
-            self.wake()
+        self.wake()
 
     def changed(self) -> trio.Event:
         """Return the event that the next change of a terminal here, or of the settings, sets. Read after this call,
@@ -98,7 +98,17 @@ class Terminals:
 
     def all(self) -> list[Terminal]:
         """List the terminals of all the owner's machines."""
-        return [*self.local(), *self.remote()]
+        return [*self.local(), *self.remote(), *self._on_mere_workers()]
+
+    def _on_mere_workers(self) -> Iterator[Terminal]:
+        """Yield those that this machine opened where no key can publish them. They count as running until removed."""
+        for task in self.context.store.terminals(REQUESTED):
+            worker = self.member(self.present_key(task.worker))
+            if worker is not None and worker.is_in and "member" not in worker.roles:
+                running = replace(task, state="running", exit_code=None)
+                terminal = terminal_of(running, worker.node, self.context.me, has_session=False)
+                name = terminal.name or terminal.id[:8]
+                yield replace(terminal, name=name, project=task.spec.project, sandboxed=task.caps.sandbox)
 
     def get(self, id_: str) -> Terminal | None:
         """Return the terminal of this machine with a whole id."""
