@@ -238,10 +238,12 @@ class LiveSettings:
 
     def task_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that have the right ``approvals``; none means all of this owner."""
-        if self._settings.answer_from or not self._settings.must_ask_approvals:
+        if not self._settings.managed and (self._settings.answer_from or not self._settings.must_ask_approvals):
             return self.named_answerers()
         noes = self.must_ask()
-        own = (member.node for member in self.members() if member.mine and member.is_in)
+        own = self.named_answerers() or [member.node for member in self.members() if member.mine and member.is_in]
+        if self._settings.managed:  # Only admins and named machines; a list that HiveMesh filled names none.
+            own = sorted(self.approvers().intersection(own))
         nobody = (NodeId(bytes(16)),)
         return tuple(node for node in own if ("approvals", node) not in noes) or nobody
 
