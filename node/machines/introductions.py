@@ -45,7 +45,7 @@ class Introductions:
         """Have the owner's machines ask about this one, the inviter only if told so: it may ask at its terminal.
 
         Returns:
-            Those for which the inviter has not answered.
+            Those for which the inviter has not answered so far, without the absent ones that were replaced.
         """
         await self._wait_for_members()
         inviter = self._replica.members_now.certificates[self._replica.me.node].issuer
@@ -53,7 +53,8 @@ class Introductions:
         for member in others:
             await self._publish(member.node)
         me = self._replica.me
-        return [base32(member.node) for member in others if not list(self._trust.answers.on(member.node, me))]
+        present = [member for member in others if not self._trust.is_replaced(member)]
+        return [base32(member.node) for member in present if not list(self._trust.answers.on(member.node, me))]
 
     async def run(self) -> None:
         """Keep the items and the records current until cancelled."""

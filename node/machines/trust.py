@@ -230,7 +230,7 @@ class TrustHandlers:
         if rights := self.inherited(new):
             sentences.append(f"On {me.unique_name} it may {in_words(rights)}.")
         if shells:
-            sentences.append(f"On {', '.join(shells)} it may {SHARED_RIGHTS['terminals']}.")
+            sentences.append(f"On {', '.join(shells)} it may {SHARED_RIGHTS['terminals']}, which gives all rights.")
         return " ".join([*sentences, "On any machine, it has the rights that you gave to all your machines there."])
 
     def answers_for(self) -> list[Member]:

@@ -120,6 +120,7 @@ def _open_members(node: Node, nursery: Supervisor) -> MemberHandlers:
         busy(tasks),
         _change_mesh(node).move,
         node.get(MESH).reopen.set,
+        node.get(MESH).issuer,
     )
     nursery.keep_running(MEMBERS.name, handlers.run_fleet_epochs)
     nursery.keep_running(MEMBERS.name, handlers.run_renewals)

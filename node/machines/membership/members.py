@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
+from mesh.join.invite_issuer import InviteIssuer
 from mesh.link.ticks import next_tick
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import KEEP_MAX, Certified, Expulsion, mesh_id, renewal
@@ -78,6 +79,7 @@ class MemberHandlers:
     busy: Callable[[], int]
     move: Callable[[JoinCredentials], Awaitable[int]]
     reopen: Callable[[], None]
+    issuer: InviteIssuer
 
     # Expelling -------------------------------------------------------------------------------------------------
 
@@ -344,8 +346,15 @@ class MemberHandlers:
                 if not task.final and member.node in (task.key.requester, task.worker)
             ],
             "lessons": [base32(saved.unit.topic.key)[:SHORT_CHARS] for saved in self.lessons.only_from(leaving)],
-            "checklist": _checklist(member, bool(let_in - keeping)),
+            "checklist": [*self._revocation(member), *_checklist(member, bool(let_in - keeping))],
         }
+
+    def _revocation(self, member: Member) -> Iterator[str]:
+        """Yield the step that revokes the invite with which a machine joined, if that is still open here."""
+        for invite in self.issuer.open():
+            if invite.body.invite == self._certified(member).invite:
+                id_ = base32(invite.body.invite)[:12]
+                yield f"a removed machine can join again with its invite; revoke that: hivemesh invite revoke {id_}"
 
     def _issued_json(self, issued: Issued, keeping: set[NodeId]) -> dict[str, object]:
         certified = issued.certified
@@ -367,8 +376,9 @@ def _checklist(member: Member, others: bool) -> list[str]:
     again = "invite the other expelled machines again if they are yours: hivemesh invite"
     final = [
         f"{member.unique_name} is an admin machine and can expel this one too; only the root key prevents that, "
-        "if you have it or its words: "
+        "and you must type its 24 words: "
         f"hivemesh machine key root sign expel {member.unique_name} --out FILE; hivemesh machine key root apply FILE",
+        "if a machine still holds the root key, get the words first, there: hivemesh machine key root export",
         "if the root key is lost, no further admin can be made; so back this one up: hivemesh self backup FILE",
     ]
     return [

@@ -16,7 +16,7 @@ from tests.fakes.screens import Terminal, in_script
 from tests.features.fleet import open_network
 from tests.features.machines.test_introductions import only_item, rights, speakers
 from tests.process.nodes import Network, Node, until
-from tests.process.terminals import ask
+from tests.process.terminals import ask, needs_tmux, row_of, wait_for
 
 ASKS = ["ask", "ask", "ask", "no", "no"]
 
@@ -72,6 +72,7 @@ def test_a_typed_invite_for_many_makes_workers_and_a_script_is_told_the_rights(p
     assert "as member" in screen.text
     ran = laptop.run("invite", "--uses", "2", "--json")
     assert "On laptop it may run tasks, open terminals as you, approve tasks. On mini it may open" in ran.err
+    assert "terminals as you, which gives all rights." in ran.err
     assert json.loads(ran.out)["roles"] == ["member", "relay", "worker"]
     assert not laptop.ask("inbox")
 
@@ -127,7 +128,7 @@ def test_a_managed_machine_gives_all_rights_to_admins_and_none_to_others(paired:
     one, two = (join(laptop, name, link, "--managed") for name in ("one", "two"))
     until("it knows all", lambda: one.sees(two, mini))
     assert rights(one, laptop) == ["yes"] * 5
-    assert rights(one, two)[:4] == rights(one, mini)[:4] == ASKS[:4]
+    assert rights(one, two) == rights(one, mini) == ASKS
     assert laptop.run("run", "one", "--as-me", "--no-tree", "--", "echo", "hi").out == "hi\n"
     laptop.run("lesson", "add", "Count the wombats first")
     until("it is in use", lambda: [row["in_use"] for row in one.ask("lesson", "list")] == [True])
@@ -140,6 +141,61 @@ def test_a_managed_machine_gives_all_rights_to_admins_and_none_to_others(paired:
     guest = laptop.network.node("guest").up()
     guest.run("join", laptop.ask("invite", "--for", "ben")["link"], "--managed", code=2)
     assert guest.peers() == []
+
+
+def test_only_admins_and_named_machines_approve_on_a_managed_worker(network: Network) -> None:
+    laptop, mini, nas = network.mesh("laptop", "mini", "nas")
+    worker = join(laptop, "w1", laptop.ask("invite", "--role", "worker")["link"], "--managed")
+    until("it knows all", lambda: worker.sees(mini, nas))
+    worker.run("machine", "trust", "mini", "--approvals", "no")  # This fills answer_from with the others.
+    assert [rights(worker, other)[4] for other in (laptop, mini, nas)] == ["yes", "no", "no"]
+
+    mini.run("run", "w1", "--detach", "--no-tree", "--", "true")
+    item = only_item(nas, "true")
+    assert "--approvals yes" in nas.run("allow", item["id"], code=5).err
+    worker.run("machine", "trust", "nas", "--approvals", "yes")
+    nas.run("allow", item["id"])
+
+
+@needs_tmux
+def test_the_opener_reaches_its_terminals_on_a_mere_worker(network: Network, tmp_path: Path) -> None:
+    laptop = network.node("laptop").up()
+    worker = join(laptop, "w1", laptop.ask("invite", "--role", "worker")["link"], "--managed")
+    new = "terminal", "new", "w1", "--agent", "shell"
+    named, unnamed = (laptop.ask(*new, *name, cwd=tmp_path)["terminal"] for name in (("--name", "tw2"), ()))
+    assert {row["terminal"] for row in laptop.ask("terminal", "list")} == {named, unnamed}
+    assert not any(action["refused"] for action in row_of(laptop, named)["actions"])
+    assert ask(laptop, "open", terminal="tw2")["enter"] == named
+    with Terminal(laptop.words("terminal", "attach", named[:8]), laptop.environ | {"TERM": "xterm"}) as screen:
+        laptop.run("terminal", "type", "w1:tw2", "echo $((6 * 7))up", "--enter")
+        screen.until("42up")
+    wait_for(worker, named, "42up")
+
+    laptop.run("terminal", "rename", "tw2", "build")
+    laptop.run("terminal", "remove", "build", unnamed[:8])
+    assert laptop.ask("terminal", "list", "--all") == worker.ask("terminal", "list", "--all") == []
+
+
+def test_a_removal_names_the_open_invite_and_how_to_get_the_root_key(network: Network) -> None:
+    laptop = network.node("laptop").up()
+    invite = laptop.ask("invite", "--uses", "5")
+    for name in ("w1", "w2", "w3"):
+        join(laptop, name, invite["link"])
+    revoke = f"invite revoke {invite['id'][:12]}"
+    assert laptop.run("machine", "remove", "w2", "w3", "--yes").err.count(revoke) == 1
+
+    laptop.run(*revoke.split())
+    laptop.run("machine", "key", "promote", "w1", "--yes")
+    steps = laptop.run("machine", "remove", "w1", "--yes").err
+    assert "invite revoke" not in steps
+    assert "machine key root export" in steps
+
+
+def test_a_replacement_is_not_sent_to_the_inbox_of_the_machine_that_it_replaces(network: Network) -> None:
+    mini, lost = network.mesh("mini", "laptop")
+    lost.end()
+    new = join(mini, "laptop", mini.ask("invite")["link"])
+    assert ask(new, "pair.introduce") == []
 
 
 def test_a_join_keeps_trying_until_its_inviter_is_back(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
