@@ -595,8 +595,9 @@ class _Answers:
 
     async def run(self) -> None:
         """Send answers as soon as they are known, until cancelled."""
-        async for _ in self._tasks.changes(self._key):
-            await self.send()
+        async with aclosing(self._tasks.changes(self._key)) as changes:
+            async for _ in changes:
+                await self.send()
 
     async def send(self) -> None:
         """Send the answers that are due."""

@@ -401,7 +401,7 @@ class Tasks:
             else:
                 await news.wait()
 
-    async def changes(self, key: Key) -> AsyncIterator[None]:
+    async def changes(self, key: Key) -> AsyncGenerator[None, None]:
         """Yield now and after each change of a task; for a task that does not end, until cancelled."""
         while True:
             news = self._context.signals.next(key)
