@@ -160,7 +160,7 @@ def test_what_the_released_version_printed_is_still_there(opened: Opened) -> Non
     changed = lost(opened.said, opened.now, changing=(*CHANGING, *OF_THE_VERSION))
     print(*changed, sep="\n")  # pytest cuts its own listing short.
     # The released version guessed the smaller of a model's two context windows, and had a lower default for lessons.
-    meant = r"/context_pct: \d+ is None|/hive\.max_prompt_units/(value|default): 5 is 10"
+    meant = r"/context_pct: \d+ is None|/hive\.max_prompt_units/(value|default): 5 is 20"
     assert [one for one in changed if not re.search(meant, one)] == []
 
 
