@@ -97,6 +97,7 @@ def job_json(
         "left_s": None if job.ended else left_s,
         "budget_usd": job.budget_usd,
         "reserved_usd": round(budget.reserved_usd(job), 4),
+        "lost_usd": job.lost_usd,
         "cost_usd": job.cost_usd,
         "tokens": job.tokens,
         "log": [{"at": rfc3339(int(one.at * 1000)), "step": one.step or None, "text": one.text} for one in job.log]

@@ -109,6 +109,7 @@ class Jobs:
         self._anchor = read_anchor(ports.anchor, ports.context.me)
         self._runs: dict[str, JobRun] = {}
         self._held: dict[str, str] = {}
+        self._recounted: set[str] = set()
         self._changed = Wakeup()
         self._starting = trio.Lock()
         ports.work.on_change = self._notify
@@ -170,6 +171,23 @@ class Jobs:
 
         self._runs[run.id] = run
         self._nursery.start_soon(keep)
+        if not run.stop:  # A copy of this home must not end the original's tasks.
+            self._follow_lost(run.job)
+
+    def _follow_lost(self, job: Job) -> None:
+        """Have the charge for each lost task corrected when its machine is back, also after the job's end."""
+
+        async def recount(task: str) -> None:
+            with contained(f"counting a lost task of job {job.id[:12]}"):
+                cost_usd = await self.ports.work.wait_cost(task)
+                if cost_usd is not None and self.ports.store.find(job.id):
+                    with self.using(job.id) as run:
+                        if not run.stop:
+                            await run.insist(partial(run.recount, task, cost_usd))
+
+        for task in job.lost.keys() - self._recounted:
+            self._recounted.add(task)
+            self._nursery.start_soon(recount, task)
 
     @contextmanager
     def using(self, id_: str) -> Iterator[JobRun]:
@@ -407,6 +425,7 @@ class Jobs:
             self.ports.journal.record(name, **fields)
             if not self.followers[run.id] and (text := notice_of(name, run.job)):
                 self.ports.announce(name, text)
+        self._follow_lost(run.job)
         self._notify()
 
     def stopped(self, run: JobRun) -> None:

@@ -252,8 +252,8 @@ def test_a_fix_is_offered_only_after_another_agent_has_approved_it(scene):
 
 
 def test_fixes_are_paid_from_the_jobs_budget_and_at_its_end_a_person_is_asked(scene):
-    (one,), server, fleet = scene.open(ONE, 1, "--budget-usd", "1"), scene.server, scene.fleet
-    fleet.on(WRITER, REVIEW).play("COST 0.60\nWRITE one.txt dear", "COST 0.70\nWRITE one.txt dearer")
+    (one,), server, fleet = scene.open(ONE, 1, "--budget-usd", "0.8"), scene.server, scene.fleet
+    fleet.on(WRITER, REVIEW).play("COST 0.30\nWRITE one.txt dear", "COST 0.31\nWRITE one.txt dearer")
     server.say(scene.name, 1, "writer", "first wish")
     assert "+dear" in scene.answer(1, "push")
     scene.look()
@@ -267,7 +267,7 @@ def test_fixes_are_paid_from_the_jobs_budget_and_at_its_end_a_person_is_asked(sc
     assert (scene.remote("show", f"{one['branch']}:one.txt"), fleet.prompts("second wish")) == ("dear", [])
     assert sorted(
         row["budget_usd"] for row in scene.home.ask("job", "list", "--all") if scene.job[:12] in row["text"]
-    ) == pytest.approx([0.99, 1])
+    ) == pytest.approx([0.79, 0.8])
 
 
 def test_a_yes_holds_for_one_address_and_the_item_says_what_its_diff_lacks(scene):

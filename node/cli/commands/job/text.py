@@ -83,7 +83,8 @@ def cost_and_budget(job: replies.Job) -> str | None:
     if not job["budget_usd"]:
         return money(job["cost_usd"] or None)
     spent = "unknown cost" if job["cost_usd"] is None and job.get("tokens") else money(job["cost_usd"] or 0)
-    return f"{spent} of {money(job['budget_usd'])}"
+    lost = f" and {money(job['lost_usd'])} held for lost tasks" if job.get("lost_usd") else ""
+    return f"{spent} of {money(job['budget_usd'])}{lost}"
 
 
 def summary(job: replies.Job) -> str:
