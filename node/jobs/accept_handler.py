@@ -21,7 +21,7 @@ from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.rebase import rebase
 from node.jobs.engine import check_order
 from node.jobs.fleet_jobs import FleetJobs
-from node.jobs.lead.documents import cautions_of
+from node.jobs.lead.cautions import cautions_of, lines_of
 from node.jobs.result_handlers import agreed_files, load_result
 from node.jobs.service.check_claims import check_delivery
 from node.jobs.service.merge_check import check_merge
@@ -168,7 +168,7 @@ async def _merge(
         "runs_later": list(map(as_text, done.runs_later)),
         "uncommitted": list(map(as_text, done.uncommitted)),
         "next": list(done.next),
-        "cautions": cautions_of(job),
+        "cautions": lines_of(job, cautions_of(job)),
         "merge_checked": checked is not None,
         "left_out": [step.left_out for step in job.steps.values() if step.left_out],
         "untested": _untested(job, done, trouble, is_rebased=bool(checked or job.head)),

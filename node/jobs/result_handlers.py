@@ -15,7 +15,7 @@ from node.base.operations.server import OperationHandler
 from node.jobs.branch.accept import apply, relocated
 from node.jobs.branch.branch import CUT_OFF, JobBranch, discarded_copy
 from node.jobs.fleet_jobs import FleetJobs
-from node.jobs.lead.documents import cautions_of
+from node.jobs.lead.cautions import cautions_of, lines_of
 from node.jobs.lead.rights import approved_build_files
 from node.jobs.service.check_claims import check_delivery
 from node.jobs.state.job import Job
@@ -126,4 +126,4 @@ async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
         if job.state == "ready" or not job.ended:
             with trio.CancelScope(shield=True):
                 await jobs.note_applied(job.id, job.line)
-        return shown(top, plan) | written.json() | {"cautions": cautions_of(job)}
+        return shown(top, plan) | written.json() | {"cautions": lines_of(job, cautions_of(job))}

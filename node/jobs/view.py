@@ -10,7 +10,7 @@ import msgspec
 from mesh.base.clock import rfc3339
 from node.base import replies
 from node.jobs import engine
-from node.jobs.lead import documents, lead
+from node.jobs.lead import cautions, lead
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Result, Step
 from node.jobs.steps import budget, commands, full_check, update
 from node.jobs.steps.turn import brief
@@ -90,7 +90,7 @@ def job_json(
             for key, step in job.steps.items()
         ],
         "running": _running_json(running.get("")),
-        "cautions": documents.cautions_of(job) if details else [],
+        "cautions": _caution_lines(job) if details else [],
         "inbox": list(inbox),
         "handled": [],
         "untrusted": None,
@@ -106,6 +106,13 @@ def job_json(
         "actions": _actions(job, "", actions),
         **(lead.view(job) if job.is_planned else {}),
     }
+
+
+def _caution_lines(job: Job) -> list[str]:
+    found = cautions.cautions_of(job)
+    if not job.ended:  # Its steps and checks are still to come.
+        found = [one for one in found if one.kind not in ("unfinished", "unchecked")]
+    return cautions.lines_of(job, found)
 
 
 def _update_json(job: Job) -> replies.Update | None:

@@ -17,12 +17,15 @@ from node.jobs.delivery.forge import STOPPED, Check, verdict_of
 from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Question
 from node.jobs.delivery.replies import Pull
+from node.jobs.lead.cautions import cautions_of, lines_of
 from node.jobs.state.stack import Layer
 
 DIFF_BYTES_MAX = 80_000
 """Size of the diff in an inbox item; of a larger one, the item says so first and names the command that prints it."""
 MESSAGES_CHARS_MAX = 16_000
 """The same for its commit messages."""
+CAUTIONS_CHARS_MAX = 8_000
+"""The same for its cautions."""
 _CONFLICT = "it conflicts with"
 
 
@@ -211,6 +214,15 @@ async def _follow(look: Look, layer: Layer, below: Layer | None) -> None:
     layer.under, layer.follows, layer.note = target, name, "" if layer.note.startswith(_CONFLICT) else layer.note
 
 
+def _cautions(look: Look, layer: Layer) -> str:
+    job = look.run.job
+    found = cautions_of(job, layer.landings)
+    text = "\n".join(lines_of(job, found))
+    if len(text) > CAUTIONS_CHARS_MAX:
+        return f"THE CAUTIONS BELOW ARE NOT WHOLE: hivemesh job show {job.id[:12]}\n{text[:CAUTIONS_CHARS_MAX]}"
+    return text
+
+
 async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
     """Tell whether a person has agreed to the push of this very commit, and ask if they have not answered."""
     name, site, old = f"push {layer.head}", look.stack.site, layer.pushed or layer.under
@@ -253,6 +265,7 @@ async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
         if rewritten
         else "",
         f"THE COMMIT MESSAGES BELOW ARE NOT WHOLE: git log {span}" if len(messages) > MESSAGES_CHARS_MAX else "",
+        _cautions(look, layer),
         about,
         f"Commits:\n{messages[:MESSAGES_CHARS_MAX]}",
         diff,

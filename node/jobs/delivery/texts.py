@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from hive.redaction.redact import redact_secrets, strip_hidden
 from node.jobs.delivery.forge import Check, Comment
+from node.jobs.lead.cautions import cautions_of, counts_of
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from node.jobs.state.job import Job
 from node.jobs.state.stack import Layer
@@ -188,8 +189,19 @@ def body_of(job: Job, layer: Layer, below: Layer | None) -> str:
     steps = [
         f"- {one_line(job.steps[name].plan.title or name, 200)}" for name in layer.steps[:100] if name in job.steps
     ]
-    stacked = [f"Stacked on #{below.number}; merge that first."] if below else []
-    return redact_secrets("\n\n".join([job.text[:2_000], "\n".join(steps), *stacked]))
+    purpose = redact_secrets(job.text)
+    parts = (
+        purpose if len(purpose) <= 2_000 else f"{purpose[:2_000]}…",
+        "\n".join(steps),
+        _cautions(job, layer.landings),
+        f"Stacked on #{below.number}; merge that first." if below else "",
+    )
+    return redact_secrets("\n\n".join(filter(None, parts)))
+
+
+def _cautions(job: Job, landings: int | None = None) -> str:
+    counts = "".join(f"\n- {one}" for one in counts_of(cautions_of(job, landings=landings)))
+    return counts and f"Cautions, which the author can read with `hivemesh job show {job.id[:12]}`:{counts}"
 
 
 def summary_of(job: Job) -> str:
@@ -204,4 +216,4 @@ def summary_of(job: Job) -> str:
         "| step | state | attempts | checks passed |",
         "|---|---|---|---|",
     ]
-    return "\n".join([*head, *rows])
+    return "\n".join([*head, *rows, "", _cautions(job)]).strip()

@@ -17,15 +17,11 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
 from node.jobs.state.job import Job, Step
 from node.jobs.state.lead import Decision, Gate
-from node.jobs.steps import update
-from node.jobs.steps.commands import is_unproved, left_out
 from node.jobs.steps.prompts import finding_line
 from node.jobs.steps.turn import brief, listed
 
 GRANTS_SHOWN: Final = 100
 """Protected paths that a gate names; the others are counted."""
-CAUTIONS_MAX: Final = 200
-"""Lines of each kind that are shown with a job's result; the others are counted."""
 _DOCUMENTS: Final = ("spec", "brainstorm")
 _VERBS: Final = {
     "retry": "Try {} again",
@@ -70,43 +66,6 @@ def document_of(job: Job, name: str, *, has_head: bool = True) -> str:
     if not plan.steps and not plan.parts:
         raise Usage("the job has no plan yet", hint=f"hivemesh job show {job.id[:12]}")
     return "".join(f"# {line}".rstrip() + "\n" for line in head * has_head) + to_toml(plan)
-
-
-def cautions_of(job: Job) -> list[str]:
-    """List what a person should read before accepting a job: changed or weak tests, files left out, open findings."""
-    tests, strays, findings = [], [], [f"  {_line(finding_line(one), 700)}" for one in job.lead.findings]
-    unproved = [name for name, step in job.steps.items() if step.state == "done" and is_unproved(step)]
-    for name, step in job.steps.items():
-        if step.state == "done":
-            tests += [f"  {'  ' * one.startswith(('- ', '+ '))}{_line(one)}" for one in step.changed_tests]
-            tests += [f"  {_line(one)}" for one in step.weakened]
-            strays += [f"  {name}: {_line(listed(paths, 20))}"] if (paths := left_out(job, step)) else []
-            findings += [f"  {name}: {_line(finding_line(one), 700)}" for one in step.findings]
-    parts = (
-        ("Changes in existing test files, apart from new tests:", tests),
-        ("No test fails without the code of these steps:", [f"  {name}" for name in unproved]),
-        ("Changes left out, because the step did not own these files:", strays),
-        (f"New commits of {_line(update.branch_of(job))}:", _updates(job)),
-        ("Open findings of the reviews:", findings),
-    )
-    lines = []
-    for title, part in parts:
-        more = [f"  and {len(part) - CAUTIONS_MAX} more lines: hivemesh show {job.id[:12]}"] * (
-            len(part) > CAUTIONS_MAX
-        )
-        lines += [title, *part[:CAUTIONS_MAX], *more] * bool(part)
-    return lines
-
-
-def _updates(job: Job) -> list[str]:
-    lines = []
-    for name, step in job.steps.items():
-        if paths := update.agent_files(step):
-            lines.append(f"  An agent fitted the job to them in {_line(listed(paths, 20))}.")
-            lines.append(f"  Its change: hivemesh diff {job.id[:12]}/{name}")
-    if (last := update.last_of(job)) is not None and last.state == "cancelled":
-        lines.append(f"  The job did not take them in. {_line(last.reason)}")
-    return lines
 
 
 def title_of(job: Job, gate: Gate) -> str:

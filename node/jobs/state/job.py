@@ -177,6 +177,7 @@ class Step(Struct, omit_defaults=True):
         wants_line: The job's branch is to be merged into its work before its next turn or check; ``onto`` is the commit
             of that merge.
         is_replaced: A change of the plan took it out, so its end does not fail the job.
+        is_omitted: A person has finished the job without it; it then also counts as replaced.
         attempt: The one counter of escalation; a lost task, a report asked for again and a conflict do not count.
         attempts_max: Set when the lead or a person grants another attempt.
         next: The kind of its next turn: one more of the ``same`` conversation, a ``fresh`` one on the job's branch, or
@@ -221,6 +222,7 @@ class Step(Struct, omit_defaults=True):
     wants_line: bool = False
     onto: str = ""
     is_replaced: bool = False
+    is_omitted: bool = False
     attempt: int = 0
     attempts_max: int = 0
     next: Literal["same", "fresh", "resume"] = "fresh"

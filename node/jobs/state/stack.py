@@ -43,6 +43,14 @@ class Fix(Struct, frozen=True):
     marks: tuple[str, ...]
 
 
+class Caution(Struct, frozen=True, array_like=True):
+    """One line of :mod:`node.jobs.lead.cautions`; ``count`` is the number of things that it adds to its kind."""
+
+    kind: str
+    text: str
+    count: int = 1
+
+
 class Layer(Struct, omit_defaults=True):
     """One stage with its branch and its pull request.
 

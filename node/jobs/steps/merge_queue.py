@@ -114,21 +114,29 @@ def _merge(turn: Turn, step: Step) -> None:
         onto = step.start
     job.train.append(Candidate(plan.name, onto))
     turn.move(step, "checking", "merge")
-    subject = brief(plan.title or plan.prompt.strip().partition("\n")[0] or plan.name, 72)
     turn.emit(
         Merge(
             id=turn.new_id(plan.name, "merge"),
             onto=onto,
             old=step.start,
             new=step.commit,
-            message=_CONTROL.sub(
-                "", f"{subject}\n\n{step.message}".strip() if job.is_planned and not plan.run else subject
-            ),
+            message=_CONTROL.sub("", _message(job, step)),
             commands=(*commands.profile_commands(job), *commands.verifier_commands(step)),
             cwd=plan.cwd,
             approved=tuple(job.lead.named),
         )
     )
+
+
+def _message(job: Job, step: Step) -> str:
+    """Write the message of a step's commit. Its agent's summary would also claim the changes that were dropped."""
+    plan = step.plan
+    subject = brief(plan.title or plan.prompt.strip().partition("\n")[0] or plan.name, 72)
+    if not job.is_planned or plan.run:
+        return subject
+    if commands.left_out(job, step) or step.left_out:
+        return f"{subject}\n\nSome files that this step wrote are not part of the commit."
+    return f"{subject}\n\n{step.message}".strip()
 
 
 def _check(turn: Turn, candidate: Candidate) -> None:

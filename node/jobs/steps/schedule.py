@@ -71,6 +71,7 @@ def _drop_the_rest(turn: Turn) -> None:
         )
         if is_out and not (step.is_fix or step.is_replaced or step.is_documents):
             graph.cancel_step(turn, step, "a person finishes the job without it", is_replaced=True)
+            step.is_omitted = step.is_replaced and step.update is None
 
 
 def _start_steps(turn: Turn) -> list[tuple[Step, float]]:

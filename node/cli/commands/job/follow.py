@@ -109,7 +109,7 @@ def report_end(job: replies.Job, console: Console) -> int:
             console.warn(f"  {shown(job['reason'])}")
         ways = next_steps(job, console)
         items = [] if console.quiet else waiting_lines(job, console, before_next_steps=True)
-        cautions = caution_lines(job) if job["state"] == "ready" else []
+        cautions = caution_lines(job) if job["state"] in ("ready", "failed") else []
         for line in (*cautions, *items, *[""] * bool(items and ways), *ways):
             console.note(fold(line, sys.stderr), quotes=True)
     return 1 if job["state"] in ("failed", "cancelled", "discarded") else EXIT_NEEDS_PERSON if needs_person else 0

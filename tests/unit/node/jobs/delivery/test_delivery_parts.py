@@ -17,6 +17,7 @@ from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from node.jobs.plan.profile import Profile
 from node.jobs.state.events import Conditions
 from node.jobs.state.job import Landing, Result, Settings
+from node.jobs.state.lead import Finding
 from node.jobs.state.stack import Layer
 from node.jobs.steps import stages
 
@@ -183,7 +184,7 @@ def test_a_commit_status_says_success_only_of_what_has_passed():
     job.steps["a"].results, job.steps["c"].state = ([Result("run", "make", True, job.steps["a"].attempt)], "failed")
     assert status_of(job, 2) == (
         "success",
-        "The tree of job jjjjjjjjjjjj: 1 of 2 steps have checks, and passed them when they ended",
+        "The tree of job jjjjjjjjjjjj: 1 of 2 steps have checks, and passed them when they ended; unfinished steps: 1",
     )
     job.is_planned, job.profile, job.checked = True, Profile(check="make", affected="which"), 2
     assert status_of(job, 2)[0] == "pending"
@@ -205,3 +206,16 @@ def test_a_stage_ends_when_it_is_whole_and_checked():
     ]
     land(job, "c")
     assert [stages.end_of_next(job, taken, is_checked=True) for taken in (0, 2, 3)] == [2, 3, 3]
+
+
+def test_a_critical_finding_alone_keeps_a_status_from_success_and_only_its_count_is_sent():
+    job = job_of(StepPlan("a", run="true"))
+    land(job, "a")
+    job.steps["a"].results = [Result("run", "make", True, job.steps["a"].attempt)]
+    for weight, state, count in (
+        ("important", "success", "other findings: 1"),
+        ("critical", "failure", "critical findings: 1"),
+    ):
+        job.lead.findings = (Finding(weight, "code", "SECRET.py", 1, "SECRET"),)
+        found = status_of(job, 1)
+        assert (found[0], found[1].endswith(count), "SECRET" in found[1]) == (state, True, False)
