@@ -12,6 +12,7 @@ from node.base import replies
 from node.jobs import engine
 from node.jobs.lead import cautions, lead
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Result, Step
+from node.jobs.state.stack import Stack
 from node.jobs.steps import budget, commands, full_check, update
 from node.jobs.steps.turn import brief
 
@@ -51,6 +52,7 @@ def job_json(
     inbox: Sequence[str] = (),
     left_s: int | None = None,
     lessons: Mapping[str, Sequence[str]] | None = None,
+    stack: Stack | None = None,
     details: bool = True,
 ) -> replies.Job:
     """Describe a job.
@@ -62,6 +64,7 @@ def job_json(
         inbox: The ids of its open items.
         left_s: The estimate of the time that it still needs.
         lessons: Ids of the lessons that each step was shown.
+        stack: Its pull requests.
         details: False leaves the log and the steps' checks, findings, reports and actions empty.
     """
     running = {one.step: one for one in job.pending.values() if one.task and not one.is_dropped}
@@ -90,7 +93,7 @@ def job_json(
             for key, step in job.steps.items()
         ],
         "running": _running_json(running.get("")),
-        "cautions": _caution_lines(job) if details else [],
+        "cautions": _caution_lines(job, stack) if details else [],
         "inbox": list(inbox),
         "handled": [],
         "untrusted": None,
@@ -108,8 +111,8 @@ def job_json(
     }
 
 
-def _caution_lines(job: Job) -> list[str]:
-    found = cautions.cautions_of(job)
+def _caution_lines(job: Job, stack: Stack | None) -> list[str]:
+    found = cautions.cautions_of(job, stack)
     if not job.ended:  # Its steps and checks are still to come.
         found = [one for one in found if one.kind not in ("unfinished", "unchecked")]
     return cautions.lines_of(job, found)

@@ -157,6 +157,8 @@ class Job(TypedDict, total=False):
         "If the lead agent has read untrusted text, this has the text's `source` and the time `at`.",
     ]
     deliver: Annotated[str, "`pr` if the job has pull requests, else `local`."]
+    stuck: NotRequired[Annotated[str | None, "A trouble of its pull requests that only you can end, in any `state`."]]
+    open_prs: NotRequired[Annotated[list[str], "The addresses of its open pull requests."]]
     round: Annotated[int, "The number of the round. Each `job revise more` begins a new round."]
     created: Annotated[str | None, "When the job was created."]
     ended: Annotated[str | None, "When the job ended."]

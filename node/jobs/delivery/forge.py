@@ -13,9 +13,21 @@ from urllib.parse import quote
 
 import msgspec
 
+from hive.redaction.redact import redact_secrets
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
+from mesh.base.printable import one_line
 from node.jobs.delivery.find_forge import ForgeSettings, check_named
-from node.jobs.delivery.replies import Permission, Pull, Remark, Repository, Run, Runs, Statuses, parse_reply_untrusted
+from node.jobs.delivery.replies import (
+    Complaint,
+    Permission,
+    Pull,
+    Remark,
+    Repository,
+    Run,
+    Runs,
+    Statuses,
+    parse_reply_untrusted,
+)
 from node.jobs.delivery.transports import Gh, Http, Transport
 from node.jobs.state.stack import Site
 
@@ -59,16 +71,23 @@ class Comment(NamedTuple):
 
 
 class Denied(Refused):
-    """The forge answered with an error."""
+    """The forge answered with an error; ``said`` has its own words, which only the person gets."""
 
-    def __init__(self, site: Site, status: int) -> None:
+    def __init__(self, site: Site, status: int, reply: bytes = b"") -> None:
         login = "see gh auth status" if site.kind == "github" else "check the token in forge.token_file, and its rights"
         super().__init__(
             f"{site.url} answered with status {status} for {site.repository}",
             reason="forge",
             hint=login if status in (401, 403, 404) else _MOVED * (status < 400),
         )
-        self.status = status
+        self.status, self.said = status, ""
+        with suppress(PeerFault):
+            self.said = one_line(redact_secrets(parse_reply_untrusted(reply, Complaint).message[:2_000]), 400)
+
+
+def red_checks(checks: list[Check]) -> list[Check]:
+    """Return the checks that have failed."""
+    return [one for one in checks if one.state in _RED]
 
 
 def verdict_of(checks: list[Check]) -> str:
@@ -244,7 +263,7 @@ class Forge(ABC):
         if status >= 500:
             raise PeerFault(f"{self._site.url} answered with status {status}")
         if not 200 <= status < 300:
-            raise Denied(self._site, status)
+            raise Denied(self._site, status, reply)
         return reply
 
 
@@ -321,11 +340,6 @@ def open_forge(site: Site, settings: ForgeSettings, environment: Mapping[str, st
         if site.kind == "gitea"
         else GitHub(site, Gh(site.url, environment))
     )
-
-
-def link_of(site: Site, number: int) -> str:
-    """Return the address of a pull request; it is not taken from the forge's reply."""
-    return f"{site.url}/{site.repository}/{'pulls' if site.kind == 'gitea' else 'pull'}/{number}"
 
 
 def _person(remark: Remark) -> str:

@@ -6,6 +6,7 @@ done.
 
 from __future__ import annotations
 
+import shlex
 from datetime import datetime
 
 from mesh.base.errors import Refused
@@ -17,7 +18,7 @@ from node.jobs.delivery.forge import STOPPED, Check, verdict_of
 from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Question
 from node.jobs.delivery.replies import Pull
-from node.jobs.lead.cautions import cautions_of, lines_of
+from node.jobs.lead.cautions import CAUTIONS_MAX, cautions_of, lines_of
 from node.jobs.state.stack import Layer
 
 DIFF_BYTES_MAX = 80_000
@@ -42,16 +43,19 @@ async def advance(look: Look) -> None:
             continue
         base = below.branch if below else look.stack.site.branch
         await _retarget(look, layer, base, pull)
+        if layer.note.startswith(_CONFLICT):  # It is found again if it still holds.
+            layer.note = ""
         if layer.fix is None:
             await _update_branch(look, layer, below, pull)
         if not layer.pushed:
             return
         if not layer.number:
-            layer.number = (
-                await look.forge.open(layer.branch, base, layer.title, texts.body_of(look.run.job, layer, below))
-            ).number
-            layer.state, layer.onto = "open", base
+            body = texts.body_of(look.run.job, layer, below)
+            opened = await look.forge.open(layer.branch, base, layer.title, body)
+            layer.number, layer.state, layer.onto = opened.number, "open", base
             await look.save()
+        if pull is not None:
+            await _check_mergeable(look, layer, base, pull)
         checks = await look.forge.checks(layer.pushed)
         # A failure that is new may have come to the layer below since that was read.
         is_own, layer.ci = is_sound_below and (below is None or layer.ci == "red"), verdict_of(checks)
@@ -159,6 +163,8 @@ async def _update_branch(look: Look, layer: Layer, below: Layer | None, pull: Pu
         await look.save()
         if below is not None and layer.under != below.pushed:
             await _update_branch(look, layer, below, pull)
+    if layer.head == layer.pushed and layer.results and (last := layer.results[-1]).commit and not last.is_pushed:
+        last.is_pushed = await look.branches.contains(layer.pushed, last.commit)
 
 
 async def _take_remote(look: Look, layer: Layer) -> None:
@@ -190,6 +196,7 @@ async def _take_remote(look: Look, layer: Layer) -> None:
             "" if merged else "its last change was dropped, since it does not fit what somebody else pushed",
         )
     layer.pushed = remote
+    layer.others = (await look.branches.others(remote, look.run.job.line, layer.under))[:CAUTIONS_MAX]
 
 
 async def _follow(look: Look, layer: Layer, below: Layer | None) -> None:
@@ -208,15 +215,39 @@ async def _follow(look: Look, layer: Layer, below: Layer | None) -> None:
         since = await look.branches.fork_point(layer.head, layer.under)
         merged = await look.branches.merge(layer.head, target, since, f"Merge {name} into {layer.branch}")
         if not merged:
-            layer.note = f"{_CONFLICT} {name}; merge that into {layer.branch} yourself, and push"
+            await _tell_conflict(look, layer, name, await look.branches.conflicts(layer.head, target, since))
             return
         layer.cleared, layer.head = merged if layer.head == layer.pushed else "", merged
-    layer.under, layer.follows, layer.note = target, name, "" if layer.note.startswith(_CONFLICT) else layer.note
+    layer.under, layer.follows = target, name
+
+
+async def _check_mergeable(look: Look, layer: Layer, base: str, pull: Pull) -> None:
+    """Tell of a conflict with the base. The forge's word is checked, since it may be old or mean a draft."""
+    if layer.note.startswith(_CONFLICT):  # Merging the stage below has shown it already.
+        return
+    if pull.mergeable is False and (target := await look.branches.fetch(base)):
+        since = await look.branches.fork_point(layer.pushed, target)
+        if paths := await look.branches.conflicts(layer.pushed, target, since):
+            await _tell_conflict(look, layer, base, paths)
+
+
+async def _tell_conflict(look: Look, layer: Layer, base: str, paths: list[str]) -> None:
+    layer.note = f"{_CONFLICT} {base}; merge that into {layer.branch} yourself, and push"
+    if layer.number:
+        remote, theirs = shlex.quote(look.stack.site.remote), shlex.quote(f"{look.stack.site.remote}/{base}")
+        text = (
+            f"{look.link(layer)}\n\nIn conflict: {named(paths)}\n\nTo resolve it, in {look.job_branch.base.top}:\n"
+            f"  git fetch {remote}\n  git switch {layer.branch}\n  git merge {theirs}\nThen commit and push."
+        )
+        what = f"pull request #{layer.number} conflicts with {base}"
+        await look.questions.ask_stuck(layer, f"conflict {layer.pushed}", what, text)
 
 
 def _cautions(look: Look, layer: Layer) -> str:
     job = look.run.job
-    found = cautions_of(job, layer.landings)
+    found = [one for one in cautions_of(job, look.stack, layer.landings) if one.kind != "unpushed"]
+    if layer.results and not layer.results[-1].is_pushed:
+        found += layer.results[-1].cautions
     text = "\n".join(lines_of(job, found))
     if len(text) > CAUTIONS_CHARS_MAX:
         return f"THE CAUTIONS BELOW ARE NOT WHOLE: hivemesh job show {job.id[:12]}\n{text[:CAUTIONS_CHARS_MAX]}"

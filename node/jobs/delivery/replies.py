@@ -41,13 +41,20 @@ class End(Struct, frozen=True):
 
 
 class Pull(Struct, frozen=True):
-    """A pull request."""
+    """A pull request; Gitea calls it not ``mergeable`` also as a draft, and while it checks."""
 
     number: _Id
     state: str
     head: End
     base: End
     merged_at: Annotated[datetime, Meta(tz=True)] | None = None
+    mergeable: bool | None = None
+
+
+class Complaint(Struct, frozen=True):
+    """The body of an error."""
+
+    message: str = ""
 
 
 class User(Struct, frozen=True):

@@ -23,7 +23,7 @@ from node.jobs.branch.branch import JobBranch
 from node.jobs.delivery import texts
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
-from node.jobs.delivery.forge import Forge, link_of, open_forge
+from node.jobs.delivery.forge import Forge, open_forge
 from node.jobs.delivery.remote import RemoteGit
 from node.jobs.delivery.verdict import status_of
 from node.jobs.delivery.watcher import Watcher
@@ -32,7 +32,7 @@ from node.jobs.service.runner import JobRun
 from node.jobs.service.start import StartRequest
 from node.jobs.service.store import Json
 from node.jobs.state.job import Job
-from node.jobs.state.stack import Layer, Site, Stack
+from node.jobs.state.stack import Layer, Site, Stack, link_of
 
 WATCHED_MAX = 32
 """Jobs whose pull requests are watched; a further one is refused."""
@@ -109,6 +109,8 @@ class Stacks:
                 **site,
                 "watched": bool(watcher and stack.is_watched),
                 "trouble": (watcher and watcher.trouble) or None,
+                "stuck": self._jobs.json(id_, details=False).get("stuck"),
+                "inbox": watcher.questions.item_of(stack) if watcher else None,
                 "prs": rows,
             }
 

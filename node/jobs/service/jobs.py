@@ -40,6 +40,7 @@ from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Origin, Store
 from node.jobs.state.actions import Action, Ask, Record
 from node.jobs.state.events import Conditions, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
+from node.jobs.state.stack import open_links
 from node.jobs.steps.budget import needs_agents
 from node.jobs.work.agent_config import left_out_notes
 from node.jobs.work.ports import JobSite
@@ -595,6 +596,7 @@ class Jobs:
             inbox=list(run.items.values()),
             left_s=left_s,
             lessons=lessons,
+            stack=run.origin.stack,
             details=details,
         )
         row |= _more_fields(job, run.origin)
@@ -732,6 +734,7 @@ _STOPPED_ACTIONS: list[replies.Action] = [
 
 
 def _more_fields(job: Job, origin: Origin) -> replies.Job:
+    is_closed = job.state in ("accepted", "discarded", "cancelled")
     return {
         "repository": None if origin.given_by else origin.base.top or None,
         "identity": identity_of_base(origin.base) or None,
@@ -740,4 +743,6 @@ def _more_fields(job: Job, origin: Origin) -> replies.Job:
         "needs_person": engine.needs_person(job),
         "reachable": True,
         "deliver": "local" if origin.stack is None else "pr",
+        "stuck": (origin.stack.stuck or None) if origin.stack and not is_closed else None,
+        "open_prs": open_links(origin.stack),
     }

@@ -168,6 +168,7 @@ def test_red_ci_is_mended_within_its_limit_and_pushed_only_after_a_yes(scene):
     assert "forge.ci_fix_max" in scene.answer(1, "fix")
     scene.stage(1, ci_fixes=2, inbox=...)
     assert "+leaked" in scene.answer(1, "deny")
+    assert "its CI is red" in scene.answer(1, "leave")
     assert (scene.look()[0]["head"], scene.look()[0]["inbox"], scene.remote("show", f"{one['branch']}:one.txt")) == (
         asked["head"],
         None,

@@ -193,11 +193,12 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
 
 def _print_head(job: replies.Job, console: Console) -> None:
     base, untrusted = job["base"], job["untrusted"]
+    reason = job.get("stuck") or job["reason"]
     fields = {
         "job": f"{job['job']} on {job['name']}" + (f", round {job['round']}" if job["round"] > 1 else ""),
         "goal" if job["planned"] else "name": job["text"],
-        "state": (state_word(job) if console.on_terminal else job["state"])
-        + (f": {job['reason']}" if job["reason"] else ""),
+        "state": (state_word(job) if console.on_terminal or job.get("stuck") else job["state"])
+        + (f": {reason}" if reason else ""),
         "progress": summary(job),
         "now": _running(job),
         "base": (
