@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -94,6 +94,7 @@ def job_json(
         ],
         "running": _running_json(running.get("")),
         "cautions": _caution_lines(job, stack) if details else [],
+        "fix_answers": list(_fix_answers(stack)) if stack and details else [],
         "inbox": list(inbox),
         "handled": [],
         "untrusted": None,
@@ -116,6 +117,14 @@ def _caution_lines(job: Job, stack: Stack | None) -> list[str]:
     if not job.ended:  # Its steps and checks are still to come.
         found = [one for one in found if one.kind not in ("unfinished", "unchecked")]
     return cautions.lines_of(job, found)
+
+
+def _fix_answers(stack: Stack) -> Iterator[str]:
+    for layer in stack.layers:
+        for result in layer.results:
+            outcome = "made a fix" if result.commit else "changed nothing"
+            yield f"pull request #{layer.number}: the job {result.job[:12]} {outcome}"
+            yield from (f"  > {line}" for line in result.answer.expandtabs(4).splitlines())
 
 
 def _update_json(job: Job) -> replies.Update | None:

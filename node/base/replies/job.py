@@ -159,6 +159,7 @@ class Job(TypedDict, total=False):
     deliver: Annotated[str, "`pr` if the job has pull requests, else `local`."]
     stuck: NotRequired[Annotated[str | None, "A trouble of its pull requests that only you can end, in any `state`."]]
     open_prs: NotRequired[Annotated[list[str], "The addresses of its open pull requests."]]
+    fix_answers: NotRequired[Annotated[list[str], "Lines that quote the agents that dealt with comments or CI."]]
     round: Annotated[int, "The number of the round. Each `job revise more` begins a new round."]
     created: Annotated[str | None, "When the job was created."]
     ended: Annotated[str | None, "When the job ended."]

@@ -16,6 +16,7 @@ from node.jobs.branch.objects import Signature, conflict_paths
 from node.jobs.branch.target import is_ancestor
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.remote import RemoteGit
+from node.jobs.delivery.signing import BECAME, Signer
 from node.jobs.delivery.transports import read_token
 from node.jobs.state.stack import Site
 
@@ -30,6 +31,7 @@ class Branches:
         self._job_branch, self._site, self._settings = job_branch, site, settings
         self._top = Path(job_branch.base.top)
         self._git = RemoteGit(job_branch.context.environment)
+        self.signer = Signer(job_branch)
 
     async def fetch(self, branch: str, source: str = "") -> str:
         """Fetch a branch, or a ref that stands for it, and return its commit; empty if the remote has none such."""
@@ -82,7 +84,8 @@ class Branches:
 
     async def others(self, head: str, *known: str) -> list[str]:
         """Describe the commits of a head that some others lack and the job did not make, whatever author they name."""
-        own = set((await self._job_branch.refs.own(_OWN)).values())
+        refs = self._job_branch.refs
+        own = {*(await refs.own(_OWN)).values(), *(await refs.own(BECAME)).values()}
         async with self._job_branch.open_objects() as objects:
             log = await objects.run("log", "-z", "--format=%H %an: %s", head, "--not", *known)
         rows = [row.partition(" ") for row in log.decode("utf-8", "replace").split("\0") if row]

@@ -30,6 +30,8 @@ AUTHORS_MAX = 20
 """Accounts whose rights are asked for in one look; the comments of others wait for the next."""
 MARKS_MAX = 4_000
 """Marks of one layer, which is more than a forge's lists can give; the oldest go first."""
+UNCHANGED_MAX = 3
+"""Jobs for the comments on one pull request that may end without a change; then the person is asked."""
 RESULTS_MAX = 32
 """Ended fix jobs that a layer keeps; the oldest go first."""
 _UNREAD = "its comments cannot be read"
@@ -61,7 +63,10 @@ async def collect(look: Look, layer: Layer) -> None:
         layer.head, layer.note = row["line"], ""
     elif layer.state == "open":
         layer.note = f"the fix job {fix.job[:12]} " + ("changed nothing" if is_done else f"is {row['state']}")
-    layer.fixes[fix.cause] = layer.fixes.get(fix.cause, 0) + 1
+    if is_done and fix.cause == "review" and not result.commit:
+        layer.unchanged += 1
+    else:
+        layer.fixes[fix.cause] = layer.fixes.get(fix.cause, 0) + 1
     layer.results = [*layer.results, result][-RESULTS_MAX:]
     look.stack.fixes_usd += (row["cost_usd"] or 0) + row.get("lost_usd", 0)
     layer.fix = None
@@ -147,6 +152,8 @@ async def _may_fix(look: Look, layer: Layer, cause: Cause, marks: list[str], det
         why = "No fix has mended it."
     elif count >= most:
         why = f"It has had {count} of {most} such fix jobs (forge.{cause}_fix_max)."
+    elif cause == "review" and layer.unchanged >= UNCHANGED_MAX:
+        why = f"Comments have led to no change {layer.unchanged} times."
     elif left_usd is not None and left_usd < USEFUL_USD:
         why = "The job's budget is used up."
     else:

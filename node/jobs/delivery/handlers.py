@@ -32,6 +32,7 @@ def forge_settings(node: Node) -> ForgeSettings:
         now.forge_poll_s,
         now.forge_ci_fix_max,
         now.forge_review_fix_max,
+        now.forge_draft,
     )
 
 

@@ -17,13 +17,18 @@ ANSWERS_MAX = 32
 
 
 class Question(NamedTuple):
-    """A question; ``name`` changes with all that its answer is about."""
+    """A question; ``name`` changes with all that its answer is about.
+
+    Attributes:
+        signs: A name under which its answer is recorded too, if a yes signs with the person's key.
+    """
 
     name: str
     kind: str
     what: str
     text: str
     options: tuple[str, ...]
+    signs: str = ""
 
 
 class Questions:
@@ -69,7 +74,8 @@ class Questions:
             if option not in question.options:
                 raise Usage(f"that item takes {' or '.join(question.options)}")
             before = layer.answers
-            layer.answers = dict([*before.items(), (question.name, option)][-ANSWERS_MAX:])
+            given = [(name, option) for name in (question.name, question.signs) if name]
+            layer.answers = dict([*before.items(), *given][-ANSWERS_MAX:])
             try:
                 await self._commit()
             except MeshError:
@@ -87,6 +93,7 @@ class Questions:
                 settle,
                 question.options,
                 self._run.job.project,
+                passes_words=bool(question.signs),
                 effect=push_effect if question.kind == "gate" else job_effect,
             )
             self._run.items[key], self._open[key] = await self._decisions.ask_person(decision), layer

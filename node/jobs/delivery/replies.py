@@ -28,6 +28,8 @@ class Repository(Struct, frozen=True):
     id: int = 0
     full_name: str = ""
     archived: bool = False
+    fork: bool = False
+    ssh_url: str = ""
     permissions: Rights = Rights()
 
 

@@ -162,6 +162,7 @@ class Watcher:
                 self._add_layer(len(run.job.landings))
             for layer in stack.layers:
                 layer.answers = {name: answer for name, answer in layer.answers.items() if answer != "skip"}
+                layer.unsigned = ""
         job_branch = JobBranch(context, run.id, run.origin.base)
         forge, branches = (
             open_forge(stack.site, settings, context.environment),

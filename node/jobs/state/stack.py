@@ -75,8 +75,11 @@ class Layer(Struct, omit_defaults=True):
         answers: The person's answers, by the name of their question.
         marks: Comments and red commits that have been dealt with.
         fixes: Fix jobs that have ended, by their cause.
-        results: The last of them.
+        unchanged: Further ones, for comments that led to no change.
+        results: The last of both.
         others: Commits on its branch that the job did not make, one line each.
+        signed: The last head whose commits were signed, or that a person lets go without.
+        unsigned: The reason why those of ``head`` could not be signed, or empty.
         ci: ``none``, ``pending``, ``green`` or ``red``; empty before the first look.
         note: A sentence for the person.
     """
@@ -96,8 +99,11 @@ class Layer(Struct, omit_defaults=True):
     answers: dict[str, str] = {}
     marks: list[str] = []
     fixes: dict[Cause, int] = {}
+    unchanged: int = 0
     results: list[FixResult] = []
     others: list[str] = []
+    signed: str = ""
+    unsigned: str = ""
     fix: Fix | None = None
     ci: str = ""
     note: str = ""

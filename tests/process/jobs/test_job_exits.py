@@ -4,6 +4,7 @@ inbox item and its way on.
 
 import os
 import re
+import subprocess
 
 import pytest
 
@@ -136,18 +137,22 @@ def test_overridden_and_missing_checks_and_unfinished_steps_reach_each_exit(scen
     said(scene, "job", "cancel", f"{scene.job}/given-up")
     scene.fleet.wait(scene.job, "failed")
     said(scene, "job", "pr", "open", scene.job)
-    through_each_exit(
+    pull = through_each_exit(
         scene,
         ("given-up: cancelled", "has overridden:", "forced: test -e CANARY", "bare: it has no check"),
         ("unfinished steps: 1", "overridden checks: 1", "missing checks: 1"),
     )
+    assert pull["title"] == "Run echo 1 > bare.txt; Run echo 2 > forced.txt"
 
 
 def test_the_result_is_the_heads_with_fixes_and_other_peoples_commits(scene):
     server, name, fleet = scene.server, scene.name, scene.fleet
     one, two = scene.open(ONE + TWO, 2)
     job = scene.job
-    fleet.on(WRITER, REVIEW).play("WRITE one.txt reviewed", "WRITE one.txt unpushed")
+    fleet.on(WRITER, REVIEW).play("SAY Because it is short.", "WRITE one.txt reviewed", "WRITE one.txt unpushed")
+    server.say(name, 1, "writer", "Why this word?")
+    until("it is answered", lambda: "> Because it is short." in said(scene, "job", "show", job), 120)
+    assert scene.stage(1, fix=None)["review_fixes"] == 0
     server.say(name, 1, "writer", "Take another word.")
     scene.answer(1, "push")
     until("both have it", lambda: scene.remote("show", f"{two['branch']}:one.txt") == "reviewed", 60)
@@ -219,14 +224,89 @@ def test_red_ci_a_conflict_and_an_expired_token_are_items_with_a_way_on(scene):
     assert f"stays open: {one['url']}" in said(scene, "job", "discard", scene.job)
 
 
-def test_a_refused_push_has_the_forges_reason_and_goes_on_when_it_is_taken(scene):
-    hook = scene.server.bare(scene.name) / "hooks/pre-receive.d/signed"
-    hook.write_text("#!/bin/sh\necho commits must be signed; exit 1\n")
+def test_a_refused_push_has_the_forges_reason_and_signed_commits_pass(scene):
+    server, name, home = scene.server, scene.name, scene.home
+    key, marker = home.user / f"{name}.key", home.user / "ran"
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
+    signers = home.user / "signers"
+    signers.write_text(f"* {key.with_suffix('.key.pub').read_text()}")
+    hook = server.bare(name) / "hooks/pre-receive.d/signed"
+    hook.write_text(
+        "#!/bin/sh\nread old new ref\ncase $ref in refs/pull/*) exit; esac\n"
+        "for commit in $(git rev-list $new --not --all); do\n"
+        f"git -c gpg.ssh.allowedSignersFile={signers} verify-commit $commit 2>/dev/null ||\n"
+        "{ echo commits must be signed; exit 1; }\ndone\n"
+    )
     hook.chmod(0o755)
-    scene.start(ONE)
+    scene.start(ONE + TWO)
     scene.answer(1, "push")
-    stuck(scene, "commits must be signed")
+    item = stuck(scene, "commits must be signed")
     assert "password" not in said(scene, "job", "pr", "list", scene.job)
-    hook.unlink()
-    scene.stage(1, state="open")
-    goes_on(scene)
+
+    config = home.user / ".gitconfig"
+    before = config.read_text() if config.exists() else ""
+    config.write_text(f"{before}\n[commit]\ngpgsign = true\n[gpg]\nformat = ssh\n[user]\nsigningkey = {key}\n")
+    (program := home.user / "planted").write_text(f"#!/bin/sh\ntouch {marker}\n")
+    program.chmod(0o755)
+    run_git(scene.top, "config", "gpg.ssh.program", str(program))
+    try:
+        home.run("answer", item, "retry", code=None)  # The next look may have closed it.
+        assert "signs these with your key" in scene.answer(1, "push")
+        item = stuck(scene, "cannot be signed", "gpg.ssh.program")
+        run_git(scene.top, "config", "--unset", "gpg.ssh.program")
+        subprocess.run(["ssh-keygen", "-q", "-p", "-P", "", "-N", "open sesame", "-f", key], check=True)
+        said(scene, "answer", item, "retry")
+        until("it has tried", lambda: item not in scene.fleet.show(scene.job)["inbox"], 60)
+        item = stuck(scene, "cannot be signed", f"hivemesh job pr open {scene.job[:12]}")
+        type_passphrase(scene, re.search("ssh-agent .*", home.run("inbox", item).out)[0], "open sesame")
+        scene.stage(1, state="open")
+        subprocess.run(["ssh-keygen", "-q", "-p", "-P", "open sesame", "-N", "", "-f", key], check=True)
+        scene.answer(2, "push")
+        two = scene.stage(2, state="open")
+        goes_on(scene)
+    finally:
+        config.write_text(before)
+    signed = scene.remote(
+        "-c", f"gpg.ssh.allowedSignersFile={signers}", "log", "--format=%G?", f"main..{two['branch']}"
+    )
+    assert (signed.split(), marker.exists()) == (["G", "G"], False)
+    assert "accepted: 2 files" in said(scene, "job", "accept", scene.job)
+
+
+def type_passphrase(scene, line, passphrase):
+    ours, theirs = os.openpty()
+    line = line.replace("&& hivemesh ", f"&& {' '.join(scene.home.words())} ")
+    words = ["setsid", "--ctty", "--wait", "sh", "-c", line]
+    with subprocess.Popen(words, env=scene.home.environ, stdin=theirs, stdout=theirs, stderr=theirs) as command:
+        os.close(theirs)
+        seen = b""
+        while b"passphrase" not in seen:
+            seen += os.read(ours, 1024)
+        os.write(ours, f"{passphrase}\n".encode())
+        assert command.wait(120) == 0
+    os.close(ours)
+
+
+def test_a_fork_is_named_at_the_start_and_a_setting_makes_drafts(scene):
+    server, home = scene.server, scene.home
+    server.api(
+        "POST", "user/repos", {"name": f"{scene.name}-up", "auto_init": True, "default_branch": "main"}, "writer"
+    )
+    server.api("POST", f"repos/writer/{scene.name}-up/forks", {})
+    scene.name += "-up"
+    run_git(scene.top, "remote", "set-url", "origin", f"{server.url}/owner/{scene.name}.git")
+    run_git(scene.top, *scene.options, "fetch", "-q")
+    run_git(scene.top, "reset", "-q", "--hard", "origin/main")
+    with pytest.raises(Exception, match="is a fork"):
+        scene.fleet.call("job.start", cwd=str(scene.top), text="x", deliver_pr=True, asks_remote=True)
+    home.run("config", "set", "forge.draft", "true")
+    try:
+        (plan := home.user / "plan.toml").write_text(ONE)
+        started = home.run("job", "run", str(plan), "--deliver", "pr", "--detach", cwd=scene.top)
+        scene.job = started.out.strip()
+        assert "is a fork" in started.err
+        assert "as a draft: WIP: Add one" in scene.answer(1, "push")
+        scene.stage(1, state="open")
+    finally:
+        home.run("config", "set", "forge.draft", "false")
+    assert (server.pulls(scene.name)[0]["draft"], scene.look()[0]["inbox"]) == (True, None)

@@ -124,7 +124,7 @@ def test_two_stages_become_two_pull_requests_that_a_person_merges(scene):
     assert (scene.look()[1]["inbox"], scene.branches()) == (None, ["main"])
     assert scene.counted() == ["inbox"]
     assert "+first" in scene.answer(1, "push")
-    assert "one.txt" not in scene.answer(2, "allow")
+    assert "b/one.txt" not in scene.answer(2, "allow")
     one, two = scene.stage(1, state="open"), scene.stage(2, state="open")
     assert scene.counted() == ["ready"]
     assert [(pull["head"]["ref"], pull["base"]["ref"]) for pull in server.pulls(name)] == [

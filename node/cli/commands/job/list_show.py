@@ -141,7 +141,8 @@ def _print_job(console: Console, found: replies.Job, arguments: argparse.Namespa
     _print_head(found, console)
     _print_steps(found, console, is_whole=arguments.log)
     _print_log(found, console, is_whole=arguments.log)
-    for line in (*caution_lines(found)[:-1], *waiting_lines(found, console)):
+    answers = ["", *map(shown, found["fix_answers"])] if found.get("fix_answers") else []
+    for line in (*answers, *caution_lines(found)[:-1], *waiting_lines(found, console)):
         console.text(line)
     console.flush()
     if ways := next_steps(found, console):
