@@ -19,6 +19,7 @@ from node.jobs.branch.accept import Accepted, accept, explaining_faults
 from node.jobs.branch.base import as_text, named
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.rebase import rebase
+from node.jobs.branch.target import check_tip
 from node.jobs.engine import check_order
 from node.jobs.fleet_jobs import FleetJobs
 from node.jobs.result_handlers import JobResult, agreed_files, check_others, load_result
@@ -46,7 +47,7 @@ async def accept_job(node: Node, jobs: FleetJobs, call: Call) -> object:
         job, job_branch = result.job, result.job_branch
         update = await _find_update(call, job, job_branch, into)
         if update is not None and call.flag("update") and (update.conflicts or has_check(job)):
-            _check_tip(update, tip)
+            check_tip("the branch", update.head, tip)
             return await jobs.update(job.id, job_branch.base, replace(update, is_asked=True))
         if update is not None:  # A conflict or a claim is not to wait for the check.
             await _rehearse(call, job, job_branch, update)
@@ -89,15 +90,6 @@ async def _find_update(call: Call, job: Job, job_branch: JobBranch, into: str) -
     if call.flag("update"):
         raise Usage("--update is for the branch on which the job started", hint="leave out --into")
     return None
-
-
-def _check_tip(update: Update, tip: str) -> None:
-    if not update.head.startswith(tip):
-        raise Refused(
-            f"the branch is at {update.head[:12]}, not at {tip[:12]}; nothing was changed",
-            reason="moved",
-            hint="read its new commits, then name the newest",
-        )
 
 
 async def _rehearse(call: Call, job: Job, job_branch: JobBranch, update: Update) -> None:

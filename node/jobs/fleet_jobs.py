@@ -7,7 +7,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, cast
 from weakref import WeakValueDictionary
 
@@ -31,9 +30,8 @@ from node.base.projects.identity import valid_marks
 from node.base.supervisor import explain
 from node.inbox.check_answer import possible_answerers
 from node.inbox.sources.who_may_answer import decision_refusal
-from node.jobs import engine
 from node.jobs.branch.base import Base, as_text, updated_base
-from node.jobs.branch.branch import discarded_copy
+from node.jobs.branch.branch import JobBranch, discarded_copy
 from node.jobs.rights import may_give_commands
 from node.jobs.service.job_transfer import FETCH, UPDATE, Handover
 from node.jobs.service.jobs import Jobs
@@ -81,15 +79,6 @@ class Listed(msgspec.Struct):
     project: str | None = None
     state: str = ""
     created: str | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Found:
-    """A job whose branch is in the repository of its base."""
-
-    id: str
-    job: Job
-    base: Base
 
 
 def job_prefix(call: Call) -> str:
@@ -192,7 +181,7 @@ class FleetJobs:
         if call.operation != "job.discard":
             return found
         if origin is not None:
-            await self.handover.forget_branch(id_, origin)
+            await JobBranch(self.here.ports.context, id_, origin.base).discard()
             if copy := await discarded_copy(self.here.ports.context.undo_dir, id_):
                 return found | {"set_aside": copy_json(copy)}
         return found | {
@@ -211,16 +200,13 @@ class FleetJobs:
 
     # For accept and apply --------------------------------------------------------------------------------------
 
-    async def local(self, prefix: str) -> Found:
-        """Return a job of a repository here; the branch of one that was given away is fetched first."""
-        id_ = self.here.find(prefix.lower().replace("-", "").strip())
-        if id_ is None:
-            raise Usage(f"no job {prefix[:40]!r}", reason=NOT_FOUND, hint="see hivemesh job list --all")
+    async def local(self, id_: str) -> tuple[Job, Base]:
+        """Return a job of a repository here with its base; the branch of one that was given away is fetched first."""
         with self.here.using(id_) as run:
             job, origin = run.job, run.origin
         if origin.given_to:
             job = await self.handover.fetch(id_, origin, self._member(origin.given_to))
-        return Found(id_, job, updated_base(origin.base, job))
+        return job, updated_base(origin.base, job)
 
     def checking(self, id_: str) -> trio.Lock:
         """Return the lock by which two ``accept`` of one job share the task of its check."""
@@ -257,11 +243,6 @@ class FleetJobs:
                 await self.here.order(id_, Order(verb="applied", text=line))
         except MeshError as error:  # The files are written, and the job only stays in the list.
             _log.info("job %s does not know that it was applied: %s", id_, error.message)
-
-    def check(self, found: Found, order: Order) -> None:
-        """Raise as an order would, before its work is done."""
-        self.check_repository(found.id)
-        engine.check_order(found.job, order)
 
     def check_repository(self, id_: str) -> None:
         """Refuse to deliver a job whose repository is on another machine."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 
 import msgspec
 
@@ -22,6 +21,7 @@ from node.jobs.history.lessons import JobLessons
 from node.jobs.history.origin import Origin
 from node.jobs.history.passed_checks import Passes
 from node.jobs.history.quarantine import Quarantine
+from node.jobs.result_handlers import cwd_of
 from node.jobs.service.jobs import Jobs
 from node.jobs.service.run_action import site_of
 from node.jobs.service.store import UnreadableJob, decode_job
@@ -115,13 +115,11 @@ class JobHistory:
 
     async def stats(self, call: Call) -> object:
         """Summarize the history of a folder's repository, or that of all."""
-        by, cwd = call.optional_text("by", bytes_max=16) or "agent", call.optional_text("cwd", bytes_max=4096)
+        by, cwd = call.optional_text("by", bytes_max=16) or "agent", cwd_of(call)
         if by not in ("agent", "machine"):
             raise Usage("by must be agent or machine")
-        if cwd is not None and (not cwd.startswith("/") or "\0" in cwd):
-            raise Usage("cwd must be an absolute path")
         node = self._node
-        found = None if cwd is None else await find_repository(node.get(TASKS).context.own_git, Path(cwd))
+        found = None if cwd is None else await find_repository(node.get(TASKS).context.own_git, cwd)
         call.check_read(found.project if found else None, "these statistics")
         repository = None if found is None else found.repository_id.hex() if found.repository_id else str(found.top)
         names = {base32(one.node): one.name for one in (node.replica.me, *node.replica.members())}

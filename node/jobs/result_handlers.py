@@ -36,7 +36,8 @@ def result_handlers(node: Node, jobs: FleetJobs) -> dict[str, OperationHandler]:
     return {"job.diff": partial(_diff, node, jobs), "job.apply": partial(_apply, node, jobs)}
 
 
-def _cwd(call: Call) -> Path | None:
+def cwd_of(call: Call) -> Path | None:
+    """Return the folder in which a command was typed."""
     text = call.optional_text("cwd", bytes_max=8192)
     if text is not None and (not text.startswith("/") or "\0" in text):
         raise Usage("cwd must be an absolute path")
@@ -100,20 +101,18 @@ def check_others(result: JobResult, call: Call) -> None:
 
 
 async def _load_job(jobs: FleetJobs, call: Call) -> tuple[Job, JobBranch]:
-    found = await jobs.local(jobs.id_here(call))
-    if found.job.state == "discarded":
-        copy = await discarded_copy(jobs.here.ports.context.undo_dir, found.id)
+    job, base = await jobs.local(jobs.id_here(call))
+    if job.state == "discarded":
+        copy = await discarded_copy(jobs.here.ports.context.undo_dir, job.id)
         way = (
             f"to bring its work back: hivemesh undo {copy.id}, then"
             if copy
             else "until git gc deletes it, its work is this commit:"
         )
-        raise Refused(
-            f"job {found.id[:12]} was discarded", reason="discarded", hint=f"{way} git show {found.job.line[:12]}"
-        )
-    job_branch = await relocated(JobBranch(jobs.here.ports.context, found.id, found.base), _cwd(call))
-    await job_branch.check_work_is_there(found.job.line)
-    return found.job, job_branch
+        raise Refused(f"job {job.id[:12]} was discarded", reason="discarded", hint=f"{way} git show {job.line[:12]}")
+    job_branch = await relocated(JobBranch(jobs.here.ports.context, job.id, base), cwd_of(call))
+    await job_branch.check_work_is_there(job.line)
+    return job, job_branch
 
 
 async def _diff(node: Node, jobs: FleetJobs, call: Call) -> object:
@@ -189,7 +188,7 @@ async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
         top, plan, written = await apply(
             job_branch,
             job.line,
-            _cwd(call),
+            cwd_of(call),
             agree,
             yes_executes=call.flag("yes_executes"),
             agreed=() if call.agent else agreed_files(jobs, result),

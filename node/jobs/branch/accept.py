@@ -27,7 +27,7 @@ from node.jobs.branch.commits import Commits, Delivery, Trees, staged_tree, upda
 from node.jobs.branch.objects import Change, Objects, Signature, open_scratch
 from node.jobs.branch.refs import JobRefs
 from node.jobs.branch.skipped_hooks import find_skipped
-from node.jobs.branch.target import Target, branch_tip, find_target, publishing_commands
+from node.jobs.branch.target import Target, branch_tip, check_tip, find_target, publishing_commands
 from node.jobs.state.update import Update
 from node.tasks.apply.apply import on_disk
 from node.tasks.apply.change import Written
@@ -309,12 +309,7 @@ class _Session:
 
     async def _target(self, into: str, tip: str, checked: Update | None) -> Target:
         target = await find_target(self._git, self._repository, self._job_branch.base, into)
-        if not target.tip.startswith(tip):
-            raise Refused(
-                f"{target.name} is at {target.tip[:12] or 'no commit'}, not at {tip[:12]}; nothing was changed",
-                reason="moved",
-                hint="read its new commits, then name the newest",
-            )
+        check_tip(target.name, target.tip, tip)
         if checked is not None and target.tip != checked.head:
             raise Refused(
                 f"{target.name} has moved again while the merge was checked; nothing was changed",

@@ -12,6 +12,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.command import Git, GitFailed
 from node.base.git.repository import Repository, find_repository, read_config
 from node.jobs.branch.base import HEADS, Base, current_branch
+from node.jobs.branch.refs import JobRefs
 
 _UNFINISHED = {
     "MERGE_HEAD": "merge",
@@ -80,13 +81,19 @@ async def find_target(git: Git, repository: Repository, base: Base, into: str) -
     return Target(branch, tip, None)
 
 
+def check_tip(name: str, tip: str, wanted: str) -> None:
+    """Refuse a branch that is not at the commit which ``--base`` names."""
+    if not tip.startswith(wanted):
+        raise Refused(
+            f"{name} is at {tip[:12] or 'no commit'}, not at {wanted[:12]}; nothing was changed",
+            reason="moved",
+            hint="read its new commits, then name the newest",
+        )
+
+
 async def branch_tip(git: Git, top: Path, branch: str) -> str:
     """Return the commit of a branch; empty if there is none."""
-    listed = os.fsdecode(await git.run(["for-each-ref", "--format=%(refname) %(objectname)", HEADS + branch], cwd=top))
-    return next(
-        (commit for name, _, commit in (row.rpartition(" ") for row in listed.split("\n")) if name == HEADS + branch),
-        "",
-    )
+    return (await JobRefs(git, top, "").read(HEADS + branch)).get(HEADS + branch, "")
 
 
 async def is_ancestor(git: Git, top: Path, commit: str, tip: str) -> bool:

@@ -5,8 +5,7 @@ pull request.
 from __future__ import annotations
 
 import re
-from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import ClassVar, NamedTuple, TypeVar
 from urllib.parse import quote
@@ -30,7 +29,7 @@ from node.jobs.delivery.replies import (
     Statuses,
     parse_reply_untrusted,
 )
-from node.jobs.delivery.transports import Gh, Http, Transport
+from node.jobs.delivery.transports import Gh, Http
 from node.jobs.state.stack import Site
 
 PAGE = 50
@@ -53,6 +52,7 @@ _GREEN = frozenset({"success", "neutral", "skipped", "warning"})
 _BOT = re.compile(r"(?i)\[bot\]$|(^|[-_.])bot([-_.]|$)")
 _LOGIN = re.compile(r"\w[\w.-]{0,99}", re.ASCII)
 _Value = TypeVar("_Value")
+_Row = TypeVar("_Row")
 
 
 class Check(NamedTuple):
@@ -106,12 +106,12 @@ def verdict_of(checks: list[Check]) -> str:
     return "red" if states & _RED else "stopped" if states & STOPPED else "green"
 
 
-class Forge(ABC):
-    """The part that both forges share. Every method raises a ``MeshError`` if the forge does not answer as expected."""
+class Forge:
+    """A forge, by default with GitHub's routes. Every method raises a ``MeshError`` at an unexpected answer."""
 
-    page_word: ClassVar[str]
+    page_word: ClassVar[str] = "per_page"
 
-    def __init__(self, site: Site, transport: Transport) -> None:
+    def __init__(self, site: Site, transport: Gh | Http) -> None:
         self._site, self._transport = site, transport
 
     async def check(self) -> list[str]:
@@ -181,19 +181,9 @@ class Forge(ABC):
 
     async def checks(self, commit: str) -> list[Check]:
         """List the checks of a commit."""
-        found: list[Check] = []
-        for page in range(1, PAGES_MAX + 1):
-            statuses = (
-                await self._get(f"/commits/{commit}/status?{self.page_word}={PAGE}&page={page}", Statuses)
-            ).statuses or []
-            found += [
-                Check(one.context, one.state or one.status, one.description or "")
-                for one in statuses
-                if one.context != CONTEXT
-            ]
-            if len(statuses) < PAGE:
-                break
-        return found
+        statuses = await self._list(f"/commits/{commit}/status?", Statuses, lambda page: page.statuses)
+        others = [one for one in statuses if one.context != CONTEXT]
+        return [Check(one.context, one.state or one.status, one.description or "") for one in others]
 
     async def failures(self, commit: str, checks: list[Check]) -> list[Check]:
         """Return the first red checks, with their logs around the first error where the forge has them."""
@@ -242,16 +232,24 @@ class Forge(ABC):
                 return None
             raise
 
-    @abstractmethod
     async def _on_lines(self, number: int, reviews: list[Remark]) -> list[Remark]:
-        """List the comments on lines."""
+        return await self._remarks(f"/pulls/{number}/comments")
 
-    @abstractmethod
     def _line_of(self, remark: Remark) -> int | None:
-        """Return the line of the file that a comment is on."""
+        return remark.line or remark.original_line
 
     async def _run_of(self, commit: str, name: str) -> int:
         return 0
+
+    async def _list(self, path: str, kind: type[_Value], part: Callable[[_Value], list[_Row] | None]) -> list[_Row]:
+        """Read the pages of a list; ``path`` ends where a parameter can follow."""
+        found: list[_Row] = []
+        for page in range(1, PAGES_MAX + 1):
+            more = part(await self._get(f"{path}{self.page_word}={PAGE}&page={page}", kind)) or []
+            found += more
+            if len(more) < PAGE:
+                break
+        return found
 
     async def _remarks(self, path: str) -> list[Remark]:
         found: dict[int, Remark] = {}
@@ -284,18 +282,12 @@ class Forge(ABC):
 class GitHub(Forge):
     """GitHub, which has check runs beside statuses."""
 
-    page_word = "per_page"
-
     async def checks(self, commit: str) -> list[Check]:
         """List the statuses of a commit, and its newest check run for each name, workflow and event, as
         ``gh pr checks`` does: the forge also lists those of a workflow's earlier runs.
         """
-        found, runs = await super().checks(commit), list[Run]()
-        for page in range(1, PAGES_MAX + 1):
-            more = (await self._get(f"/commits/{commit}/check-runs?per_page={PAGE}&page={page}", Runs)).check_runs or []
-            runs += more
-            if len(more) < PAGE:
-                break
+        found = await super().checks(commit)
+        runs = await self._list(f"/commits/{commit}/check-runs?", Runs, lambda page: page.check_runs)
         workflows = await self._workflows(commit) if len({one.name for one in runs}) < len(runs) else {}
         newest: dict[object, Run] = {}
         for one in sorted(runs, key=lambda one: one.id):
@@ -308,21 +300,10 @@ class GitHub(Forge):
 
     async def _workflows(self, commit: str) -> dict[int, tuple[int, str]]:
         """Read workflow and event of a commit's check suites; none if the login may not read Actions."""
-        found: dict[int, tuple[int, str]] = {}
         with suppress(Denied):
-            for page in range(1, PAGES_MAX + 1):
-                path = f"/actions/runs?head_sha={commit}&per_page={PAGE}&page={page}"
-                runs = (await self._get(path, Runs)).workflow_runs or []
-                found |= {one.check_suite_id: (one.workflow_id, one.event) for one in runs}
-                if len(runs) < PAGE:
-                    break
-        return found
-
-    async def _on_lines(self, number: int, reviews: list[Remark]) -> list[Remark]:
-        return await self._remarks(f"/pulls/{number}/comments")
-
-    def _line_of(self, remark: Remark) -> int | None:
-        return remark.line or remark.original_line
+            runs = await self._list(f"/actions/runs?head_sha={commit}&", Runs, lambda page: page.workflow_runs)
+            return {one.check_suite_id: (one.workflow_id, one.event) for one in runs}
+        return {}
 
 
 class Gitea(Forge):

@@ -25,15 +25,7 @@ def forge_settings(node: Node) -> ForgeSettings:
     from node.jobs.delivery.find_forge import ForgeSettings
 
     now = node.live.current
-    return ForgeSettings(
-        now.forge_kind,
-        now.forge_url,
-        now.forge_token_file,
-        now.forge_poll_s,
-        now.forge_ci_fix_max,
-        now.forge_review_fix_max,
-        now.forge_draft,
-    )
+    return ForgeSettings(*(getattr(now, f"forge_{name}") for name in ForgeSettings._fields))
 
 
 class PullRequests:

@@ -7,7 +7,6 @@ from __future__ import annotations
 import re
 import subprocess
 from collections.abc import Mapping
-from typing import Protocol
 from urllib.parse import urlsplit
 
 import trio
@@ -36,13 +35,6 @@ _HEAD_BYTES_MAX = 65_536
 _LIMITED = re.compile(rb"(?im)^retry-after:|^x-ratelimit-remaining: 0\s|rate limit")
 
 
-class Transport(Protocol):
-    """Sends one request."""
-
-    async def request(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
-        """Return the status and the body of the reply; raises a ``MeshError`` if there is none."""
-
-
 async def read_token(path: str) -> str:
     """Read the token from the file ``forge.token_file``.
 
@@ -68,7 +60,7 @@ class Http:
         self._url, self._token_file = url, token_file
 
     async def request(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
-        """Send one request."""
+        """Return the status and the body of the reply; raises a ``MeshError`` if there is none."""
         token = await read_token(self._token_file)
         headers = ["Content-Type: application/json", "Accept-Encoding: identity", f"Authorization: token {token}"]
         reader = ResponseReader(REPLY_BYTES_MAX)

@@ -26,6 +26,7 @@ from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Questions
 from node.jobs.delivery.remote import RemoteGit
 from node.jobs.service.jobs import COPIED, Jobs
+from node.jobs.service.journal_rows import fields_of
 from node.jobs.service.runner import JobRun
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED
@@ -262,12 +263,4 @@ class Watcher:
         waits = f"{job.state}: {reason}" if reason else ""  # A report may begin after an earlier row.
         if waits != self._waits:
             self._waits = waits
-            what = job.text.partition("\n")[0]
-            self._jobs.ports.journal.record(
-                "job.stuck",
-                job=job.id,
-                project=job.project or None,
-                what=what,
-                cost_usd=job.cost_usd,
-                reason=reason or None,
-            )
+            self._jobs.ports.journal.record("job.stuck", **fields_of(job), reason=reason or None)

@@ -169,11 +169,6 @@ class History:
 
         return estimate(steps, samples_of, parallel) if steps else None
 
-    def left_s(self, origin: Origin, steps: Sequence[Remaining], parallel: int) -> int | None:
-        """Return the median of :meth:`estimate`."""
-        found = self.estimate(origin, steps, parallel)
-        return None if found is None else found.median_s
-
     async def stats(self, repository: str | None, by: str, name_of: Callable[[str], str]) -> list[dict[str, object]]:
         """Summarize the rows of a repository, or all; ``name_of`` runs in a thread."""
         rows: list[store.Row] = []

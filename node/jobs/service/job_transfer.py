@@ -206,10 +206,6 @@ class Handover:
             await self._send_pack(channel, base, update.commit, [update.line])
             return cast("replies.Job", await receive_reply(channel, member.name))
 
-    async def forget_branch(self, id_: str, origin: Origin) -> None:
-        """Set aside the refs of a job that was given away and discarded."""
-        await JobBranch(self._context, id_, origin.base).discard()
-
     # The machine that runs the job -----------------------------------------------------------------------------
 
     async def take(self, channel: Channel, sender: Member, args: Json) -> replies.Job:

@@ -32,7 +32,7 @@ from node.jobs.history.history import History
 from node.jobs.plan.profile import Profile
 from node.jobs.profile.profiles import Profiles
 from node.jobs.service.copied_home import read_anchor
-from node.jobs.service.journal_rows import notice_of, rows_of
+from node.jobs.service.journal_rows import fields_of, notice_of, rows_of
 from node.jobs.service.run_action import ActionRunner, history_origin, remaining
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
@@ -96,6 +96,7 @@ class Jobs:
 
     Attributes:
         hold_by: Each gets the id and the tag of a job, and returns a reason why it must start no new step, or nothing.
+        anchor: The mark of this home, which the origin of a job must have.
         followers: Commands that follow each job; without one, its end is sent as a notice.
     """
 
@@ -107,7 +108,7 @@ class Jobs:
         self._action_runner = ActionRunner(
             ports.context, ports.work, ports.history, ports.decisions, nursery, self._notify
         )
-        self._anchor = read_anchor(ports.anchor, ports.context.me)
+        self.anchor = read_anchor(ports.anchor, ports.context.me)
         self._runs: dict[str, JobRun] = {}
         self._held: dict[str, str] = {}
         self._recounted: set[str] = set()
@@ -129,11 +130,6 @@ class Jobs:
             await self.ports.context.brakes.changed().wait()
             with contained("jobs"):
                 self.wake()
-
-    @property
-    def anchor(self) -> str:
-        """The mark of this home, which the origin of a job must have."""
-        return self._anchor
 
     def changed(self) -> trio.Event:
         """Return the event that the next change of any job sets."""
@@ -157,7 +153,7 @@ class Jobs:
     def _load(self, id_: str) -> JobRun:
         if id_ not in self._runs:
             run = JobRun(self.ports.store.get(id_), self.ports.store, self)
-            if not run.is_closed and run.origin.anchor != self._anchor:
+            if not run.is_closed and run.origin.anchor != self.anchor:
                 run.stop = COPIED
             self._add(run)
         return self._runs[id_]
@@ -376,7 +372,7 @@ class Jobs:
     async def create(self, id_: str, brief: Brief, origin: Origin) -> replies.Job:
         """Store a job whose base is in its repository, and run it."""
         ports, top, job = self.ports, Path(origin.base.top), self.new_job(id_, brief, origin.base)
-        origin = msgspec.structs.replace(origin, anchor=self._anchor)
+        origin = msgspec.structs.replace(origin, anchor=self.anchor)
         profile = await (ports.profiles.current if job.is_planned else ports.profiles.for_task_file)(
             top, job.plan.profile
         )
@@ -432,13 +428,7 @@ class Jobs:
     def stopped(self, run: JobRun) -> None:
         """Tell of a job that cannot go on."""
         if run.stop:
-            self.ports.journal.record(
-                "job.stopped",
-                job=run.id,
-                project=run.job.project or None,
-                what=run.job.text.partition("\n")[0],
-                reason=run.stop,
-            )
+            self.ports.journal.record("job.stopped", **fields_of(run.job), reason=run.stop)
             self.ports.announce("job.stopped", f"job {run.id[:12]} is stopped: hivemesh job show {run.id[:12]}")
         self._notify()
 
@@ -540,7 +530,7 @@ class Jobs:
                 self.stopped(run)
         with suppress(OSError, MeshError):
             self.ports.anchor.unlink(missing_ok=True)
-            self._anchor = await trio.to_thread.run_sync(read_anchor, self.ports.anchor, self.ports.context.me)
+            self.anchor = await trio.to_thread.run_sync(read_anchor, self.ports.anchor, self.ports.context.me)
 
     # Showing ---------------------------------------------------------------------------------------------------
 
@@ -583,18 +573,16 @@ class Jobs:
 
     def _json(self, run: JobRun, *, details: bool) -> replies.Job:
         job, ports, me = run.job, self.ports, self.ports.context.directory.me
-        left_s = (
-            None
-            if job.state in ENDED
-            else ports.history.left_s(history_origin(job, run.origin), *remaining(job, self.now()))
-        )
+        estimate = None
+        if job.state not in ENDED:
+            estimate = ports.history.estimate(history_origin(job, run.origin), *remaining(job, self.now()))
         lessons = ports.history.lessons_of(job.id) if details else {}
         row = view.job_json(
             job,
             node=base32(me.node),
             name=me.name,
             inbox=list(run.items.values()),
-            left_s=left_s,
+            left_s=estimate.median_s if estimate else None,
             lessons=lessons,
             stack=run.origin.stack,
             details=details,
@@ -662,8 +650,8 @@ class Jobs:
                 raise Refused(
                     f"job {id_[:12]} is not approved on this machine yet", reason="state", hint="see hivemesh inbox"
                 )
-            if run.origin.anchor != self._anchor:
-                await run.set_origin(msgspec.structs.replace(run.origin, anchor=self._anchor))
+            if run.origin.anchor != self.anchor:
+                await run.set_origin(msgspec.structs.replace(run.origin, anchor=self.anchor))
             if run.stop:
                 run.stop = ""
                 run.wake()

@@ -11,10 +11,16 @@ from node.jobs.state.job import Job
 _NOTICED = {"job.ready": "is ready", "job.failed": "has failed", "job.blocked": "waits for you"}
 
 
+def fields_of(job: Job) -> dict[str, object]:
+    """Return the fields of a row about a whole job."""
+    what = job.text.partition("\n")[0]
+    return {"job": job.id, "project": job.project or None, "what": what, "cost_usd": job.cost_usd}
+
+
 def rows_of(before: Job | None, job: Job, event: Event | None) -> Iterator[tuple[str, dict[str, object]]]:
     """Yield the name and the fields of each row."""
     fields: dict[str, object] = {"job": job.id, "project": job.project or None}
-    whole = fields | {"what": job.text.partition("\n")[0], "cost_usd": job.cost_usd}
+    whole = fields_of(job)
     if before is None:
         yield "job.started", whole
     if isinstance(event, Order):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import reduce
@@ -34,6 +34,7 @@ _Value = TypeVar("_Value")
 _JOBS, _ACTIONS = msgspec.json.Decoder(Job), msgspec.json.Decoder(Action)
 _DELTAS = msgspec.json.Decoder(Delta)
 _STEP_LISTS = [one.name for one in fields(Step) if one.default_factory is not msgspec.NODEFAULT]
+_ORIGINS = "SELECT id, origin FROM job"
 _IS_DELTA = "id GLOB 'delta *'"
 """Deltas share the outbox's table. A new table would keep older versions from opening the database; this way they only
 leave a job with deltas alone, as one that they cannot read.
@@ -130,22 +131,23 @@ def _decoded(decoder: msgspec.json.Decoder[_Value], data: bytes) -> _Value:
         raise UnreadableJob(f"its stored state is damaged ({str(error)[:100]})") from None
 
 
+def _origins(rows: Iterable[tuple[Any, ...]]) -> dict[str, Origin]:
+    """Decode rows of id and origin, without the damaged ones."""
+    found = {}
+    for id_, origin in rows:
+        with suppress(UnreadableJob):
+            found[id_] = _decoded(msgspec.json.Decoder(Origin), origin)
+    return found
+
+
 def job_origins(connection: Connection) -> dict[str, str]:
     """Read the work trees of the jobs that are not damaged, by the jobs' ids."""
-    found, decoder = {}, msgspec.json.Decoder(Origin)
-    for id_, origin in connection.execute("SELECT id, origin FROM job"):
-        with suppress(UnreadableJob):
-            found[id_] = _decoded(decoder, origin).base.top
-    return found
+    return {id_: origin.base.top for id_, origin in _origins(connection.execute(_ORIGINS)).items()}
 
 
 def given_jobs(connection: Connection) -> dict[str, Origin]:
     """Read the jobs that were given to other machines, by their ids."""
-    jobs = {}
-    for id_, encoded in connection.execute("SELECT id, origin FROM job"):
-        with suppress(UnreadableJob):
-            jobs[id_] = _decoded(msgspec.json.Decoder(Origin), encoded)
-    return {id_: origin for id_, origin in jobs.items() if origin.given_to}
+    return {id_: origin for id_, origin in _origins(connection.execute(_ORIGINS)).items() if origin.given_to}
 
 
 def _put_row(connection: Connection, change: Change) -> None:
@@ -261,16 +263,7 @@ class JobStore:
 
     def origin(self, id_: str) -> Origin | None:
         """Read a job's origin, also if it was given up; None if that is damaged."""
-        try:
-            return next(
-                (
-                    _decoded(msgspec.json.Decoder(Origin), data)
-                    for (data,) in self._rows("SELECT origin FROM job WHERE id = ?", id_)
-                ),
-                None,
-            )
-        except UnreadableJob:
-            return None
+        return _origins(self._rows(f"{_ORIGINS} WHERE id = ?", id_)).get(id_)
 
     def find(self, prefix: str) -> list[str]:
         """List some ids with a prefix."""

@@ -11,6 +11,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.table import time_ago
+from node.jobs.plan.profile_keys import value_text
 
 TAIL_LINES = 12
 """Lines of a failed command's output that are printed, the last; ``--json`` has more."""
@@ -63,15 +64,6 @@ def status_text(found: _Found) -> str:
     if found["verified_at"] and found["state"] != "detecting":
         facts.append(f"verified {time_ago(found['verified_at'])} ago")
     return shown(f"{', '.join([found['state'], *facts])}: {found['why']}")
-
-
-def value_text(value: object) -> str:
-    """Format a key's value as it is typed."""
-    if isinstance(value, dict):
-        from shlex import quote
-
-        return " ".join(f"{name}={quote(one)}" for name, one in value.items())
-    return ", ".join(value) if isinstance(value, list) else str(value)
 
 
 def proof_text(checked: _Found | None) -> str:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from node.cli.client import NodeError
-from node.cli.commands.job.profile import proof_text, status_text, value_text
+from node.cli.commands.job.profile import proof_text, status_text
 from node.cli.commands.lesson.list_add_remove import needs_review
 from node.cli.folder import current_folder
 from node.cli.tui.client import NodeClient
@@ -17,6 +17,7 @@ from node.cli.tui.keys import Command
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
+from node.jobs.plan.profile_keys import value_text
 
 READ_S = 2.0
 """Time between two readings of the profile."""

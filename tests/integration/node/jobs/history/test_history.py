@@ -417,7 +417,7 @@ async def test_a_test_that_is_flaky_three_times_in_14_days_is_proposed_for_quara
 
 
 async def test_rows_count_once_and_give_an_estimate_from_the_fifth_on(shop: Shop) -> None:
-    left = partial(shop.history.left_s, shop.origin("new"), [Remaining("a", "S"), Remaining("b", "S", ["a"])], 4)
+    left = partial(shop.history.estimate, shop.origin("new"), [Remaining("a", "S"), Remaining("b", "S", ["a"])], 4)
     await shop.record("j0", "blocked")
     await shop.record("j0", "flaky", tests=("test_a",), kind="")
     for number in range(5):
@@ -426,7 +426,7 @@ async def test_rows_count_once_and_give_an_estimate_from_the_fifth_on(shop: Shop
             await shop.record(
                 f"j{number}", took_s=10 * (number + 1), tokens=100, attempts=1 + (number == 0), node=f"n{number % 2}"
             )
-    assert left() == 60
+    assert left().median_s == 60
     await shop.record("j5", "failed", choice=Choice("codex", "big"), node="n1")
     (row,) = await shop.history.stats("repo", "agent", str)
     assert row | {"by": None} == {
