@@ -44,7 +44,6 @@ _JOB_WORDS = (
     "ordered",
     "blocked",
     "stopped",
-    "stuck",
 )
 EVENTS = (
     *("session.started", "session.status", "session.ended", "session.context"),
