@@ -54,13 +54,18 @@ def read_entries(index: Path, *, id_bytes: int) -> list[bytes]:
 
 def update_times(index: Path, states: Mapping[bytes, os.stat_result], *, id_bytes: int) -> None:
     """Give some entries the times that their files have now. Git would first read each, and overlook small steps."""
-    entries = read_entries(index, id_bytes=id_bytes)
-    for number, entry in enumerate(entries):
-        if state := states.get(path_of(entry, id_bytes=id_bytes)):
+    data, start, at = bytearray(index.read_bytes()[:-id_bytes]), _STAT.size + id_bytes, 0
+    for path, state in sorted(states.items()):
+        # A search is much faster than decoding all entries. The inode tells an entry from other bytes like its name.
+        name, inode = min(len(path), 0xFFF).to_bytes(2) + path + b"\0", state.st_ino & _FIELD_MAX
+        at = data.find(name, max(at, _HEADER.size + start))
+        while at >= 0 and _STAT.unpack_from(data, at - start)[2] != inode:
+            at = data.find(name, at + 1)
+        if at >= 0:
             times = (*divmod(state.st_ctime_ns, 1_000_000_000), *divmod(state.st_mtime_ns, 1_000_000_000))
-            entries[number] = struct.pack(">IIII", *(field & _FIELD_MAX for field in times)) + entry[16:]
+            struct.pack_into(">IIII", data, at - start, *(field & _FIELD_MAX for field in times))
     index.unlink()  # Ext4 writes an overwritten file to disk at once.
-    index.write_bytes(changed_index(entries, {}, id_bytes=id_bytes))
+    index.write_bytes(data + hashlib.new("sha256" if id_bytes == 32 else "sha1", data, usedforsecurity=False).digest())
 
 
 def mode_of(entry: bytes) -> int:

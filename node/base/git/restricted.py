@@ -7,7 +7,6 @@ holds for all unchanged files as long as the index stays.
 from __future__ import annotations
 
 import os
-import time
 from pathlib import Path
 
 import trio
@@ -18,19 +17,17 @@ from node.base.git.repository import Repository, remember
 from node.base.system.files import opened_user_folder
 
 SETTLED_NS = 2_000_000_000
-"""Git compares whole seconds, so it can miss a ``chmod`` just after the index was written."""
+"""Git compares whole seconds, so it can miss a write or a ``chmod`` just after the index was written."""
 _USUAL_MODES = (0o644, 0o664, 0o755, 0o775, 0o777)
 
 
 async def list_restricted(git: Git, repository: Repository, tracked: list[bytes], index_ns: int) -> list[bytes]:
-    """List the unchanged files with an unusual mode, and all folders; ``index_ns`` is the ctime of their index."""
+    """List the unchanged files with an unusual mode, and all folders; ``index_ns`` as in a ``Snapshot``."""
     known = git.restricted.get(repository.top)
-    if known is not None and known[0] == index_ns and repository.compares_ctime:
+    if known is not None and known[0] == index_ns:
         return known[1]
-    is_settled = time.time_ns() - index_ns > SETTLED_NS
     paths = await trio.to_thread.run_sync(_search, repository.top, tracked)
-    if is_settled:
-        remember(git.restricted, repository.top, (index_ns, paths))
+    remember(git.restricted, repository.top, (index_ns, paths))
     return paths
 
 

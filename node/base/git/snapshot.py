@@ -35,7 +35,7 @@ from node.base.git.lfs import is_content_of, replace_lfs_pointers
 from node.base.git.parallel import run_both
 from node.base.git.record_state import SnapshotCommit, StagedCheckout, own_boundary, read_branch, record_state
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
-from node.base.git.restricted import list_restricted
+from node.base.git.restricted import SETTLED_NS, list_restricted
 from node.base.git.state_commit import write_commit
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
@@ -53,8 +53,8 @@ SUBMODULES_MAX = 200
 """Number of submodules in one repository; with more the task is refused (`limit`)."""
 SUBMODULE_DEPTH_MAX = 8
 """Number of levels of nested submodules; with more the task is refused (`limit`)."""
-_PATHSPECS_MAX = 100
-"""Folders that one git command gets as arguments; for more, it searches the whole work tree."""
+PATHSPECS_MAX = 100
+"""Paths that one git command gets as arguments; for more, it searches the whole tree."""
 # The copy of the index lives for a moment, so git 2.40 and later need not hash it at each write.
 _STAGE_CONFIG = {"core.ignoreStat": "false", "index.skipHash": "true"}
 _UNREADABLE = re.compile(rb"(?m)^warning: could not open directory '(.+)/': ")
@@ -88,6 +88,8 @@ class Snapshot:
         environments: The untracked virtual environments that were left out.
         ignored: The ignored files, and folders with a final slash; None if a commit was taken.
         declined: The untracked files that were left out on request.
+        indexes_ns: The ctimes of its indexes; the present time for one by which git could miss a write to a file.
+        unsure: The files whose content or time may differ from that in another snapshot with the same indexes.
     """
 
     repository: Repository
@@ -104,6 +106,8 @@ class Snapshot:
     environments: tuple[bytes, ...] = ()
     ignored: list[str] | None = None
     declined: tuple[str, ...] = ()
+    indexes_ns: tuple[int, ...] = ()
+    unsure: Collection[bytes] = ()
 
 
 async def take_snapshot(
@@ -191,6 +195,7 @@ async def take_snapshot(
             if environments:
                 notes.append(f"not sent, since a virtual environment works only here: {_some(environments)}")
             snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
+            snapshot = replace(snapshot, indexes_ns=tuple(stage.index_times()), unsure=stage.list_unsure())
             if not with_layout or commit:
                 return replace(snapshot, paths=stage.list_sent())
             snapshot = replace(
@@ -320,7 +325,7 @@ class _Stage:
         self._in_lfs: list[bytes] = []
         self._unfiltered: list[bytes] = []
         self._listed = IndexListing()
-        self._index_ns = 0
+        self._index_ns = time.time_ns()  # No cache has this key.
         self._is_sparse = False
         self._changed: dict[bytes, bytes] = {}
         self._reread: Collection[bytes] = ()
@@ -349,7 +354,9 @@ class _Stage:
                 written_ns = repository.index.stat().st_mtime_ns
                 shutil.copyfile(repository.index, index)
                 os.utime(index, ns=(written_ns, written_ns))
-                self._index_ns = repository.index.stat().st_ctime_ns
+                changed_ns = repository.index.stat().st_ctime_ns
+                if repository.compares_ctime and self._index_ns - changed_ns > SETTLED_NS:
+                    self._index_ns = changed_ns
             self._others, has_gaps = await run_both(self._list_others, self._stage_changes)
             # An entry that is gone now may have hidden what is in its place, and only now are sparse rules known.
             if has_gaps or self._is_sparse:
@@ -390,7 +397,7 @@ class _Stage:
             return []
         pathspecs = []
         # With paths, git drops the rest of the index, and so the rules that are not checked out.
-        if len(self._untracked_folders) <= _PATHSPECS_MAX and not self._is_sparse:
+        if len(self._untracked_folders) <= PATHSPECS_MAX and not self._is_sparse:
             pathspecs = [f":(literal){os.fsdecode(folder)}" for folder in self._untracked_folders]
         listed = await self._run("ls-files", "-z", "-o", "--exclude-standard", *options, "--", *pathspecs)
         return listed.split(b"\0")[:-1]
@@ -570,6 +577,14 @@ class _Stage:
     def list_sent(self) -> list[bytes]:
         """List the files of this repository and its submodules."""
         return self._all(lambda stage: [*stage._paths, *stage._untracked])
+
+    def list_unsure(self) -> list[bytes]:
+        """List the files of this repository and its submodules that are not taken from an index as they are."""
+        return self._all(lambda s: [*s._changed, *s._listed.marked, *s._under_filter, *s._in_lfs, *s._untracked])
+
+    def index_times(self) -> list[int]:
+        """List the ctimes of the indexes of this repository and its submodules, as ``Snapshot`` has them."""
+        return [self._index_ns, *(at_ns for stage in self._below.values() for at_ns in stage.index_times())]
 
     async def list_maybe_private(self) -> list[bytes]:
         """List the files and folders of this repository and its submodules whose modes need a look."""

@@ -24,8 +24,8 @@ NEWER_BYTES_MAX = 4_096
 WHOLE_FOLDER_REVISION = 8
 """First presence revision of machines that know ``is_whole`` and ``has_times``."""
 TIMES, NO_VERSION = "times", "-"
-"""File at the top of their commit. For each file of the task it has ``TIME VERSION PATH`` and a NUL: the nanoseconds of
-its last write, and the end of git's id. The further files have no version.
+"""Folder at the top of their commit. For each file of the task, one of its files has ``TIME VERSION PATH`` and a NUL:
+the nanoseconds of the last write in 20 digits, and the end of git's id. The further files have no version.
 """
 NAMED_MAX = 3
 """Files that a note names; further ones are only counted."""
@@ -51,7 +51,7 @@ class ExtraFiles:
         newer: Files of the tree that were written after those that may be built from them, each path with a final
             NUL. Only version 0.7.0 sends and needs this.
         is_whole: The path ``.`` stands for those ignored files that the clone's answer for the folder sends.
-        has_times: The commit has the file TIMES.
+        has_times: The commit has the folder TIMES.
     """
 
     paths: Annotated[tuple[Annotated[bytes, Size(1, EXTRA_PATH_BYTES_MAX)], ...], Count(EXTRA_PATHS_MAX)]

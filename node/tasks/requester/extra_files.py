@@ -22,7 +22,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.plain_folder import commit_folder, list_unignored, make_private_repository
 from node.base.git.repository import Repository, find_repository
-from node.base.git.snapshot import Snapshot
+from node.base.git.snapshot import PATHSPECS_MAX, Snapshot
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import list_tree
 from node.base.git.untracked import check_new_untracked
@@ -149,7 +149,7 @@ async def prepare_extra_files(
     Raises:
         Usage, Refused: The files are too large, need a yes, or cannot be read or stored.
     """
-    repository, tree = snapshot.repository, snapshot.commit
+    repository, tree, sent = snapshot.repository, snapshot.commit, folder / "sent"
     is_plain, git = _is_plain_folder(context, repository), context.isolated_git
     all_names = [*names, "."] if of_folder is not None else names
     lasting = tuple(number for number, name in enumerate(all_names) if name in agreed or name not in names)
@@ -158,7 +158,7 @@ async def prepare_extra_files(
     names = beyond_tree(context, repository, names)
     with _explained():
         tops = {name.partition("/")[0] for name in names} - {".."}
-        in_tree = await list_tree(git, folder / "sent", tree, ["."] if of_folder else tops)
+        in_tree = await (_list_sources(context, snapshot, git, sent) if of_folder else list_tree(git, sent, tree, tops))
         listing = Listing(repository.top, in_tree)
         for name in names:
             _check_no_link_in_the_way(listing, name)
@@ -169,13 +169,13 @@ async def prepare_extra_files(
         listing.optional = set(optional)
         notes = list(_notes(extra, listing, withheld))
         if any(map(_may_be_built, listing.files)):
-            sources = in_tree if of_folder else await list_tree(git, folder / "sent", tree, ["."])
+            sources = in_tree if of_folder else await _list_sources(context, snapshot, git, sent)
             if (revision_of(context, worker) or 0) >= WHOLE_FOLDER_REVISION:
-                listing.times = await trio.to_thread.run_sync(listing.list_times, sources)
+                listing.times = await trio.to_thread.run_sync(listing.list_times, sources.values())
                 extra = replace(extra, has_times=True)
             else:
                 built = list(filter(_may_be_built, listing.files))
-                newer = await trio.to_thread.run_sync(listing.list_newer, sources, built)
+                newer = await trio.to_thread.run_sync(listing.list_newer, sources.values(), built)
                 extra = replace(extra, newer=newer[: newer.rfind(b"\0", 0, NEWER_BYTES_MAX) + 1])
                 if extra.newer != newer and any(map(is_named_like_output, built)):
                     notes.append("many files are newer than the sent build, and an older worker will not see all")
@@ -194,6 +194,20 @@ async def prepare_extra_files(
         if moving := sorted(listing.optional.difference(listing.files)):
             notes.append(f"not sent, since a program is writing them: {some_paths(moving)}")
         return extra, list(listing.files), notes
+
+
+async def _list_sources(context: TaskContext, snapshot: Snapshot, git: Git, sent: Path) -> dict[str, str]:
+    """Return the line for TIMES of each file of a tree. While the indexes stay, git tells which ones need a look."""
+    key, unsure = (snapshot.repository.top, snapshot.indexes_ns), set(map(os.fsdecode, snapshot.unsure))
+    were_unsure, lines = context.source_times.get(key, ({"."}, {}))
+    paths = unsure | were_unsure
+    listed = await list_tree(git, sent, snapshot.commit, ["."] if len(paths) > PATHSPECS_MAX else paths)
+    fresh = await trio.to_thread.run_sync(Listing(snapshot.repository.top).read_times, listed)
+    # An edited file keeps its place, so that the other files of TIMES stay the same.
+    lines = {path: line for path, line in (lines | fresh).items() if path in fresh or path not in paths}
+    context.source_times.clear()
+    context.source_times[key] = unsure, lines
+    return lines
 
 
 def _may_be_built(path: str) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,7 +17,10 @@ from node.base.git.command import Git, GitFailed
 from node.base.git.repository import find_repository
 from node.base.git.tree_check import is_git_name
 from node.base.git.untracked import UntrackedFile
-from node.base.messages.extra_files import EXTRA_BYTES_MAX, EXTRA_FILES_MAX, MACHINE_BOUND, NO_VERSION
+from node.base.messages.extra_files import EXTRA_BYTES_MAX, EXTRA_FILES_MAX, MACHINE_BOUND, NO_VERSION, TIMES
+
+_PIECE_LINES = 2_000
+"""Lines of a file in TIMES. After an edit, only one of these files is stored and sent again."""
 
 
 @dataclass(slots=True)
@@ -27,7 +30,7 @@ class Listing:
     Attributes:
         top: That top, without links.
         optional: Files that nobody named. One that changes while it is read is taken out of ``files``.
-        times: Content of the file TIMES, or empty.
+        times: Contents of the files in TIMES, by their paths in the commit with a leading slash.
         in_tree: Files to leave out, because the tree has them.
         files: States of the files, links and empty folders.
         skipped: Dependency folders, repositories' own folders, sockets and devices, which are not sent.
@@ -41,7 +44,7 @@ class Listing:
     untracked: list[UntrackedFile] = field(default_factory=list)
     size_bytes: int = 0
     optional: set[str] = field(default_factory=set)
-    times: bytes = b""
+    times: dict[str, bytes] = field(default_factory=dict)
 
     async def add(self, git: Git, name: str) -> None:
         """Add a file or folder; of another repository, only what git does not ignore. Only a link at ``name`` itself
@@ -56,23 +59,25 @@ class Listing:
         else:
             await trio.to_thread.run_sync(self._walk, name)
 
-    def list_times(self, sources: Mapping[str, str]) -> bytes:
-        """Return the content of the file TIMES; ``sources`` has git's mode and id of the tree's files. It blocks."""
-        lines = [f"{state.st_mtime_ns} {NO_VERSION} {path}\0" for path, state in self.files.items()]
-        lines += [f"{at_ns} {sources[path][-8:]} {path}\0" for at_ns, path in self._times_of(sources)]
-        return os.fsencode("".join(lines))
+    def list_times(self, sources: Iterable[str]) -> dict[str, bytes]:
+        """Return the files in TIMES, given the lines of the tree's files."""
+        lines = [*sources, *(f"{state.st_mtime_ns:020} {NO_VERSION} {path}\0" for path, state in self.files.items())]
+        starts = range(0, len(lines), _PIECE_LINES)
+        return {f"/{TIMES}/{at}": os.fsencode("".join(lines[at : at + _PIECE_LINES])) for at in starts}
 
     def list_newer(self, sources: Iterable[str], built: Iterable[str]) -> bytes:
-        """List the sources that are newer than one of some files, for a worker of version 0.7.0. It blocks."""
+        """List the paths of those lines that are newer than one of some files, for a worker of version 0.7.0."""
         built_ns = min(self.files[path].st_mtime_ns for path in built)
-        newest_first = sorted(self._times_of(sources), reverse=True)
-        return os.fsencode("".join(f"{path}\0" for at_ns, path in newest_first if at_ns > built_ns))
+        newest_first = (line.split(" ", 2) for line in sorted(sources, reverse=True))
+        return os.fsencode("".join(path for at_ns, _, path in newest_first if int(at_ns) > built_ns))
 
-    def _times_of(self, sources: Iterable[str]) -> Iterator[tuple[int, str]]:
-        top = str(self.top)
-        for path in sources:
+    def read_times(self, sources: Mapping[str, str]) -> dict[str, str]:
+        """Return the lines for TIMES of some files of the tree, given git's mode and id of each. It blocks."""
+        top, lines = str(self.top), {}
+        for path, entry in sources.items():
             with suppress(OSError):  # A commit or a sparse checkout has files that are not here.
-                yield os.lstat(f"{top}/{path}").st_mtime_ns, path
+                lines[path] = f"{os.lstat(f'{top}/{path}').st_mtime_ns:020} {entry[-8:]} {path}\0"
+        return lines
 
     async def _add_repository(self, git: Git, name: str) -> None:
         listed = await git.run(["ls-files", "-z", "-t", "-c", "-o", "--exclude-standard"], cwd=self.top / name)

@@ -23,12 +23,10 @@ from node.base.git.bare import make_bare
 from node.base.git.command import Git
 from node.base.git.mirror import Mirror
 from node.base.git.plain_folder import FIXED_DATES
-from node.base.messages.extra_files import EMPTY_MARK, TIMES, stored_path
+from node.base.messages.extra_files import EMPTY_MARK, stored_path
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.state.ignored_files import SETTLED_NS
 
-_OF_TIMES = ""
-"""Stands for the file TIMES among the paths."""
 _READ_BYTES = 1 << 20
 _CONFIG = {"fastimport.unpackLimit": "0", "pack.compression": "1", "core.bigFileThreshold": "16m"}
 
@@ -50,9 +48,9 @@ async def store_files(git: Git, mirror: Mirror, listing: Listing, names: Collect
     record = mirror.folder / f"states-{content_id(ascii(sorted(names)).encode(), size=16).hex()}"
     commit, count, known = await trio.to_thread.run_sync(_load, mirror, record)
     states = {path: _state(path, found) for path, found in listing.files.items()}
+    states |= {path: content_id(piece, size=16).hex() + path for path, piece in listing.times.items()}
     ids = {path: known[state] for path, state in states.items() if state in known}
-    times = content_id(listing.times, size=16).hex()
-    if len(ids) == len(states) == count and times in known:
+    if len(ids) == len(states) == count:
         os.utime(mirror.marks / commit)
         return commit
     with tempfile.TemporaryDirectory(prefix="with-", dir=scratch) as folder:
@@ -62,7 +60,8 @@ async def store_files(git: Git, mirror: Mirror, listing: Listing, names: Collect
         commit = await _commit(git, repo, listing, ids)
         mirror.store_pack(repo, commit)
         known = {states[path]: ids[path] for path, found in listing.files.items() if found.st_ctime_ns < settled_ns}
-        (repo / "states").write_text(json.dumps([commit, len(listing.files), known | {times: ""}]))
+        known |= {states[path]: ids[path] for path in listing.times}
+        (repo / "states").write_text(json.dumps([commit, len(listing.files) + len(listing.times), known]))
         (repo / "states").rename(record)
     return commit
 
@@ -88,15 +87,15 @@ async def _import_files(git: Git, repo: Path, listing: Listing, paths: Sequence[
         with suppress(trio.BrokenResourceError):  # Git's exit code reports the reason.
             await trio.to_thread.run_sync(_feed, process.stdin, listing, paths)
     marks = (line.split() for line in (repo / "marks").read_text().splitlines())
-    marked = [*paths, _OF_TIMES]
-    return {marked[int(mark[1:]) - 1]: object_id for mark, object_id in marks}
+    return {paths[int(mark[1:]) - 1]: object_id for mark, object_id in marks}
 
 
 def _feed(stream: trio.abc.SendStream, listing: Listing, paths: Sequence[str]) -> None:
     waiting = bytearray()
-    if listing.times:
-        waiting += b"blob\nmark :%d\ndata %d\n%s" % (len(paths) + 1, len(listing.times), listing.times)
     for number, path in enumerate(paths, 1):
+        if piece := listing.times.get(path):
+            waiting += b"blob\nmark :%d\ndata %d\n%s" % (number, len(piece), piece)
+            continue
         found, place = listing.files[path], os.fsencode(f"{listing.top}/{path}")
         if len(waiting) >= _READ_BYTES:
             trio.from_thread.run(stream.send_all, bytes(waiting))
@@ -138,9 +137,8 @@ async def _commit(git: Git, repo: Path, listing: Listing, ids: dict[str, str]) -
         env = {"GIT_DIR": str(repo), **FIXED_DATES}
         return (await git.run(list(args), cwd=repo, env=env, feed=os.fsencode(feed))).decode().strip()
 
-    entries = [_entry(path, listing.files[path].st_mode, ids[path]) for path in sorted(listing.files)]
-    if listing.times:
-        entries.insert(0, f"100644 {ids[_OF_TIMES]}\t{TIMES}\0")
+    entries = [f"100644 {ids[path]}\t{path.removeprefix('/')}\0" for path in sorted(listing.times)]
+    entries += [_entry(path, listing.files[path].st_mode, ids[path]) for path in sorted(listing.files)]
     await run("update-index", "-z", "--index-info", feed="".join(entries))
     commit = await run("commit-tree", await run("write-tree"), "-m", "the files of --with")
     # A mirror takes only packs.

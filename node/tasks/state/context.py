@@ -139,6 +139,7 @@ class TaskContext:
         space: Signals to the keeper of the disk budget.
         ignored_hashes: Hashes of ignored files by their states, so that an unchanged file is read once.
         platforms: System and processor of the machines that were asked for them.
+        source_times: Cache of ``_list_sources``: by the last snapshot's indexes, its unsure files and the result.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -178,6 +179,7 @@ class TaskContext:
     space: SpaceSignals = field(default_factory=SpaceSignals)
     ignored_hashes: dict[tuple[int, ...], bytes] = field(default_factory=dict)
     platforms: dict[NodeId, str] = field(default_factory=dict)
+    source_times: dict[object, tuple[set[str], dict[str, str]]] = field(default_factory=dict)
     builds: KnownBuilds = field(default_factory=KnownBuilds)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)

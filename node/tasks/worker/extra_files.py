@@ -85,7 +85,7 @@ async def place_extra_files(context: TaskContext, task: Task, after_ns: int = 0)
         return patterns
     try:
         stored = await list_tree(context.isolated_git, folder / EXTRA / "repo", extra.commit, ["."])
-        times = stored.pop(TIMES, "") if extra.has_times else ""
+        times = [stored.pop(path) for path in list(stored) if extra.has_times and path.startswith(f"{TIMES}/")]
         entries = await _clear_the_way(context, task, _checked_entries(extra, stored))
         lasting = {shown_path(path): entries[path] for path in _lasting(extra, entries)}
         changed = {stored_path(path) for path in await run_sync(drop_outdated, folder / WORKSPACE, lasting)}
@@ -109,13 +109,15 @@ async def place_extra_files(context: TaskContext, task: Task, after_ns: int = 0)
 
 
 async def _plan_times(
-    context: TaskContext, task: Task, entry: str, written: Collection[str], after_ns: int
+    context: TaskContext, task: Task, entries: list[str], written: Collection[str], after_ns: int
 ) -> dict[str, int]:
     folder = context.folder_of(task.key)
     repo = folder / EXTRA / "repo"
+    feed = "".join(f"{entry.split()[-1]}\n" for entry in entries).encode()
     listed = await context.isolated_git.run(
-        ["cat-file", "blob", entry.split()[-1]], git_dir=repo, stdout_bytes_max=LISTED_BYTES_MAX
+        ["cat-file", "--batch="], git_dir=repo, feed=feed, stdout_bytes_max=LISTED_BYTES_MAX
     )
+    listed = listed.replace(b"\0\n\n", b"\0").strip(b"\n")  # Git puts each file between two line ends.
     # Output of an unknown age may lie in the real home, or in the cache of a setup script.
     if not after_ns and (task.spec.access.as_me or task.spec.setup):
         after_ns = time.time_ns()

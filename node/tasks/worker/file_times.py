@@ -35,7 +35,7 @@ def plan_times(workspace: Path, listed: bytes, written: Collection[str], after_n
 
     Args:
         workspace: Remembers the list, if that folder exists.
-        listed: Content of the file TIMES.
+        listed: The lines of all files in TIMES.
         written: The further files that were written anew for this task.
         after_ns: A time after all writes of earlier tasks.
 
@@ -75,18 +75,20 @@ def order_files(
         return path
 
     new = set(lines).difference(last_lines)
-    latest_ns = max(map(time_of, last_lines), default=0)
+    # The times have one width, so only a few lines of a large tree need to be parsed.
+    latest_ns = max([time_of(max(last_lines, default="0 ")), *postponed.values()])
     sources = sorted((line for line in new if f" {NO_VERSION} " not in line[:24]), key=time_of)
     early = [line for line in sources if last_lines and time_of(line) <= latest_ns]
-    present = set(lines) if postponed else ()
-    postponed = {line: at_ns for line, at_ns in postponed.items() if line in present}
+    postponed = {line: postponed[line] for line in postponed.keys() & lines}
     latest_ns = max([latest_ns, *map(time_of, new)])
     postponed |= {line: latest_ns + (1 + number) * _GAPS_NS[1] for number, line in enumerate(early)}
     moved = [*new, *(line for line in (lines if written else ()) if path_of(line) in written)]
     if not moved:
         return {}, postponed
     first_ns = min(map(time_of, moved))
-    return {path_of(line): time_of(line) for line in lines if time_of(line) >= first_ns}, postponed
+    first = f"{first_ns:020}" if first_ns >= 0 else ""
+    later = [line for line in lines if line >= first] + list(postponed)
+    return {path_of(line): time_of(line) for line in later if time_of(line) >= first_ns}, postponed
 
 
 def fit_times(times_ns: Mapping[str, int], after_ns: int, now_ns: int) -> dict[str, int]:

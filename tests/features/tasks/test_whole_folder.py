@@ -7,6 +7,8 @@ import os
 import re
 import shutil
 import sqlite3
+import subprocess
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -14,10 +16,11 @@ from pathlib import Path
 
 import pytest
 
+from node.base.git.restricted import SETTLED_NS
 from node.base.home.paths import find_home
 from node.cli.client import call
 from node.cli.console import Console
-from node.tasks.requester import clone_question
+from node.tasks.requester import clone_question, extra_listing
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
@@ -114,6 +117,22 @@ def test_new_times_leave_the_state_of_git_as_it_is_here(person: Person):
     for text in "23":
         write(top, {"a.c": text})
         assert person.sh(top, "git status --short").out == git(person.laptop, top, "status", "--short")
+
+
+def test_the_order_follows_each_change_while_the_index_stays(person: Person, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(extra_listing, "_PIECE_LINES", 2)
+    top = person.project("order", dict.fromkeys("abc", "1"), "made")
+    write(top, {"made": "1"})
+    for number, name in enumerate(("c", "a", "made", "b"), 1):
+        os.utime(top / name, (number, number))
+    git(person.laptop, top, "status")
+    index_ns = (top / ".git/index").stat().st_ctime_ns
+    until("the index has settled", lambda: time.time_ns() - index_ns > SETTLED_NS)
+    steps = ("true", "true", "touch c", "echo 2 >a", "echo 1 >new", "touch made", "rm b new", "echo 1 >b")
+    for step in steps:
+        at_home = subprocess.run(f"{step}; ls -t", shell=True, cwd=top, capture_output=True, text=True, check=True)
+        assert person.sh(top, "ls -t").out == at_home.stdout, step
+    assert (top / ".git/index").stat().st_ctime_ns == index_ns
 
 
 def test_no_planted_secret_reaches_the_worker(person: Person):
