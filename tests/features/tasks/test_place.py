@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import re
 import shlex
 import shutil
@@ -349,7 +350,9 @@ def test_in_a_large_tree_a_file_that_appears_between_two_runs_is_named(fleet: Fl
     fleet.sh(top, "mkdir src/d.local; touch src/d.local/a src/d.local/b 'src/:p[1]/a.local' gone.local")
     expected = {"src/d.local/", "src/:p[1]/a.local"}
     assert set(fleet.differences(top)) == {*expected, "gone.local"}
-    (survey,) = until("it is put back", lambda: list(fleet.mini.home.glob("**/*.ws/git/survey")))
+    # Path.glob fails if the node deletes a task's folder meanwhile.
+    (found,) = until("it is put back", lambda: glob.glob(f"{fleet.mini.home}/**/*.ws/git/survey", recursive=True))
+    survey = Path(found)
     kept = survey.parents[1] / "tree"
     (kept / "gone.local").rename(kept / "src/:p[2]/deep/new.local")
     write(top, {"src/:p[3]/deep/3": "edited"})
