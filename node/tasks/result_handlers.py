@@ -285,6 +285,12 @@ async def _write_received(
     plan = await trio.to_thread.run_sync(
         partial(plan_artifacts, top, received.files, known, case_sensitive=case_sensitive)
     )
+    if plan.builds and call.flag("typed") and not call.flag("yes"):
+        raise Refused(
+            f"nothing was written, because the task's absolute paths would break your {name_some(plan.builds)}",
+            reason="needs_yes",
+            hint="name single files in it with --artifact; to replace it all the same, add --yes",
+        )
     if plan.later and not call.flag("yes_executes"):
         raise Refused(
             f"nothing was written, because programs run these files later without asking: {name_some(plan.later)}",

@@ -170,7 +170,8 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
             _note_applied(console, applied["changes"])
         if result.get("artifacts"):
             words += [word for one in patterns for word in ("--artifact", one)]
-            applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True}, patterns)
+            is_typed = not console.as_json and console.is_typed()
+            applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True, "typed": is_typed}, patterns)
             _note_applied(console, applied["artifacts"])
     except NodeError:
         console.note(f"the task is done, but this failed: {shown(shlex.join(words))}")

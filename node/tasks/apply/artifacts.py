@@ -24,6 +24,7 @@ from node.tasks.apply.receive_files import Received, receive_files
 from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
 from node.tasks.requester.validate import checked_patterns
 from node.tasks.state.artifact_patterns import from_top, matcher
+from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words, folders_of
 from node.tasks.state.set_aside import keep_only_copies
@@ -47,11 +48,13 @@ class ArtifactPlan:
         seen: State of each in the work tree; None for a new one.
         later: Those that a program runs later without asking.
         foreign: Programs and libraries for another system or processor.
+        builds: Build folders of CMake or Meson that would get the task's configuration.
     """
 
     seen: dict[bytes, FileStamp | None]
     later: tuple[bytes, ...]
     foreign: tuple[bytes, ...]
+    builds: tuple[bytes, ...]
 
 
 async def gather_artifacts(
@@ -147,7 +150,9 @@ def plan_artifacts(
         raise Refused(message, reason="conflict", hint="move it away, then run the command again")
     later = tuple(path for path in seen if runs_later(path, run_later) or _is_imported(path))
     own = read_start(os.path.realpath(sys.executable), _ELF_MACHINE.stop) or b""
-    return ArtifactPlan(seen, later, tuple(path for path in seen if _is_foreign(files[path], own)))
+    folders = {os.path.dirname(path) for path in seen if os.path.basename(path) in (b"CMakeCache.txt", b"build.ninja")}
+    builds = tuple(folder + b"/" for folder in sorted(folders) if is_configured_build(top / os.fsdecode(folder)))
+    return ArtifactPlan(seen, later, tuple(path for path in seen if _is_foreign(files[path], own)), builds)
 
 
 def _is_same(source: Path, local: Path, stamp: FileStamp) -> bool:

@@ -37,6 +37,7 @@ from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.requester.unsent_variables import VARIABLES_MAX, find_unsent_variables
+from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
 from node.tasks.state.ignored_files import is_of_editor
@@ -125,6 +126,7 @@ class RunNotes:
             result["differences"]["older_builds"] = [escaped_exactly(build.path) for build in older]
         if not self.call.flag("in_words"):
             return result
+        _offer_single_files(task, result["left"] or {})
         # The end of a cancelled run of a watch is not printed, so nothing may count as told.
         told = Told() if task.state == "cancelled" else self._told(task)
         has_failed = task.state in ("failed", "timed_out")
@@ -317,6 +319,14 @@ def _without_told(task: replies.Task, told: Told) -> replies.Task:
         if copy["reason"] not in ("returned", "outside") or _has_new_path("copy", copy, told)
     ]
     return news
+
+
+def _offer_single_files(task: Task, left: replies.OutputPaths) -> None:
+    """Keep a typed run from offering a whole build that would break the one here."""
+    if task.origin and task.spec.place.is_typed:
+        for row in left.get("paths", ()):
+            if is_configured_build(Path(os.fsdecode(task.origin), row["path"])):
+                row["pattern"] += "/FILE"
 
 
 def _has_new_path(kind: str, listed: replies.OutputPaths, told: Told) -> bool:

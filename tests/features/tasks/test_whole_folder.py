@@ -288,3 +288,19 @@ def test_the_builds_of_meson_and_cargo_are_kept_and_a_marked_folder_is_named(per
         "build/report.txt",
         "target/release/app",
     ]
+
+
+@pytest.mark.parametrize("mark", ["CMakeCache.txt", "meson-private/build.dat"])
+def test_a_configured_build_at_home_is_replaced_only_by_a_script_or_with_a_yes(person: Person, mark: str):
+    laptop = person.laptop
+    top = person.project(f"bound-{mark[:5]}", {}, "build")
+    write(top, {f"build/{mark}": "home", "build/build.ninja": "home"})
+    make = f"mkdir -p build/meson-private; echo there | tee build/{mark} build/build.ninja build/report.txt"
+    (offer,) = re.findall(r" (apply \w+ --artifact) build/FILE\n", person.sh(top, make).err)
+    assert "would break your build/" in laptop.run(*offer.split(), "build", cwd=top, code=5).err
+    laptop.run(*offer.split(), "build/report.txt", cwd=top)
+    assert "would break your build/" in person.sh(top, make, "--artifact", "build", "--apply", code=125).err
+    assert [(top / "build" / name).read_text() for name in ("build.ninja", "report.txt")] == ["home", "there\n"]
+    person.is_typing = mark == "CMakeCache.txt"
+    laptop.run(*offer.split(), "build", *["--yes"] * person.is_typing, cwd=top)
+    assert (top / "build/build.ninja").read_text() == "there\n"
