@@ -58,7 +58,8 @@ def missing_build(context: TaskContext, task: Task) -> str:
     """Return the build folder that a failed command's output calls missing, and that exists here; else nothing."""
     top = Path(os.fsdecode(task.origin))
     paths = (os.path.relpath(top / os.fsdecode(task.spec.folder) / named, top) for named in _clues(context, task).paths)
-    return next((path for path in paths if not path.startswith("..") and is_configured_build(top / path)), "")
+    folders = (path.partition("/meson-private/")[0] for path in paths)  # Meson names a file of its own there.
+    return next((path for path in folders if not path.startswith("..") and is_configured_build(top / path)), "")
 
 
 async def unsent_hint(context: TaskContext, task: Task, not_in_folder: Mapping[str, str] | None = None) -> str:

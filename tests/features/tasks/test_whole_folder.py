@@ -304,3 +304,13 @@ def test_a_configured_build_at_home_is_replaced_only_by_a_script_or_with_a_yes(p
     person.is_typing = mark == "CMakeCache.txt"
     laptop.run(*offer.split(), "build", *["--yes"] * person.is_typing, cwd=top)
     assert (top / "build/build.ninja").read_text() == "there\n"
+
+
+@pytest.mark.skipif(not shutil.which("meson"), reason="needs meson")
+def test_a_failure_of_meson_names_the_build_folder_and_how_to_make_it_there(person: Person):
+    top = person.project("unconfigured", {"meson.build": "project('a')"}, "")
+    write(top, {"build/.gitignore": "*", "build/meson-private/build.dat": ""})
+    for verb in ("test", "compile"):
+        said = person.sh(top, f"meson {verb} -C build", code=1).err
+        assert re.search("your build/ works only here; to make it: hivemesh .*run mini -- meson setup build$", said)
+        assert "--with" not in said
