@@ -6,7 +6,7 @@ import os
 import re
 
 from node.base.config.sandbox_paths import is_below
-from node.tasks.launcher.bwrap import NETWORK_ON, roots_of
+from node.tasks.launcher.bwrap import NETWORK_ON, proxy_variables, roots_of
 from node.tasks.launcher.gpu import has_gpu
 from node.tasks.launcher.system_links import own_binds
 from node.tasks.state.context import TaskContext
@@ -19,6 +19,7 @@ from node.tasks.worker.setup_script import INSIDE_HOME
 
 _NO_GPU = re.compile(rb"(?i)no (cuda|gpu|nvidia|hip)|(cuda|gpu)s? (is |are )?(not |un)available|nvidia-smi has failed")
 _NO_CONDA_ENVIRONMENT = re.compile(rb"Environment(Location|Name)NotFound|libmamba The given prefix does not exist")
+_PROXY_VARIABLE = re.compile(rf"\b({'|'.join(proxy_variables(0))})\b".encode())
 _IN_EVERY_TASK = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "TERM", "TMPDIR", "PWD")
 
 
@@ -31,7 +32,8 @@ def access_hint(context: TaskContext, task: Task, output: bytes, *, in_setup: bo
     """Name the cause that the end of such a task's output points to, and the flag; empty without one. It blocks."""
     clues, access, machine = find_clues_untrusted(output), task.spec.access, context.directory.me.name
     is_sandboxed = context.sandbox != "none"
-    if clues.ports and is_sandboxed and task.caps.network_of(context.settings.network) == NETWORK_ON:
+    has_proxy = is_sandboxed and task.caps.network_of(context.settings.network) == NETWORK_ON
+    if clues.ports and has_proxy:
         given = () if in_setup else (*access.ports, *access.optional_ports)
         listening = reachable_ports(context).difference(given)
         for port in filter(listening.__contains__, clues.ports):
@@ -47,6 +49,10 @@ def access_hint(context: TaskContext, task: Task, output: bytes, *, in_setup: bo
     if names := [name for name in clues.variables if name not in given_names]:
         for name in filter(context.shell.variables().__contains__, names):
             return f"{name} is set in your shell on {machine}, but not for the task; add --as-me "
+    named = _PROXY_VARIABLE.search(output)
+    if named and has_proxy and not in_setup and named[0].decode() not in task.spec.env:
+        # Only a mention, so it lacks the words "add --as-me", after which a clone is asked to use that for good.
+        return f"the sandbox sets {named[0].decode()} and its like for its own proxy; --as-me runs without them "
     return ""
 
 

@@ -365,3 +365,12 @@ def test_a_failed_install_does_not_stop_a_typed_run(fleet: Fleet, person: Person
     write(top, {"package.json": "{"})
     assert there(fleet, top, "python3 -V") == here(top, "python3 -V")
     assert there(fleet, top, "npm test") == (1, "")
+
+
+def test_a_failure_that_names_a_variable_of_the_sandboxs_proxy_is_explained(fleet: Fleet, person: Person):
+    top = fleet.project("proxy", {})
+    test = """echo 'expects no $HTTP_PROXY'; test -z "$HTTP_PROXY" """
+    assert "--as-me" not in fleet.sh(top, f"{test} || true").err + fleet.sh(top, "false", code=1).err
+    person.asked.clear()
+    assert "sets HTTP_PROXY and its like for its own proxy; --as-me" in fleet.sh(top, test, code=1).err
+    assert not person.asked
