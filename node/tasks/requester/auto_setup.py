@@ -6,7 +6,7 @@ import os
 import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from mesh.base.names import NodeId
 from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
 from node.base.messages.access import ACCESS_REVISION
-from node.base.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, AutoSetup, Install
+from node.base.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, INSTALL_BYTES_MAX, AutoSetup, Install
 from node.base.messages.extra_files import some_paths
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
@@ -133,6 +133,15 @@ def local_python(top: Path, installs: Iterable[Install]) -> str:
             if found := _VENV_VERSION.search(read_plain(top / install.folder / name / "pyvenv.cfg", 8192) or b""):
                 return found[1].decode()
     return ""
+
+
+def with_own_package(top: Path, install: Install) -> Install:
+    """Add the project to an install of only its dependencies, if setuptools has installed it here."""
+    # The command may work without it, so a failure must not cost the dependencies.
+    command = f"{install.command} && (.venv/bin/pip install --no-deps -e . || true)"
+    if install.tool != "pip" or " -e " in install.command or len(command.encode()) > INSTALL_BYTES_MAX:
+        return install
+    return replace(install, command=command) if any((top / install.folder).glob("*.egg-info")) else install
 
 
 async def plan_setup(

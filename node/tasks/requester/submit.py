@@ -51,7 +51,7 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
-from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
+from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup, with_own_package
 from node.tasks.requester.clone_answer import (
     CloneOptions,
     agreed_paths,
@@ -445,8 +445,9 @@ class TaskSubmitter:
             await self._choose_folder(draft, snapshot)
         extra_files, extra_paths, extra_notes = await self._extra_files(request, snapshot, folder, draft.whole)
         auto_setup, setup_notes = await self._agree_on_setup(request, snapshot, folder, extra_paths)
-        if auto_setup is not None and self._is_at_home(request):
-            auto_setup = dataclasses.replace(auto_setup, goes_on=True)
+        if auto_setup is not None and repository is not None and self._is_at_home(request):
+            installs = tuple(with_own_package(repository.top, install) for install in auto_setup.installs)
+            auto_setup = dataclasses.replace(auto_setup, installs=installs, goes_on=True)
         if repository is not None and self._would_offer_auto(request, repository):
             raise Refused("the agent would ask before each command", reason="auto", hint="add --auto")
         if snapshot and request.detach and not self._is_linked(request.node):

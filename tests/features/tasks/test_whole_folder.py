@@ -314,3 +314,17 @@ def test_a_failure_of_meson_names_the_build_folder_and_how_to_make_it_there(pers
         said = person.sh(top, f"meson {verb} -C build", code=1).err
         assert re.search("your build/ works only here; to make it: hivemesh .*run mini -- meson setup build$", said)
         assert "--with" not in said
+
+
+def test_a_typed_run_installs_a_project_without_a_build_system_if_it_is_installed_at_home(person: Person):
+    # The project's own venv.py stands in for Python's, so that nothing is downloaded.
+    venv = "import os; os.makedirs('.venv/bin', exist_ok=True); open('.venv/pyvenv.cfg', 'w')\n"
+    venv += "open('.venv/bin/pip', 'w').write('echo $* >>.venv/calls; test $2 = click')\n"
+    venv += "os.chmod('.venv/bin/pip', 0o755)"
+    files = {"pyproject.toml": '[project]\nname = "a"\ndependencies = ["click"]', "venv.py": venv}
+    top = person.project("editable", files, ".venv *.egg-info")
+    assert person.sh(top, "cat .venv/calls").out == "install click\n"
+    write(top, {"a.egg-info/PKG-INFO": ""})
+    assert person.sh(top, "cat .venv/calls").out.endswith("install click\ninstall --no-deps -e .\n")
+    person.is_typing = False
+    assert person.sh(top, "cat .venv/calls", "--fresh").out == "install click\n"
