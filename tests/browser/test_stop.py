@@ -60,7 +60,7 @@ def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: li
     page.lacks(".banners", "no task starts")
 
 
-def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_offers_to_withdraw(page: Page, machines: list[Node]):
+def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_asks_only_once(page: Page, machines: list[Node]):
     laptop, mini = machines
     page.browser.emulate(390, 844)
     agent = Agent(mini, "/srv/shop", "Sort the imports").write("busy")
@@ -86,11 +86,10 @@ def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_offers_to_with
 
     page.click(".detail button", "Stop")
     page.click(".detail button", "Resume")
-    for asked, answer in (("second thought", "accept"), ("third thought", "dismiss"), ("deliver", "accept")):
-        until(asked, lambda asked=asked: asked in question())
-        page.browser.call(f"/alert/{answer}")
+    until("it shows what waits", lambda: all(text in question() for text in ("deliver", "second", "third")))
+    page.browser.call("/alert/accept")
     expect(agent, paused=False)
-    assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["third thought"]
+    assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["second thought", "third thought"]
     assert b"third thought" in agent.event("Stop").communicate()[0]
     page.lacks(".pending")
 

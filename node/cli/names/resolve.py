@@ -168,7 +168,7 @@ def _matches(console: Console, text: str, *, tasks_first: bool, machines: bool) 
     if rank <= PRINTED or (found and (tasks_first or len(name) >= UNIQUE_CHARS)):
         return found
     others = [one for one in (*_jobs(console, name), *_items(console, name)) if not machine or one.is_on(machine)]
-    return [*found, *others] or _unlisted_sessions(console, text)
+    return [*found, *others] or _unlisted_sessions(console, text) or _titled_sessions(console, text)
 
 
 def _listed_matches(
@@ -250,6 +250,12 @@ def _unlisted_sessions(console: Console, text: str) -> list[Target]:
     """Find an old session of this machine, or one that another person shares."""
     found = _ask(console, replies.SESSION_SHOW, session=text) if text.strip() else None
     return [Target("session", found["session"], row=found.get("state"))] if found and found["session"] else []
+
+
+def _titled_sessions(console: Console, text: str) -> list[Target]:
+    """Find running sessions by their whole title. It comes last, because an agent can choose a title."""
+    running = [one for one in targets_of(_rows(console) or ()) if one.row["status"] != "ended"]
+    return [one for one in running if text and one.row.get("title") == text]
 
 
 def _can_choose(console: Console) -> bool:

@@ -54,12 +54,12 @@ export function shortId(id) {
   return [8, 13, 18].map((length) => id.slice(0, length)).find((start) => !alike.some((other) => other.startsWith(start))) ?? id;
 }
 
-/** A title that several sessions have follows the id, since a narrow row loses its end. */
+/** A title that several sessions have follows the id, since a narrow row loses its end. A running session does not yield to an ended one. */
 export function sessionTitle(/** @type {Session} */ row) {
   if (!rowsByTitle.has(state.sessions)) rowsByTitle.set(state.sessions, Map.groupBy(state.sessions, ownTitle));
   const title = ownTitle(row);
   if (!title) return `${agentName(row) ?? "Session"} ${shortId(sessionId(row))}`;
-  const isShared = rowsByTitle.get(state.sessions).get(title)?.some((other) => sessionId(other) !== sessionId(row) && other.session !== row.cleared_from);
+  const isShared = rowsByTitle.get(state.sessions).get(title)?.some((other) => sessionId(other) !== sessionId(row) && (other.status !== "ended" || row.status === "ended"));
   return isShared ? `${shortId(sessionId(row))} ${title}` : title;
 }
 

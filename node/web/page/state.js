@@ -42,6 +42,10 @@ export const agentName = (/** @type {Session | Task | InboxItem | Step} */ row) 
 export const belongsTo = (/** @type {InboxItem} */ item, /** @type {Session} */ row) =>
   item.node === row.node && ((Boolean(item.session) && item.session === row.session) || (Boolean(item.task) && [row.task, row.terminal].includes(item.task)));
 
+/** The order of a session's items. A call that was put off, or a problem, must not hide a request that holds the session up. */
+export const byUrgency = (/** @type {InboxItem} */ a, /** @type {InboxItem} */ b) => Number(canWait(a)) - Number(canWait(b));
+const canWait = (/** @type {InboxItem} */ item) => item.mode === "pass" || item.kind === "problem";
+
 /** The session that `/clear` has begun in place of another. */
 export const successorOf = (node, id) => id && state.sessions.find((row) => row.node === node && row.cleared_from === id);
 

@@ -68,7 +68,7 @@ def item_notes(row: replies.InboxItem, now: datetime) -> list[str]:
     if advice := row.get("advice"):
         opening = "hive: " if advice["advice"] == "none" else f"advice: {advice['advice']}; "
         reasons = advice["because"] if row["kind"] == "proposal" else advice["because"][:3]
-        lines.append(opening + "; ".join(reason["text"] for reason in reasons))
+        lines.append(opening + "; ".join(dict.fromkeys(reason["text"] for reason in reasons)))
     if row.get("until") and row["mode"] != "there":
         left = age((datetime.fromisoformat(str(row["until"])) - now).total_seconds())
         lines.append("denied for now; allow lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")

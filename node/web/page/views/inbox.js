@@ -160,7 +160,7 @@ function advice(/** @type {InboxItem} */ { form, advice: { advice: word, because
   // A lesson knows an edit only by its file, so an earlier yes says nothing about this change.
   const isAboutFile = form === "diff" && because.every((reason) => reason.lesson);
   if (word === "none" || (isAboutFile && word === "allow")) return null;
-  const reasons = because.slice(0, 3).map((reason) => h("span.hint", reason.text));
+  const reasons = [...new Set(because.slice(0, 3).map((reason) => reason.text))].map((text) => h("span.hint", text));
   return h("div", h("span.dim", isAboutFile ? "For edits of this file, lessons advise " : "Lessons advise "), badge(word), reasons);
 }
 

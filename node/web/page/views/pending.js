@@ -27,17 +27,14 @@ export function pendingMessages(/** @type {Session} */ row, draw) {
   return [value.map(bubble), problem(withdrawing.error)];
 }
 
-/** Offer to withdraw what one session, or each paused one, would get. Returns whether to resume. */
+/** Show what one session, or each paused one, would get. Returns whether to resume. */
 export async function reviewBeforeResume(only) {
   const rows = only ? [only] : state.sessions.filter(isPaused);
   const kept = [];
   for (const row of rows.filter(({ session, stale, task, shared_by }) => session && !stale && !task && !shared_by)) {
     const messages = await waitingFor(row).catch(() => null);
     if (!messages) kept.push(`(${row.name} did not say which messages wait.)`);
-    for (const message of messages ?? []) {
-      if (may("say") && confirm(`Withdraw this waiting message to “${sessionTitle(row)}”?\n\n${message.text}`)) await withdraw(message);
-      else kept.push(message.text);
-    }
+    for (const message of messages ?? []) kept.push(`To “${sessionTitle(row)}”: ${message.text}`);
   }
-  return !kept.length || confirm(`Resume, and deliver what waits?\n\n${kept.join("\n\n")}`);
+  return !kept.length || confirm(`Resume, and deliver what waits? A message can first be withdrawn in its conversation.\n\n${kept.join("\n\n")}`);
 }

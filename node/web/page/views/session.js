@@ -4,7 +4,7 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, clock, compact, dollars, healthOf, link, sessionLink, sessionTitle, statusOf } from "../format.js";
 import { resource } from "../resource.js";
-import { agentName, belongsTo, machineName, may, projectName, redraw, successorOf } from "../state.js";
+import { agentName, belongsTo, byUrgency, machineName, may, projectName, redraw, successorOf } from "../state.js";
 import { action, badge, button, changedLines, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
 import { applyControls, branchButton } from "./apply.js";
 import { conversation } from "./conversation.js";
@@ -71,8 +71,7 @@ function endButton(/** @type {Session} */ row) {
 
 /** The session's first request. One that is over stays for a moment, so that a second tap does not answer the next. */
 function docked(requests, to) {
-  // A call that was put off holds nothing up, so it must not hide a request that does.
-  const waiting = requests.filter((place) => place.overAt === undefined).toSorted((a, b) => Number(a.item.mode === "pass") - Number(b.item.mode === "pass"));
+  const waiting = requests.filter((place) => place.overAt === undefined).toSorted((a, b) => byUrgency(a.item, b.item));
   const first = requests.find((place) => performance.now() - place.overAt < SWAP_MS) ?? waiting[0] ?? requests[0];
   return first && h("div.requests.docked", request(first, "h3", true, to.refused === "" && boxName(to)),
     waiting.length > 1 && h("a.hint", { href: "#/inbox" }, `${waiting.length - 1} more in the inbox`));
@@ -107,7 +106,7 @@ export function sessionDetail(listedRow, id, part, searching) {
     said(),
     heir && h("div.tools", h("span.hint.grow", "This conversation was cleared."), h("a.button.primary", { href: sessionLink(heir) }, "Open the new session")),
     !row.stale && docked(requests, to),
-    !(row.stale && to.refused) && sayBox(to, requests.find((place) => place.overAt === undefined)?.item),
+    !(row.stale && to.refused) && sayBox(to, requests.filter((place) => place.overAt === undefined).map((place) => place.item).toSorted(byUrgency)[0]),
     row.status === "ended" && row.session && !row.task && !row.shared_by && may("start") && continueBox(row),
   ];
   const changes = () => [

@@ -5,7 +5,7 @@ import { briefCall } from "../calls.js";
 import { h } from "../dom.js";
 import { age, dollars, healthOf, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
 import { resource } from "../resource.js";
-import { agentName, away, belongsTo, machineName, may, projectName, redraw, state, successorOf, waitingCount } from "../state.js";
+import { agentName, away, belongsTo, byUrgency, machineName, may, projectName, redraw, state, successorOf, waitingCount } from "../state.js";
 import { BOLD } from "../text.js";
 import { isUnread } from "../unread.js";
 import { badge, button, changedLines, dot, draft, empty, heading, lazy, loading, matching, meta, paged, problem, search, unheard } from "../widgets.js";
@@ -78,7 +78,7 @@ function groups(shown, all, chosen) {
 
 // A Codex that waits behind the gate has ended its turn, and still needs the person.
 function withRequests(/** @type {Session} */ row) {
-  const item = !row.stale && state.inbox.find((waiting) => belongsTo(waiting, row));
+  const item = !row.stale && state.inbox.filter((waiting) => belongsTo(waiting, row)).toSorted(byUrgency)[0];
   return item ? { ...row, item, status: "needs_you" } : row;
 }
 
