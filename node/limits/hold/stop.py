@@ -122,7 +122,7 @@ class Stopped:
         if self.unconfirmed == "too_old":
             return f"{self.label} on {self.machine} is not paused"
         if self.unconfirmed == "no_hooks":
-            return f"{self.label} on {self.machine} is not stopped: no hook reports of it"
+            return f"{self.label} on {self.machine} is not stopped: it has no hooks; the pause holds after a restart"
         if self.ended and self.did == "paused":
             return f"{self.label} on {self.machine} is paused"
         text = f"{self.label} on {self.machine} {_DONE[self.did]}"

@@ -28,7 +28,7 @@ class Openers:
         agents = {one.agent for one in look.terminals if not one.standalone}
         created = {
             found[0]: (one.agent, found[1])
-            for one in (*look.found, *look.hooked)
+            for one in (*look.found, *look.hooked, *look.blank)
             if one.served and one.agent in agents
             if (found := sessions_of(one.agent).creation_of(one.path or one.session))
         }

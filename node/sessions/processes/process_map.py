@@ -92,10 +92,13 @@ class RunningSessions:
             for one in self._listing.candidates({terminal.agent for terminal in look.terminals})
             if one.key in loaded or sessions_of(one.key[0]).by_folder
         ]
+        for at, one in enumerate(candidates):  # A session that was loaded again has been resumed, without any event.
+            if one.key in loaded and loaded[one.key].served and loaded[one.key].life.started_ms > one.prompt_ms:
+                candidates[at] = replace(one, prompt_ms=loaded[one.key].life.started_ms, ended=False)
         candidates = self._with_openers(candidates, look)
         self._assigned = assign(self._assigned, candidates, look.terminals)
-        for key, (pid, _) in self._assigned.items():
-            if pid is not None:
+        for key, (pid, prompt_ms) in self._assigned.items():
+            if pid is not None and not _was_cleared(look, key[0], pid, prompt_ms):
                 process = loaded.pop(key, None) or AgentProcess(*key, pid, terminals[pid].life)
                 found[key] = replace(
                     process, life=replace(process.life, terminal_pid=pid, typing=terminals[pid].life.typing)
@@ -106,3 +109,9 @@ class RunningSessions:
                 if fold(evidence, now_ms).word in ("your_turn", "limited", "ended"):
                     found[key] = replace(process, life=_CLOSED)
         return found
+
+
+def _was_cleared(look: ProcessLook, agent: str, pid: int, since_ms: int) -> bool:
+    """Tell whether a terminal has opened a blank session; for an agent's only terminal the log is not awaited."""
+    openers = [look.openers.get(one.session, 0) for one in look.blank if one.life.started_ms > since_ms]
+    return pid in openers or (None in openers and [one.pid for one in look.terminals if one.agent == agent] == [pid])

@@ -11,6 +11,7 @@ import os
 import re
 import time
 from collections.abc import Container, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -84,6 +85,7 @@ class ProcessLook:
         retries: Time of the latest retry of some sessions of Codex.
         openers: The terminal that opened each session of Codex, if several could have; None while that is not known
             yet, 0 if never.
+        blank: The sessions that a shared server has loaded and that have no transcript yet, as after ``/clear``.
     """
 
     found: list[AgentProcess] = field(default_factory=list)
@@ -91,6 +93,7 @@ class ProcessLook:
     terminals: list[AgentTerminal] = field(default_factory=list)
     retries: Mapping[str, int] = field(default_factory=dict)
     openers: Mapping[str, int | None] = field(default_factory=dict)
+    blank: list[AgentProcess] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -156,7 +159,8 @@ class AgentProcesses:
                 continue
             if (facts := self._table.facts(pid)) is not None and start_time(pid) == start_ticks:
                 role = sessions_of(key[0]).role_of("", self._table.command(pid)[0])
-                life = replace(lives.get(pid) or self._alive(key[0], pid, facts, now), word=None, background=False)
+                life = lives.get(pid) or self._alive(key[0], pid, facts, now)
+                life = replace(life, word=None, background=False, started_ms=facts.started_ms)
                 look.hooked.append(AgentProcess(*key, pid, life, served=role.shared, server=role.server))
         pids = {running.pid for running in (*look.found, *look.hooked)} | {terminal.pid for terminal in look.terminals}
         self._samples = {key: sample for key, sample in self._samples.items() if key[0] in pids}
@@ -313,7 +317,15 @@ class AgentProcesses:
         if not (paths or terminal):
             return
         life = replace(self._alive(agent, pid, facts, now), children_shared=len(paths) > 1)
-        look.found.extend(AgentProcess(agent, "", pid, life, path, served=role.shared) for path in paths)
+        loaded: dict[str, Life] = {}  # A shared server outlasts its sessions, so each starts when it is loaded.
+        for path in files if role.shared else ():
+            if session := part.lock_owner(path):
+                with suppress(OSError):
+                    loaded[session] = replace(life, started_ms=os.stat(path).st_mtime_ns // 1_000_000)
+        for path in paths:
+            own = loaded.pop(next((session for session in loaded if session in path), ""), life)
+            look.found.append(AgentProcess(agent, "", pid, own, path, served=role.shared))
+        look.blank.extend(AgentProcess(agent, session, pid, own, served=True) for session, own in loaded.items())
         if terminal and folder:
             # While it starts or ends, it has no transcript open.
             standalone = bool(paths) or role.standalone

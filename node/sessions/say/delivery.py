@@ -184,6 +184,8 @@ class SayDelivery:
         if state is None or state.body.status == "ended":
             heirs = [one.body.session for one in self.sessions.listed() if one.body.cleared_from == session]
             hint = f"it was cleared; its window now has the session {heirs[0][:13]}" if heirs else ""
+            if not heirs and sessions_of(agent).starts_with_prompt:
+                hint = "if its window is open, as after /clear or /resume, type a prompt there; then see hivemesh fleet"
             raise Refused("this session has ended", reason="ended", hint=hint)
         hook = find_hook(agent)
         if hook is None or not (IDLE in hook.events or hook.can(STOP, "continue")):
@@ -194,9 +196,12 @@ class SayDelivery:
                 reason="no_hooks",
             )
         name = base32(secrets.token_bytes(5))
-        return await self.messages.add(
-            Message(name, agent, session, state.body.project, text, sender, by, self.clock().wall_ms, typed, phone)
-        )
+        now_ms = self.clock().wall_ms
+        message = Message(name, agent, session, state.body.project, text, sender, by, now_ms, typed, phone)
+        if state.body.no_hooks and not self.delivery.can_wake(message.key) and self.way(Entry(message)) != TYPED:
+            hint = "restart it in its window, and send the message again"
+            raise Refused("this session runs without hooks, so no message reaches it", reason="no_hooks", hint=hint)
+        return await self.messages.add(message)
 
     async def wait_outcome(self, entry: Entry) -> None:
         """Wait until a message is delivered, unless that is not about to happen."""

@@ -162,7 +162,7 @@ class GuardCheck:
         missed = self._missed.pop(key, None)
         if key[0] not in self.expected_ms:
             return False
-        mended_ms = max(evidence.hooks.started_ms, min(self._last_ms.get(key, 0), now_ms - UNGUARDED_MS))
+        mended_ms = max(evidence.started_ms, min(self._last_ms.get(key, 0), now_ms - UNGUARDED_MS))
         since_ms = max(self.expected_ms[key[0]], self._forgotten_ms, mended_ms, self.arrived_ms.get(key, 0))
         found = (
             [call for call in self._unheard(key, evidence, now_ms) if call[0] > since_ms]

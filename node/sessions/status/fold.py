@@ -54,6 +54,11 @@ class Evidence:
     hooks: HookState = field(default_factory=HookState)
     subagents: Sequence[StoredSubagent] = ()
 
+    @property
+    def started_ms(self) -> int:
+        """Time of its latest start or resumption; 0 if unknown."""
+        return max(self.hooks.started_ms, self.life.started_ms)
+
 
 def fold(evidence: Evidence, now_ms: int, before: Status | None = None) -> Status:
     """Determine a session's status.

@@ -218,9 +218,9 @@ class Listing:
         self._note_reload(session)
 
     def _note_reload(self, session: _Session) -> None:
-        ended_ms, line_ms = session.hooks.ended_ms, session.stored.seen.last_ms or 0
-        if session.log and ended_ms and line_ms > ended_ms and sessions_of(session.stored.agent).reloads_silently:
-            session.log.reopen(line_ms)
+        ended_ms, sign_ms = session.hooks.ended_ms, max(session.stored.seen.last_ms or 0, session.life.started_ms)
+        if session.log and ended_ms and sign_ms > ended_ms and sessions_of(session.stored.agent).reloads_silently:
+            session.log.reopen(sign_ms)
 
     def recall(self, key: Key, recalled: Recalled) -> None:
         """Restore what was known of a session before the node's start; if its process is not found again,
@@ -356,6 +356,7 @@ class Listing:
                 )
             session.life, session.settled = life, session.settled and life is old
             if session.log and session.alive:
+                self._note_reload(session)
                 session.log.answer(partial(answered_at, life))
 
     def note_gone(self, key: Key, now_ms: int) -> None:

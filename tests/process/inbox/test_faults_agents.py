@@ -410,7 +410,7 @@ def test_a_session_that_was_open_during_the_setup_is_told_to_restart_and_is_not_
         laptop.up().run("init", "--yes")
         [row] = until("it is marked", lambda: [row for row in verb(laptop, "fleet") if row.get("no_hooks") == "setup"])
         stopped = laptop.run("stop", row["session"])
-        assert "is not stopped" in stopped.out + stopped.err
+        assert "is not stopped: it has no hooks; the pause holds after a restart" in stopped.out + stopped.err
         assert "is paused" not in stopped.out + stopped.err
         assert laptop.ask("stop", row["session"])[0]["no_hooks"]
         claude.prompt("DO touch made", "SAY late")

@@ -160,9 +160,11 @@ def compact(desk: Desk) -> None:
 
 
 def rename(desk: Desk) -> None:
-    desk.window.prompt("/rename cart-bug")
+    title = f"cart-bug-{desk.window.agent}"
+    desk.window.prompt(f"/rename {title}")
     desk.type("renamed")
-    desk.row("it has its name", lambda row: row["title"] == "cart-bug")
+    desk.row("it has its name", lambda row: row["title"] == title)
+    assert desk.session[:8] in desk.node.run("show", title).out
 
 
 def _go_on_in_new(desk: Desk, word: str, *, is_listed_at_once: bool = True) -> Row:
@@ -192,6 +194,9 @@ def clear(desk: Desk) -> None:
     old = desk.session
     desk.window.prompt("/clear")
     desk.window.wait_gone("forked")
+    if desk.window.agent == "codex":  # Its server keeps the old session for a minute, and would run a message unseen.
+        desk.window.until("the old one has ended", lambda: desk.row("it is listed")["status"] == "ended", time_s=30)
+        assert "type a prompt" in desk.node.run("say", old, "Hello.", code=5).err
     _go_on_in_new(desk, "cleared", is_listed_at_once=desk.window.agent == "claude")
     desk.row("it names the old one", lambda row: row.get("cleared_from") == old)
     assert list(desk.said()) == ["cleared"]
@@ -202,8 +207,36 @@ def resume(desk: Desk) -> None:
     desk.window.prompt(f"/resume {desk.first}")
     desk.window.wait("renamed")
     desk.session = desk.first
+    if desk.window.agent == "codex":  # It has kept the parent of the fork loaded, so nothing shows the return to it.
+        assert "type a prompt" in desk.node.run("say", desk.first, "Hello.", code=5).err
     desk.type("resumed")
     assert (desk.said()["first"], desk.said()["abandoned"]) == (False, True)
+
+
+def restart(desk: Desk, *words: str) -> None:
+    """Quit, and go on in a new window. No prompt is typed, before which Codex reports nothing."""
+    agent, folder = desk.window.agent, desk.path(desk.idle()["cwd"])
+    desk.window.exit()
+    desk.row("it has ended", lambda row: row["status"] == "ended")
+    latest = ("--continue",) if agent == "claude" else ("resume", "--last")
+    desk.window = desk.agents.terminal(agent, folder, *(words or latest))
+    assert "no_hooks" not in desk.idle()
+
+
+def restart_by_id(desk: Desk) -> None:
+    restart(desk, "resume", desk.session)
+
+
+def clear_beside_another_window(desk: Desk) -> None:
+    """Only Codex's log tells which window has begun the blank session."""
+    old = desk.session
+    other = desk.agents.terminal("codex", desk.path(desk.idle()["cwd"]))
+    desk.check("resumed")
+    desk.window.prompt("/clear")
+    desk.window.until("the old one has ended", lambda: desk.row("it is listed")["status"] == "ended", time_s=30)
+    desk.window.prompt(f"/resume {old}")
+    desk.idle()
+    other.exit()
 
 
 def work_tree(desk: Desk) -> None:
@@ -249,6 +282,9 @@ TABLE = [
     Gesture(fork, "forked"),
     Gesture(clear, "cleared"),
     Gesture(resume, "resumed"),
+    Gesture(restart, "resumed"),
+    Gesture(restart_by_id, "resumed", ("codex",)),
+    Gesture(clear_beside_another_window, "resumed", ("codex",)),
     Gesture(work_tree, "entered"),
     Gesture(side_chat, "entered", ("codex",)),
     Gesture(background, "", ("claude",)),
@@ -279,3 +315,33 @@ def test_after_each_gesture_the_session_is_seen_answered_and_stopped(machine: tu
             print(f"{agent}: {gesture.do.__name__}")
             gesture.do(desk)
             desk.check(gesture.last_word)
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_a_session_that_was_open_during_the_setup_needs_one_restart(tmp_path: Path, agent: str):
+    with open_network(tmp_path) as network, open_offline() as namespace:
+        node = network.node("laptop")
+        with open_agents(node, namespace) as agents:
+            agents.skip_offer_of_auto_mode()
+            options = ("--allowedTools", "Bash") if agent == "claude" else ()
+            desk = Desk(node, agents, agents.terminal(agent, repository(node, agent), *options))
+            desk.window.prompt("DO sleep 1.5", "SAY early")
+            desk.window.wait_said("early")
+            node.up().run("init", "--yes")
+            agents.trust_hooks()
+            node.run("rule", "add", 'deny command="touch denied"')
+            desk.take_new()
+            desk.row("it is marked", lambda row: row.get("no_hooks") == "setup")
+            desk.window.prompt("DO touch made", "SAY late")
+            desk.window.wait_said("late")
+            desk.window.until("the inbox says so", lambda: "needs a restart" in str(verb(node, "inbox")))
+            if agent == "claude":  # Codex takes messages through its server.
+                assert "restart it" in node.run("say", desk.session, "Hello.", code=5).err
+            restart(desk)
+            desk.window.until("the item has gone", lambda: not verb(node, "inbox"))
+            desk.check("late")
+            if agent == "codex":  # Its server is still older than the hooks.
+                desk.window.prompt("/fork")
+                desk.choose("Where should the forked conversation run?")
+                desk.take_new()
+                assert "no_hooks" not in desk.idle()

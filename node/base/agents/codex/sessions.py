@@ -73,6 +73,9 @@ class _Sessions(SessionsPart):
 
         return latest_retries(folders, sessions, now_ms)
 
+    def lock_owner(self, path: str) -> str:
+        return path.partition("/thread-writer-locks/")[2].removesuffix(".lock")
+
     def creation_of(self, name: str) -> tuple[str, int] | None:
         found = _ID.search(name)
         return (found[0], int(found[1] + found[2], 16)) if found else None

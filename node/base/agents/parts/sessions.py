@@ -231,7 +231,7 @@ class SessionsPart:
     starts_with_prompt = False
     """``SessionStart`` is fired only as part of the first turn."""
     reloads_silently = False
-    """A rewind or a resumption fires ``SessionEnd``, and then only a new line shows that the session goes on."""
+    """A rewind or a resumption fires ``SessionEnd``, and then only a new line or lock shows that it goes on."""
     writes_end_after_stop = False
     """The transcript gets the end of a turn only after all hooks of ``Stop`` have let it end."""
     stop_joins_replies = False
@@ -298,6 +298,10 @@ class SessionsPart:
     def retries(self, folders: Sequence[Path], sessions: Collection[str], now_ms: int) -> dict[str, int]:
         """Read when each session last repeated a failed request, if the transcript does not say. May block."""
         return {}
+
+    def lock_owner(self, path: str) -> str:
+        """Return the session whose lock a file is, else empty. The shared server makes it when it loads the session."""
+        return ""
 
     def creation_of(self, name: str) -> tuple[str, int] | None:
         """Return the id and creation time of a session, given its id or its transcript's path, for :meth:`opener`."""

@@ -30,6 +30,7 @@ class Lapse(msgspec.Struct, frozen=True):
     at_ms: int
     project: str = ""
     folder: str = ""
+    needs_restart: bool = False  # It was open during the setup.
 
 
 class AgentRecord(msgspec.Struct, frozen=True):

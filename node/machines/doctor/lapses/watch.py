@@ -95,6 +95,9 @@ class LapseWatch:
         while True:
             self._judge_denials()
             suspects = self._add_unguarded()
+            for agent, record in self._records.items():
+                lapses = tuple(lapse for lapse in record.lapses if not self._was_restarted(agent, lapse))
+                self._records[agent] = replace(record, lapses=lapses)
             # On a full disk the item is shown all the same, and the next look stores it.
             with suppress(OurFault):
                 await self._file.change(lambda _: dict(self._records), if_changed=True)
@@ -122,6 +125,10 @@ class LapseWatch:
 
     def _add(self, agent: str, lapse: Lapse) -> None:
         self._records[agent] = with_lapse(self._record(agent), lapse, self._items.now_ms())
+
+    def _was_restarted(self, agent: str, lapse: Lapse) -> bool:
+        evidence = self._watcher.evidence(agent, lapse.session)
+        return lapse.needs_restart and evidence is not None and evidence.started_ms > lapse.at_ms
 
     def _add_disobeyed(self, denial: HookEvent) -> None:
         projects = (state.body.project for state in self._watcher.listed() if state.body.session == denial.session)
@@ -152,7 +159,8 @@ class LapseWatch:
                 continue
             if missed.is_restored:  # The record has it, or it was dismissed.
                 continue
-            lapse = Lapse("unguarded", body.session, missed.at_ms, body.project, body.cwd or "")
+            was_open = body.no_hooks == "setup"
+            lapse = Lapse("unguarded", body.session, missed.at_ms, body.project, body.cwd or "", was_open)
             if missed.call_id or body.status == "ended":
                 self._add(body.agent, lapse)
             else:
@@ -180,9 +188,8 @@ class LapseWatch:
 
     def _make_item(self, agent: str, lapse: Lapse) -> OpenItem:
         sentences = [_TEXTS[lapse.kind].format(shown_time(lapse.at_ms))]
-        action, bodies = _ACTIONS[lapse.kind], (state.body for state in self._watcher.listed())
-        was_open = any(body.session == lapse.session and body.no_hooks == "setup" for body in bodies)
-        if lapse.kind == "unguarded" and was_open:
+        action = _ACTIONS[lapse.kind]
+        if lapse.needs_restart:
             action = "needs a restart"
             sentences.insert(0, "Restart this session: it was open during the setup, so it has no hooks.")
         elif lapse.kind == "unguarded":

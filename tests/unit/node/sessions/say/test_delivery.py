@@ -55,7 +55,13 @@ class Machine:
     def listed(self) -> list[Any]:
         bodies = (
             SimpleNamespace(
-                agent=agent, session="s", project="shop", status=self.status, turn_status=self.status, cleared_from=""
+                agent=agent,
+                session="s",
+                project="shop",
+                status=self.status,
+                turn_status=self.status,
+                cleared_from="",
+                no_hooks="",
             )
             for agent in ("claude", "codex", "other")
         )
