@@ -22,8 +22,7 @@ from node.jobs.branch.rebase import rebase
 from node.jobs.branch.target import check_tip
 from node.jobs.engine import check_order
 from node.jobs.fleet_jobs import FleetJobs
-from node.jobs.lead.cautions import cautions_of, lines_of
-from node.jobs.result_handlers import agreed_files, load_result
+from node.jobs.result_handlers import JobResult, agreed_files, check_others, load_result
 from node.jobs.service.check_claims import check_delivery
 from node.jobs.service.merge_check import check_merge
 from node.jobs.service.store import Json
@@ -44,7 +43,8 @@ async def accept_job(node: Node, jobs: FleetJobs, call: Call) -> object:
     into, tip = _arguments(call)
     lock = node.get(TASKS).results.lock
     async with lock:
-        job, job_branch = await _load(jobs, call)
+        result = await _load(node, jobs, call)
+        job, job_branch = result.job, result.job_branch
         update = await _find_update(call, job, job_branch, into)
         if update is not None and call.flag("update") and (update.conflicts or has_check(job)):
             check_tip("the branch", update.head, tip)
@@ -52,14 +52,14 @@ async def accept_job(node: Node, jobs: FleetJobs, call: Call) -> object:
         if update is not None:  # A conflict or a claim is not to wait for the check.
             await _rehearse(call, job, job_branch, update)
         if update is None or update.conflicts or call.flag("no_check") or not has_check(job):
-            return await _merge(jobs, call, job, job_branch)
+            return await _merge(jobs, call, result)
     # The check may take long, and other results can be applied meanwhile.
     trouble = await _check(jobs, call, job, job_branch, update)
     async with lock:
-        job, job_branch = await _load(jobs, call)
-        if job.line != update.line:
+        result = await _load(node, jobs, call)
+        if result.job.line != update.line:
             raise Refused("the job has gone on meanwhile; accept it again when it is ready", reason="changed")
-        return await _merge(jobs, call, job, job_branch, None if trouble else update, trouble)
+        return await _merge(jobs, call, result, None if trouble else update, trouble)
 
 
 def _arguments(call: Call) -> tuple[str, str]:
@@ -73,12 +73,14 @@ def _arguments(call: Call) -> tuple[str, str]:
     return into or "", (tip or "").lower()
 
 
-async def _load(jobs: FleetJobs, call: Call) -> tuple[Job, JobBranch]:
-    job, job_branch = await load_result(jobs, call)
+async def _load(node: Node, jobs: FleetJobs, call: Call) -> JobResult:
+    result = await load_result(node, jobs, call)
+    job = result.job
     jobs.check_repository(job.id)
     if job.state != "accepted":
         check_order(job, Order(verb="accept"))
-    return job, job_branch
+    check_others(result, call)  # Before the check of the merge, which would run their code.
+    return result
 
 
 async def _find_update(call: Call, job: Job, job_branch: JobBranch, into: str) -> Update | None:
@@ -127,11 +129,13 @@ async def _check(jobs: FleetJobs, call: Call, job: Job, job_branch: JobBranch, u
 
 
 async def _merge(
-    jobs: FleetJobs, call: Call, job: Job, job_branch: JobBranch, checked: Update | None = None, trouble: str = ""
+    jobs: FleetJobs, call: Call, result: JobResult, checked: Update | None = None, trouble: str = ""
 ) -> Json:
     into, tip = _arguments(call)
-    # Only the work of a job with a goal has passed the profile's check.
-    async with jobs.here.ports.profiles.accepting(Path(job_branch.base.top)) if job.is_planned else nullcontext():
+    job, job_branch = result.job, result.job_branch
+    # Only the own work of a job with a goal has passed the profile's check.
+    is_proved = job.is_planned and not result.others
+    async with jobs.here.ports.profiles.accepting(Path(job_branch.base.top)) if is_proved else nullcontext():
         done = await accept(
             job_branch,
             job.line,
@@ -139,10 +143,10 @@ async def _merge(
             into=into,
             tip=tip,
             yes_executes=call.flag("yes_executes"),
-            agreed=agreed_files(jobs, job),
+            agreed=agreed_files(jobs, result),
             check=partial(check_delivery, job, job_branch, call),
             checked=checked,
-            original=original_line(job),
+            original=original_line(job) if job.line == result.own_line else "",
         )
         if job.state != "accepted":
             with trio.CancelScope(shield=True):
@@ -160,7 +164,7 @@ async def _merge(
         "runs_later": list(map(as_text, done.runs_later)),
         "uncommitted": list(map(as_text, done.uncommitted)),
         "next": list(done.next),
-        "cautions": lines_of(job, cautions_of(job)),
+        **result.json(),
         "merge_checked": checked is not None,
         "left_out": [step.left_out for step in job.steps.values() if step.left_out],
         "untested": _untested(job, done, trouble, is_rebased=bool(checked or job.head)),

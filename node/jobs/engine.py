@@ -147,6 +147,17 @@ def charge(job: Job, ended: Ended) -> list[Action]:
     return []
 
 
+def recount(job: Job, task: str, cost_usd: float, now: float) -> list[Action]:
+    """Count the true cost of a lost task that was seen to end; a second time changes nothing."""
+    turn = Turn(job, now)
+    if (lost := job.lost.get(task)) is not None:
+        budget.recount(job, task, cost_usd)
+        turn.log(lost.step, f"the lost task {task[:12]} has cost ${cost_usd:.2f} of its ${lost.usd:.2f}")
+        escalation.resume_starved(turn)
+        _advance(turn)
+    return turn.actions
+
+
 def wake_at(job: Job) -> float | None:
     """Return the time of the next ``Tick``, if one is needed."""
     if job.state in ENDED:

@@ -104,7 +104,7 @@ class JobHandlers:
         )
         home = self._machine(base32(gateway.node) if gateway else on)
         if await self.pull_requests.is_wanted(call, request, is_given_away=home is not None):
-            return await self.pull_requests.load().start(request)
+            return await self.pull_requests.load().start(request, may_ask=call.flag("asks_remote"))
         return await (self.fleet.here.start(request) if home is None else self.fleet.handover.give(request, home))
 
     async def take_data(self, call: Call) -> None:

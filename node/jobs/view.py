@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -12,6 +12,7 @@ from node.base import replies
 from node.jobs import engine
 from node.jobs.lead import cautions, lead
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Result, Step
+from node.jobs.state.stack import Stack
 from node.jobs.steps import budget, commands, full_check, update
 from node.jobs.steps.turn import brief
 
@@ -51,6 +52,7 @@ def job_json(
     inbox: Sequence[str] = (),
     left_s: int | None = None,
     lessons: Mapping[str, Sequence[str]] | None = None,
+    stack: Stack | None = None,
     details: bool = True,
 ) -> replies.Job:
     """Describe a job.
@@ -62,6 +64,7 @@ def job_json(
         inbox: The ids of its open items.
         left_s: The estimate of the time that it still needs.
         lessons: Ids of the lessons that each step was shown.
+        stack: Its pull requests.
         details: False leaves the log and the steps' checks, findings, reports and actions empty.
     """
     running = {one.step: one for one in job.pending.values() if one.task and not one.is_dropped}
@@ -90,13 +93,15 @@ def job_json(
             for key, step in job.steps.items()
         ],
         "running": _running_json(running.get("")),
-        "cautions": _caution_lines(job) if details else [],
+        "cautions": _caution_lines(job, stack) if details else [],
+        "fix_answers": list(_fix_answers(stack)) if stack and details else [],
         "inbox": list(inbox),
         "handled": [],
         "untrusted": None,
         "left_s": None if job.ended else left_s,
         "budget_usd": job.budget_usd,
         "reserved_usd": round(budget.reserved_usd(job), 4),
+        "lost_usd": job.lost_usd,
         "cost_usd": job.cost_usd,
         "tokens": job.tokens,
         "log": [{"at": rfc3339(int(one.at * 1000)), "step": one.step or None, "text": one.text} for one in job.log]
@@ -107,11 +112,19 @@ def job_json(
     }
 
 
-def _caution_lines(job: Job) -> list[str]:
-    found = cautions.cautions_of(job)
+def _caution_lines(job: Job, stack: Stack | None) -> list[str]:
+    found = cautions.cautions_of(job, stack)
     if not job.ended:  # Its steps and checks are still to come.
         found = [one for one in found if one.kind not in ("unfinished", "unchecked")]
     return cautions.lines_of(job, found)
+
+
+def _fix_answers(stack: Stack) -> Iterator[str]:
+    for layer in stack.layers:
+        for result in layer.results:
+            outcome = "made a fix" if result.commit else "changed nothing"
+            yield f"pull request #{layer.number}: the job {result.job[:12]} {outcome}"
+            yield from (f"  > {line}" for line in result.answer.expandtabs(4).splitlines())
 
 
 def _update_json(job: Job) -> replies.Update | None:

@@ -74,7 +74,7 @@ class ReadyHandlers:
         return [
             job
             for job in found["jobs"]
-            if not (job.get("applied") or (job.get("deliver") == "pr" and job.get("inbox")))
+            if not (job.get("applied") or job.get("stuck") or (job.get("deliver") == "pr" and job.get("inbox")))
         ]
 
 

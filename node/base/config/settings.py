@@ -716,6 +716,7 @@ SETTINGS: tuple[Setting, ...] = (
         0,
         20,
     ),
+    Setting("forge.draft", "switch", False, "Open pull requests as drafts."),
     Setting(
         "phone.interface",
         "line",
@@ -942,6 +943,7 @@ class Settings:
     forge_poll_s: int
     forge_ci_fix_max: int
     forge_review_fix_max: int
+    forge_draft: bool
     phone_interface: str
     phone_port: int
     phone_certificate: str

@@ -44,6 +44,7 @@ _JOB_WORDS = (
     "ordered",
     "blocked",
     "stopped",
+    "stuck",
 )
 EVENTS = (
     *("session.started", "session.status", "session.ended", "session.context"),

@@ -157,6 +157,9 @@ class Job(TypedDict, total=False):
         "If the lead agent has read untrusted text, this has the text's `source` and the time `at`.",
     ]
     deliver: Annotated[str, "`pr` if the job has pull requests, else `local`."]
+    stuck: NotRequired[Annotated[str | None, "A trouble of its pull requests that only you can end, in any `state`."]]
+    open_prs: NotRequired[Annotated[list[str], "The addresses of its open pull requests."]]
+    fix_answers: NotRequired[Annotated[list[str], "Lines that quote the agents that dealt with comments or CI."]]
     round: Annotated[int, "The number of the round. Each `job revise more` begins a new round."]
     created: Annotated[str | None, "When the job was created."]
     ended: Annotated[str | None, "When the job ended."]
@@ -170,6 +173,7 @@ class Job(TypedDict, total=False):
     left_s: Annotated[int | None, "The estimated time until the job finishes."]
     budget_usd: Annotated[float | None, "The job's budget."]
     reserved_usd: Annotated[float, "The part of the budget that is reserved for running tasks."]
+    lost_usd: NotRequired[Annotated[float, "The part of the budget that is held for lost tasks of unknown cost."]]
     cost_usd: Annotated[float | None, "The cost so far."]
     tokens: Annotated[int, "The tokens used so far."]
     log: Annotated[list[dict[str, str | None]], "The last 400 log entries, each with `at`, `step` and `text`."]

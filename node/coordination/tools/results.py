@@ -145,7 +145,7 @@ class Results:
         try:
             found = await self._run("job.apply" if one.kind == "job" else "apply", one, call, yes=True)
         except Refused as refused:
-            if refused.reason not in ("runs_later", "gate", "agent_caller"):
+            if refused.reason not in ("runs_later", "gate", "agent_caller", "others"):
                 raise
             raise Refused(refused.message, reason=refused.reason, hint=hint) from None
         return {"id": one.id, "applied_in": found["top"], **_files(found["files"])}

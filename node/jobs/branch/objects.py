@@ -58,6 +58,12 @@ class Signature(NamedTuple):
     email: str
     at_s: int
 
+    def variables(self) -> dict[str, str]:
+        """Return the environment that gives it to a new commit."""
+        values = {"NAME": self.name, "EMAIL": self.email, "DATE": f"@{self.at_s} +0000"}
+        roles = ("AUTHOR", "COMMITTER")
+        return {f"GIT_{role}_{name}": value for role in roles for name, value in values.items() if value}
+
 
 class Commit(NamedTuple):
     """The parts of a commit that are used again."""
@@ -126,17 +132,13 @@ class Objects:
 
     async def write_commit(self, tree: str, parents: Iterable[str], message: str, signature: Signature) -> str:
         """Write a commit; equal arguments give the same one."""
-        values = {"NAME": signature.name, "EMAIL": signature.email, "DATE": f"@{signature.at_s} +0000"}
-        env = {
-            f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in values.items() if value
-        }
         text = message.replace("\0", "").strip() + "\n"
         return await self._id(
             "commit-tree",
             tree,
             *(word for one in parents for word in ("-p", one)),
             feed=text.encode("utf-8", "replace"),
-            env=env,
+            env=signature.variables(),
         )
 
     async def write_blob(self, content: bytes) -> str:

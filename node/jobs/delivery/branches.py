@@ -12,12 +12,16 @@ from mesh.base.printable import one_line
 from node.base.git.command import GitFailed, last_line
 from node.jobs.branch.base import HEADS, named
 from node.jobs.branch.branch import JobBranch
-from node.jobs.branch.objects import Signature
+from node.jobs.branch.objects import Signature, conflict_paths
 from node.jobs.branch.target import is_ancestor
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.remote import RemoteGit
+from node.jobs.delivery.signing import BECAME, Signer
 from node.jobs.delivery.transports import read_token
 from node.jobs.state.stack import Site
+
+_SEEN, _OWN = "seen/", "own/"
+"""Below the job's refs: the remote's branches, and the commits that the job made beside its own branch."""
 
 
 class Branches:
@@ -27,10 +31,11 @@ class Branches:
         self._job_branch, self._site, self._settings = job_branch, site, settings
         self._top = Path(job_branch.base.top)
         self._git = RemoteGit(job_branch.context.environment)
+        self.signer = Signer(job_branch)
 
-    async def fetch(self, branch: str) -> str:
-        """Fetch a branch, and return its commit; empty if the remote has no such branch."""
-        ref = f"{self._job_branch.refs.prefix}fetched"
+    async def fetch(self, branch: str, source: str = "") -> str:
+        """Fetch a branch, or a ref that stands for it, and return its commit; empty if the remote has none such."""
+        ref = f"{self._job_branch.refs.prefix}{_SEEN}{branch}"
         try:
             await self._run(
                 "fetch",
@@ -41,13 +46,14 @@ class Branches:
                 "--refmap=",
                 "--",
                 self._site.remote,
-                f"+{HEADS}{branch}:{ref}",
+                f"+{source or HEADS + branch}:{ref}",
             )
         except GitFailed as failed:
             if "couldn't find remote ref" in failed.text:
                 return ""
             raise self._refusal(f"fetch {branch} from", failed) from None
-        await self._job_branch.keep(commit := (await self._job_branch.refs.read(ref))[ref])
+        if commit := await self.last_seen(branch):  # A discard may have deleted the job's refs meanwhile.
+            await self._job_branch.keep(commit)
         return commit
 
     async def push(self, commit: str, branch: str) -> None:
@@ -63,6 +69,33 @@ class Branches:
             )
         except GitFailed as failed:
             raise self._refusal(f"push {branch} to", failed) from None
+        await self._job_branch.refs.change([f"update {self._job_branch.refs.prefix}{_SEEN}{branch} {commit}"])
+
+    async def last_seen(self, branch: str) -> str:
+        """Return the commit of a branch at its last fetch or push; empty without one."""
+        return (await self._job_branch.refs.own(_SEEN + branch)).get(_SEEN + branch, "")
+
+    async def mark_own(self, head: str, *known: str) -> None:
+        """Record that the job has made the commits of a head which some others lack."""
+        prefix = self._job_branch.refs.prefix + _OWN
+        async with self._job_branch.open_objects() as objects:
+            commits = (await objects.run("rev-list", head, "--not", *known)).decode().split()
+        await self._job_branch.refs.change(f"update {prefix}{commit} {commit}" for commit in commits)
+
+    async def others(self, head: str, *known: str) -> list[str]:
+        """Describe the commits of a head that some others lack and the job did not make, whatever author they name."""
+        refs = self._job_branch.refs
+        own = {*(await refs.own(_OWN)).values(), *(await refs.own(BECAME)).values()}
+        async with self._job_branch.open_objects() as objects:
+            log = await objects.run("log", "-z", "--format=%H %an: %s", head, "--not", *known)
+        rows = [row.partition(" ") for row in log.decode("utf-8", "replace").split("\0") if row]
+        return [f"{commit[:12]} {one_line(words, 150)}" for commit, _, words in rows if commit not in own]
+
+    async def conflicts(self, ours: str, theirs: str, since: str) -> list[str]:
+        """List the files in which the changes of two commits since a third conflict."""
+        async with self._job_branch.open_objects() as objects:
+            trees = [(await objects.read_commit(one)).tree for one in (since, ours, theirs)]
+            return conflict_paths((await objects.merge(*trees))[1])
 
     async def contains(self, tip: str, commit: str) -> bool:
         """Tell whether a commit is in the history of another."""
@@ -84,7 +117,7 @@ class Branches:
                 return ""
             signature = Signature(base.user_name, base.user_email, max(one.signature.at_s for one in commits))
             commit = await objects.write_commit(tree, [ours, theirs], message, signature)
-        await self._job_branch.keep(commit)
+        await self.mark_own(commit, ours, theirs)
         return commit
 
     async def messages(self, old: str, new: str) -> str:
@@ -138,7 +171,7 @@ class Branches:
             )
 
     async def _run(self, *args: str) -> None:
-        site, config, env = self._site, {}, {}
+        site, config, env, token = self._site, {}, {}, ""
         if (now := await self._git.locate(self._top, site.remote, site.branch, self._settings)) != site:
             hint = f"set it back, or if that is the same repository: hivemesh job pr watch {self._job_branch.job[:12]}"
             raise Refused(
@@ -150,17 +183,25 @@ class Branches:
         if site.kind == "gitea" and (site.address if args[0] == "push" else site.source).startswith(
             ("http://", "https://")
         ):
+            token = await read_token(self._settings.token_file)
             config = {
-                f"http.{site.url}/.extraHeader": f"Authorization: token {await read_token(self._settings.token_file)}",
+                f"http.{site.url}/.extraHeader": f"Authorization: token {token}",
                 f"http.{site.url}/.followRedirects": "false",
             }
             env = {"no_proxy": "*", "NO_PROXY": "*"}
-        await self._git.run(list(args), cwd=self._top, config=config, env=env)
+        try:
+            await self._git.run(list(args), cwd=self._top, config=config, env=env)
+        except GitFailed as failed:
+            raise GitFailed(failed.code, failed.text.replace(token, "[token]") if token else failed.text) from None
 
     def _refusal(self, act: str, failed: GitFailed) -> Refused:
-        why = next((line for line in failed.text.splitlines() if "rejected]" in line), "") or last_line(failed.text)
-        return Refused(
-            f"git cannot {act} {self._site.remote}: {one_line(redact_secrets(why), 200)}",
-            reason="git",
-            hint="it must work without asking for a password",
+        lines = failed.text.splitlines()
+        rejected = next((line for line in lines if "rejected]" in line), "")
+        said = [line.removeprefix("remote:").strip() for line in lines if line.startswith("remote:")]
+        why = "; ".join(
+            filter(None, (*said, rejected.rpartition(" -> ")[2].partition(" ")[2] or last_line(failed.text)))
         )
+        message = f"git cannot {act} {self._site.remote}: {one_line(redact_secrets(why), 600)}"
+        if rejected:
+            return Refused(message, reason="rejected", hint="change that on the forge, or in your git configuration")
+        return Refused(message, reason="git", hint="it must work without asking for a password")

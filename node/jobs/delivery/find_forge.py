@@ -25,6 +25,16 @@ class ForgeSettings(NamedTuple):
     poll_s: int = 60
     ci_fix_max: int = 2
     review_fix_max: int = 3
+    draft: bool = False
+
+
+def split_address(address: str) -> tuple[str, str, str, str]:
+    """Return the scheme, host, port and path of a remote's address; all are empty if it has no host."""
+    if len(address) <= 1024 and (found := _URL.fullmatch(address)):
+        return found[1], found[2].lower(), found[3] or "", found[4]
+    if len(address) <= 1024 and (found := _SCP.fullmatch(address)):
+        return "ssh", found[1].lower(), "", found[2]
+    return "", "", "", ""
 
 
 def parse_remote_untrusted(address: str, settings: ForgeSettings) -> tuple[str, str, str]:
@@ -34,11 +44,7 @@ def parse_remote_untrusted(address: str, settings: ForgeSettings) -> tuple[str, 
     Raises:
         Refused: It names no repository on a forge, or one that the token is not meant for.
     """
-    scheme = host = port = rest = ""
-    if len(address) <= 1024 and (found := _URL.fullmatch(address)):
-        scheme, host, port, rest = found[1], found[2].lower(), found[3] or "", found[4]
-    elif len(address) <= 1024 and (found := _SCP.fullmatch(address)):
-        scheme, host, rest = "ssh", found[1].lower(), found[2]
+    scheme, host, port, rest = split_address(address)
     if (path := _PATH.fullmatch(rest)) is None:
         raise Refused(
             "the remote of this repository is not on a forge",
@@ -48,6 +54,9 @@ def parse_remote_untrusted(address: str, settings: ForgeSettings) -> tuple[str, 
     if host in ("github.com", "ssh.github.com", "www.github.com"):
         return "github", _GITHUB, path[2]
     stated = settings.url.rstrip("/")
+    # A server that has moved to Gitea may have kept its name.
+    if f".{host}".endswith(".gitlab.com") or ("gitlab" in host and split_address(f"{stated}/x")[1] != host):
+        raise Refused(f"{host} is GitLab, which is not supported", reason="no_forge", hint="use --deliver local")
     if stated and not _WEB.fullmatch(stated):
         raise Refused(
             "forge.url must be an address such as https://git.example.org",
@@ -69,7 +78,8 @@ def parse_remote_untrusted(address: str, settings: ForgeSettings) -> tuple[str, 
                 reason="plain_http",
                 hint=f"to allow that: hivemesh config set forge.url {url}",
             )
-        hint = f"if it is your forge: hivemesh config set forge.url {'WEB_ADDRESS' if scheme == 'ssh' else url}"
+        named = "WEB_ADDRESS" if scheme == "ssh" else url
+        hint = f"if it is your GitHub or Gitea (GitLab does not work): hivemesh config set forge.url {named}"
         raise Refused(f"{url} would get your token", reason="unnamed_forge", hint=hint)
     return "github" if url == _GITHUB else settings.kind, url, path[2]
 

@@ -11,10 +11,24 @@ from typing import ClassVar, NamedTuple, TypeVar
 from urllib.parse import quote
 
 import msgspec
+import trio
 
+from hive.redaction.redact import redact_secrets
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
-from node.jobs.delivery.find_forge import ForgeSettings, check_named
-from node.jobs.delivery.replies import Permission, Pull, Remark, Repository, Run, Runs, Statuses, parse_reply_untrusted
+from mesh.base.printable import one_line
+from node.jobs.delivery.ci_log import around_first_error
+from node.jobs.delivery.find_forge import ForgeSettings, check_named, split_address
+from node.jobs.delivery.replies import (
+    Complaint,
+    Permission,
+    Pull,
+    Remark,
+    Repository,
+    Run,
+    Runs,
+    Statuses,
+    parse_reply_untrusted,
+)
 from node.jobs.delivery.transports import Gh, Http
 from node.jobs.state.stack import Site
 
@@ -25,11 +39,13 @@ REVIEWS_MAX = 30
 """Newest reviews of Gitea whose comments on lines are read, since each takes a request."""
 LOGS_MAX = 3
 """Red checks whose words are read."""
-LOG_BYTES_MAX = 16_384
+LOG_CHARS_MAX = 16_384
 CONTEXT = "hivemesh/verifier"
 """Name of the commit status that ``job comment`` sets; it does not count as CI."""
 STOPPED = frozenset({"cancelled", "stale", "action_required"})
 """States of a check that has ended without a verdict, which only a person can change."""
+GITEA_DRAFT = "WIP: "
+"""Start of a title by which Gitea knows a draft."""
 _MOVED = "if it has moved, give the remote its new address: git remote set-url"
 _RED = frozenset({"failure", "error", "timed_out", "startup_failure"})
 _GREEN = frozenset({"success", "neutral", "skipped", "warning"})
@@ -59,16 +75,23 @@ class Comment(NamedTuple):
 
 
 class Denied(Refused):
-    """The forge answered with an error."""
+    """The forge answered with an error; ``said`` has its own words, which only the person gets."""
 
-    def __init__(self, site: Site, status: int) -> None:
+    def __init__(self, site: Site, status: int, reply: bytes = b"") -> None:
         login = "see gh auth status" if site.kind == "github" else "check the token in forge.token_file, and its rights"
         super().__init__(
             f"{site.url} answered with status {status} for {site.repository}",
             reason="forge",
             hint=login if status in (401, 403, 404) else _MOVED * (status < 400),
         )
-        self.status = status
+        self.status, self.said = status, ""
+        with suppress(PeerFault):
+            self.said = one_line(redact_secrets(parse_reply_untrusted(reply, Complaint).message[:2_000]), 400)
+
+
+def red_checks(checks: list[Check]) -> list[Check]:
+    """Return the checks that have failed."""
+    return [one for one in checks if one.state in _RED]
 
 
 def verdict_of(checks: list[Check]) -> str:
@@ -91,8 +114,8 @@ class Forge:
     def __init__(self, site: Site, transport: Gh | Http) -> None:
         self._site, self._transport = site, transport
 
-    async def check(self) -> None:
-        """Check that the person is logged in and may push."""
+    async def check(self) -> list[str]:
+        """Check that the person is logged in and may push; returns the reasons to doubt that they mean this remote."""
         found = await self._get("", Repository)
         # gh follows the redirect, but a pull request would be neither found nor opened.
         if found.full_name.lower() != self._site.repository.lower():
@@ -103,6 +126,14 @@ class Forge:
                 reason="no_push",
                 hint="ask for write access, or use --deliver local",
             )
+        doubts, host = [], split_address(self._site.address)[1]
+        if found.fork:
+            doubts.append(f"{self._site.repository} is a fork, and the pull requests go into it, not into its parent")
+        # A name without a dot, or one such as github.com-work, is an alias of ssh.
+        own = [name for _, name, _, _ in map(split_address, (f"{self._site.url}/x", found.ssh_url)) if name]
+        if "." in host and not any(host.startswith(name) or host.endswith(f".{name}") for name in own):
+            doubts.append(f"the branches go to {host}, but the pull requests to {self._site.url} (forge.url)")
+        return doubts
 
     async def find(self, branch: str) -> Pull | None:
         """Return the newest pull request of a branch of the repository itself; a fork's may have the same name."""
@@ -121,15 +152,16 @@ class Forge:
                 return max(own, key=lambda one: one.number, default=None)
         return None
 
-    async def open(self, branch: str, base: str, title: str, body: str) -> Pull:
+    async def open(self, branch: str, base: str, title: str, body: str, *, is_draft: bool = False) -> Pull:
         """Open the pull request of a branch, unless it has one; one that was merged into another base does
         not count.
         """
         if (found := await self.find(branch)) and (not found.merged_at or found.base.ref == base):
             return found
-        return parse_reply_untrusted(
-            await self._send("POST", "/pulls", {"head": branch, "base": base, "title": title, "body": body}), Pull
-        )
+        fields: dict[str, object] = {"head": branch, "base": base, "title": title, "body": body}
+        if is_draft:
+            fields |= {"title": GITEA_DRAFT + title} if self._site.kind == "gitea" else {"draft": True}
+        return parse_reply_untrusted(await self._send("POST", "/pulls", fields), Pull)
 
     async def pull(self, number: int) -> Pull:
         """Read a pull request."""
@@ -154,14 +186,15 @@ class Forge:
         return [Check(one.context, one.state or one.status, one.description or "") for one in others]
 
     async def failures(self, commit: str, checks: list[Check]) -> list[Check]:
-        """Return the first red checks, with the end of their logs where the forge has them."""
+        """Return the first red checks, with their logs around the first error where the forge has them."""
         found = []
-        for one in [one for one in checks if one.state in _RED][:LOGS_MAX]:
-            log = b""
+        for one in red_checks(checks)[:LOGS_MAX]:
+            log = ""
             with suppress(MeshError):
                 if run := one.run or await self._run_of(commit, one.name):
-                    log = (await self._send("GET", f"/actions/jobs/{run}/logs"))[-LOG_BYTES_MAX:]
-            found.append(one._replace(words=f"{one.words}\n{log.decode('utf-8', 'replace')}".strip()))
+                    whole = (await self._send("GET", f"/actions/jobs/{run}/logs")).decode("utf-8", "replace")
+                    log = await trio.to_thread.run_sync(around_first_error, whole, LOG_CHARS_MAX)
+            found.append(one._replace(words=f"{one.words}\n{log}".strip()))
         return found
 
     async def comments(self, number: int) -> list[Comment]:
@@ -230,7 +263,7 @@ class Forge:
     async def _get(self, path: str, kind: type[_Value]) -> _Value:
         return parse_reply_untrusted(await self._send("GET", path), kind)
 
-    async def _send(self, method: str, path: str, body: Mapping[str, str] | None = None) -> bytes:
+    async def _send(self, method: str, path: str, body: Mapping[str, object] | None = None) -> bytes:
         status, reply = await self._transport.request(
             method, f"repos/{self._site.repository}{path}", None if body is None else msgspec.json.encode(body)
         )
@@ -242,7 +275,7 @@ class Forge:
         if status >= 500:
             raise PeerFault(f"{self._site.url} answered with status {status}")
         if not 200 <= status < 300:
-            raise Denied(self._site, status)
+            raise Denied(self._site, status, reply)
         return reply
 
 
@@ -302,11 +335,6 @@ def open_forge(site: Site, settings: ForgeSettings, environment: Mapping[str, st
         if site.kind == "gitea"
         else GitHub(site, Gh(site.url, environment))
     )
-
-
-def link_of(site: Site, number: int) -> str:
-    """Return the address of a pull request; it is not taken from the forge's reply."""
-    return f"{site.url}/{site.repository}/{'pulls' if site.kind == 'gitea' else 'pull'}/{number}"
 
 
 def _person(remark: Remark) -> str:

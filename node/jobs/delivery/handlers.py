@@ -4,6 +4,7 @@ as pull requests.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from mesh.base.errors import Refused, Usage
@@ -15,7 +16,16 @@ from node.jobs.fleet_jobs import FleetJobs
 from node.jobs.service.start import StartRequest
 
 if TYPE_CHECKING:
+    from node.jobs.delivery.find_forge import ForgeSettings
     from node.jobs.delivery.stacks import Stacks
+
+
+def forge_settings(node: Node) -> ForgeSettings:
+    """Return the present settings ``forge.*``."""
+    from node.jobs.delivery.find_forge import ForgeSettings
+
+    now = node.live.current
+    return ForgeSettings(*(getattr(now, f"forge_{name}") for name in ForgeSettings._fields))
 
 
 class PullRequests:
@@ -36,21 +46,9 @@ class PullRequests:
 
     def load(self) -> Stacks:
         """Return the deliveries."""
-        from node.jobs.delivery.find_forge import ForgeSettings
         from node.jobs.delivery.stacks import Stacks
 
-        def settings() -> ForgeSettings:
-            now = self._node.live.current
-            return ForgeSettings(
-                now.forge_kind,
-                now.forge_url,
-                now.forge_token_file,
-                now.forge_poll_s,
-                now.forge_ci_fix_max,
-                now.forge_review_fix_max,
-            )
-
-        self._stacks = self._stacks or Stacks(self._fleet.here, settings, self._nursery)
+        self._stacks = self._stacks or Stacks(self._fleet.here, partial(forge_settings, self._node), self._nursery)
         return self._stacks
 
     async def resume(self) -> None:

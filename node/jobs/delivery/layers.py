@@ -6,18 +6,20 @@ done.
 
 from __future__ import annotations
 
+import shlex
 from datetime import datetime
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, explained
 from mesh.base.printable import one_line
+from node.base.git.command import GitFailed
 from node.jobs.branch.base import named
 from node.jobs.branch.branch import CUT_OFF
 from node.jobs.delivery import fixes, texts
-from node.jobs.delivery.forge import STOPPED, Check, verdict_of
+from node.jobs.delivery.forge import GITEA_DRAFT, STOPPED, Check, verdict_of
 from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Question
 from node.jobs.delivery.replies import Pull
-from node.jobs.lead.cautions import cautions_of, lines_of
+from node.jobs.lead.cautions import CAUTIONS_MAX, cautions_of, lines_of
 from node.jobs.state.stack import Layer
 
 DIFF_BYTES_MAX = 80_000
@@ -42,16 +44,19 @@ async def advance(look: Look) -> None:
             continue
         base = below.branch if below else look.stack.site.branch
         await _retarget(look, layer, base, pull)
+        if layer.note.startswith(_CONFLICT):  # It is found again if it still holds.
+            layer.note = ""
         if layer.fix is None:
             await _update_branch(look, layer, below, pull)
         if not layer.pushed:
             return
         if not layer.number:
-            layer.number = (
-                await look.forge.open(layer.branch, base, layer.title, texts.body_of(look.run.job, layer, below))
-            ).number
-            layer.state, layer.onto = "open", base
+            body = texts.body_of(look.run.job, layer, below)
+            opened = await look.forge.open(layer.branch, base, layer.title, body, is_draft=look.settings.draft)
+            layer.number, layer.state, layer.onto = opened.number, "open", base
             await look.save()
+        if pull is not None:
+            await _check_mergeable(look, layer, base, pull)
         checks = await look.forge.checks(layer.pushed)
         # A failure that is new may have come to the layer below since that was read.
         is_own, layer.ci = is_sound_below and (below is None or layer.ci == "red"), verdict_of(checks)
@@ -147,6 +152,10 @@ async def _update_branch(look: Look, layer: Layer, below: Layer | None, pull: Pu
     """Take in what others pushed and what changed below, and push the result if it may be."""
     if layer.answers.get(f"push {layer.head}") == "skip" and layer.pushed and layer.head != layer.pushed:
         layer.head, layer.note = layer.pushed, "its last change was not pushed, as you said"
+    if not layer.pushed and (signed := await look.branches.signer.newest(layer.under)) != layer.under:
+        # A merge would bring the unsigned commits of the stage below along.
+        layer.head = await look.branches.signer.rewrite(layer.head, [layer.under], signs=False)
+        layer.under = signed
     is_agreed = layer.head == layer.cleared or layer.answers.get(f"push {layer.head}") == "push"
     if (pull is not None and pull.head.sha != layer.pushed) or (layer.head != layer.pushed and is_agreed):
         await _take_remote(look, layer)
@@ -159,6 +168,8 @@ async def _update_branch(look: Look, layer: Layer, below: Layer | None, pull: Pu
         await look.save()
         if below is not None and layer.under != below.pushed:
             await _update_branch(look, layer, below, pull)
+    if layer.head == layer.pushed and layer.results and (last := layer.results[-1]).commit and not last.is_pushed:
+        last.is_pushed = await look.branches.contains(layer.pushed, await look.branches.signer.newest(last.commit))
 
 
 async def _take_remote(look: Look, layer: Layer) -> None:
@@ -190,6 +201,7 @@ async def _take_remote(look: Look, layer: Layer) -> None:
             "" if merged else "its last change was dropped, since it does not fit what somebody else pushed",
         )
     layer.pushed = remote
+    layer.others = (await look.branches.others(remote, look.run.job.line, layer.under))[:CAUTIONS_MAX]
 
 
 async def _follow(look: Look, layer: Layer, below: Layer | None) -> None:
@@ -208,26 +220,92 @@ async def _follow(look: Look, layer: Layer, below: Layer | None) -> None:
         since = await look.branches.fork_point(layer.head, layer.under)
         merged = await look.branches.merge(layer.head, target, since, f"Merge {name} into {layer.branch}")
         if not merged:
-            layer.note = f"{_CONFLICT} {name}; merge that into {layer.branch} yourself, and push"
+            await _tell_conflict(look, layer, name, await look.branches.conflicts(layer.head, target, since))
             return
         layer.cleared, layer.head = merged if layer.head == layer.pushed else "", merged
-    layer.under, layer.follows, layer.note = target, name, "" if layer.note.startswith(_CONFLICT) else layer.note
+    layer.under, layer.follows = target, name
+
+
+async def _check_mergeable(look: Look, layer: Layer, base: str, pull: Pull) -> None:
+    """Tell of a conflict with the base. The forge's word is checked, since it may be old or mean a draft."""
+    if layer.note.startswith(_CONFLICT):  # Merging the stage below has shown it already.
+        return
+    if pull.mergeable is False and (target := await look.branches.fetch(base)):
+        since = await look.branches.fork_point(layer.pushed, target)
+        if paths := await look.branches.conflicts(layer.pushed, target, since):
+            await _tell_conflict(look, layer, base, paths)
+
+
+async def _tell_conflict(look: Look, layer: Layer, base: str, paths: list[str]) -> None:
+    layer.note = f"{_CONFLICT} {base}; merge that into {layer.branch} yourself, and push"
+    if layer.number:
+        remote, theirs = shlex.quote(look.stack.site.remote), shlex.quote(f"{look.stack.site.remote}/{base}")
+        text = (
+            f"{look.link(layer)}\n\nIn conflict: {named(paths)}\n\nTo resolve it, in {look.job_branch.base.top}:\n"
+            f"  git fetch {remote}\n  git switch {layer.branch}\n  git merge {theirs}\nThen commit and push."
+        )
+        what = f"pull request #{layer.number} conflicts with {base}"
+        await look.questions.ask_stuck(layer, f"conflict {layer.pushed}", what, text)
+
+
+async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
+    """Tell whether a person has agreed to the push of this very commit, and ask if they have not answered. If their git
+    signs commits, a yes gives the layer a signed head.
+    """
+    name, sign_name = f"push {layer.head}", f"sign {layer.head}"
+    signs = layer.signed != layer.head and await look.branches.signer.is_wanted()
+    if signs and layer.answers.get(name) == "push" and layer.answers.get(sign_name) != "push":
+        del layer.answers[name]  # That yes did not cover the person's key.
+    if layer.head == layer.cleared and not signs:
+        return True
+    if name not in layer.answers:
+        layer.unsigned = ""
+        await _ask_push(look, layer, below, name, sign_name if signs else "")
+        return False
+    return layer.answers[name] == "push" and (not signs or await _sign(look, layer))
+
+
+async def _sign(look: Look, layer: Layer) -> bool:
+    name, signer = f"unsigned {layer.head}", look.branches.signer
+    if layer.answers.get(name) == "unsigned":
+        layer.signed, layer.unsigned = layer.head, ""
+        return True
+    if layer.answers.get(name) == "retry":
+        del layer.answers[name]
+        layer.unsigned = ""
+    if not layer.unsigned:  # A try at each look could open a window for the passphrase every minute.
+        published = [layer.under, *(one.pushed for one in look.stack.layers if one.pushed)]
+        try:
+            layer.head = layer.signed = layer.cleared = await signer.rewrite(layer.head, published, signs=True)
+        except Refused as refused:
+            layer.unsigned = explained(refused)
+        except GitFailed as failed:
+            layer.unsigned = (
+                f"{one_line(failed.text, 400)}\n\nIf your key needs its passphrase, do not write that here. "
+                f"Type in a terminal on {look.jobs.ports.context.directory.me.name}:\n"
+                f"  {await signer.with_key(f'hivemesh job pr open {look.run.id[:12]}')}"
+            )
+        else:
+            return True
+    text = f"{layer.unsigned}\n\n`retry` tries again; `unsigned` pushes without signatures; `leave` leaves this to you."
+    what = f"the commits of stage {look.stack.layers.index(layer) + 1} cannot be signed"
+    await look.questions.ask(layer, Question(name, "problem", what, text, ("retry", "unsigned", "leave")))
+    return False
 
 
 def _cautions(look: Look, layer: Layer) -> str:
     job = look.run.job
-    found = cautions_of(job, layer.landings)
+    found = [one for one in cautions_of(job, look.stack, layer.landings) if one.kind != "unpushed"]
+    if layer.results and not layer.results[-1].is_pushed:
+        found += layer.results[-1].cautions
     text = "\n".join(lines_of(job, found))
     if len(text) > CAUTIONS_CHARS_MAX:
         return f"THE CAUTIONS BELOW ARE NOT WHOLE: hivemesh job show {job.id[:12]}\n{text[:CAUTIONS_CHARS_MAX]}"
     return text
 
 
-async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
-    """Tell whether a person has agreed to the push of this very commit, and ask if they have not answered."""
-    name, site, old = f"push {layer.head}", look.stack.site, layer.pushed or layer.under
-    if layer.head == layer.cleared or name in layer.answers:
-        return layer.head == layer.cleared or layer.answers[name] == "push"
+async def _ask_push(look: Look, layer: Layer, below: Layer | None, name: str, sign_name: str) -> None:
+    site, old = look.stack.site, layer.pushed or layer.under
     changes = await look.job_branch.changes(old, layer.head)
     files, binary = (
         [str(one["path"]) for one in changes],
@@ -235,15 +313,18 @@ async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
     )
     await look.branches.check_storable(files)
     diff = await look.job_branch.diff_text(old, layer.head, DIFF_BYTES_MAX)
-    if layer.pushed:
+    if layer.pushed and layer.head == layer.cleared:
+        what, about = f"sign a merge and push it to pull request #{layer.number}", look.link(layer)
+    elif layer.pushed:
         what, about = (
             f"push a fix to pull request #{layer.number}",
             f"{look.link(layer)}\nThe agent that wrote this has read text from outside: CI logs or comments.",
         )
     else:
         what = f"push stage {look.stack.layers.index(layer) + 1} and open its pull request"
+        title = GITEA_DRAFT + layer.title if look.settings.draft and site.kind == "gitea" else layer.title
         about = (
-            f"Into {below.branch if below else site.branch}: {layer.title}\n\n"
+            f"Into {below.branch if below else site.branch}{', as a draft' * look.settings.draft}: {title}\n\n"
             f"{texts.body_of(look.run.job, layer, below)}"
         )
     is_cut = diff.rstrip("\n").rpartition("\n")[2].startswith(CUT_OFF)
@@ -265,10 +346,12 @@ async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
         if rewritten
         else "",
         f"THE COMMIT MESSAGES BELOW ARE NOT WHOLE: git log {span}" if len(messages) > MESSAGES_CHARS_MAX else "",
+        "Your git signs commits, so a yes signs these with your key." if sign_name else "",
         _cautions(look, layer),
         about,
         f"Commits:\n{messages[:MESSAGES_CHARS_MAX]}",
         diff,
     )
-    await look.questions.ask(layer, Question(name, "gate", what, "\n\n".join(filter(None, parts)), ("push", "skip")))
-    return False
+    await look.questions.ask(
+        layer, Question(name, "gate", what, "\n\n".join(filter(None, parts)), ("push", "skip"), sign_name)
+    )

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from node.jobs.branch.branch import JobBranch
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
-from node.jobs.delivery.forge import Forge, link_of
+from node.jobs.delivery.forge import Forge
 from node.jobs.delivery.questions import Questions
 from node.jobs.service.jobs import Jobs
 from node.jobs.service.runner import JobRun
-from node.jobs.state.stack import Layer, Stack
+from node.jobs.state.stack import Layer, Stack, link_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,20 +10,25 @@ from node.base.peers.approvals import job_effect, push_effect
 from node.inbox.sources.questions import NodeQuestions
 from node.inbox.sources.questions import Question as InboxQuestion
 from node.jobs.service.runner import JobRun
-from node.jobs.state.stack import Layer
+from node.jobs.state.stack import Layer, Stack
 
 ANSWERS_MAX = 32
 """Answers that a layer keeps; the oldest go first."""
 
 
 class Question(NamedTuple):
-    """A question; ``name`` changes with all that its answer is about."""
+    """A question; ``name`` changes with all that its answer is about.
+
+    Attributes:
+        signs: A name under which its answer is recorded too, if a yes signs with the person's key.
+    """
 
     name: str
     kind: str
     what: str
     text: str
     options: tuple[str, ...]
+    signs: str = ""
 
 
 class Questions:
@@ -33,28 +38,44 @@ class Questions:
         run: The job.
         decisions: The inbox.
         commit: Stores the layers and starts a look.
+
+    Attributes:
+        waiting: The questions of this look that are open, or that the person will deal with themselves.
     """
 
     def __init__(self, run: JobRun, decisions: NodeQuestions, commit: Callable[[], Awaitable[None]]) -> None:
         self._run, self._decisions, self._commit = run, decisions, commit
-        self._open: dict[str, Layer] = {}
+        self._open: dict[str, Layer | Stack] = {}
         self._asked: set[str] = set()
+        self.waiting: list[Question] = []
 
-    def item_of(self, layer: Layer) -> str | None:
-        """Return the id of an open item about a layer."""
+    def begin(self) -> None:
+        """Begin a look."""
+        self._asked, self.waiting = set(), []
+
+    def item_of(self, layer: Layer | Stack) -> str | None:
+        """Return the id of an open item about a layer, or about the whole stack."""
         return next((self._run.items[key] for key, one in self._open.items() if one is layer), None)
 
-    async def ask(self, layer: Layer, question: Question) -> None:
-        """Open a question about a layer, unless it is open or answered."""
-        key = f"{self._run.id}/{layer.branch}/{question.name}"
+    async def ask_stuck(self, layer: Layer | Stack, name: str, what: str, text: str) -> None:
+        """Tell of a trouble that a person has to end elsewhere; its item closes by itself then."""
+        if layer.answers.get(name) == "retry":
+            del layer.answers[name]
+        text += "\n\nThis item closes when that is mended. `retry` looks again now; `leave` leaves this to you."
+        await self.ask(layer, Question(name, "problem", what, text, ("retry", "leave")))
+
+    async def ask(self, layer: Layer | Stack, question: Question) -> None:
+        """Open a question about a layer or the whole stack, unless it is open or answered."""
+        key = f"{self._run.id}/{layer.branch if isinstance(layer, Layer) else ''}/{question.name}"
+        if layer.answers.get(question.name) in (None, "leave", "wait"):
+            self.waiting.append(question)
 
         async def settle(option: str, _: str) -> str:
             if option not in question.options:
                 raise Usage(f"that item takes {' or '.join(question.options)}")
-            before, layer.answers = (
-                layer.answers,
-                dict([*layer.answers.items(), (question.name, option)][-ANSWERS_MAX:]),
-            )
+            before = layer.answers
+            given = [(name, option) for name in (question.name, question.signs) if name]
+            layer.answers = dict([*before.items(), *given][-ANSWERS_MAX:])
             try:
                 await self._commit()
             except MeshError:
@@ -72,17 +93,17 @@ class Questions:
                 settle,
                 question.options,
                 self._run.job.project,
+                passes_words=bool(question.signs),
                 effect=push_effect if question.kind == "gate" else job_effect,
             )
             self._run.items[key], self._open[key] = await self._decisions.ask_person(decision), layer
             self._asked.add(key)
 
     def withdraw_others(self) -> None:
-        """Withdraw the questions that were not asked since the last call."""
+        """Withdraw the questions that were not asked in this look."""
         for key in self._open.keys() - self._asked:
             self._decisions.withdraw(key)
             self._forget(key)
-        self._asked = set()
 
     def withdraw_all(self) -> None:
         """Withdraw every question."""

@@ -60,17 +60,13 @@ class RemoteGit(Git):
             kept |= {f"GIT_CONFIG_KEY_{place}": name, f"GIT_CONFIG_VALUE_{place}": value}
         return kept | _VARIABLES | {"GIT_CONFIG_COUNT": str(len(settings))}
 
-    async def locate(self, top: Path, remote: str, branch: str, settings: ForgeSettings) -> Site:
-        """Find out where a fetch and a push would go now.
-
-        Raises:
-            Refused: Not to one repository on a known forge, or the repository's configuration has a say in how.
-        """
+    async def refuse_local_settings(self, top: Path, names: re.Pattern[str]) -> None:
+        """Raise Refused if the repository's own configuration has one of some settings."""
         fields = os.fsdecode(
             await self.run(["config", "-z", "--includes", "--show-scope", "--name-only", "--list"], cwd=top)
         ).split("\0")
         for scope, name in zip(fields[0::2], fields[1::2], strict=False):
-            if scope in ("local", "worktree") and _STEERING.fullmatch(name):
+            if scope in ("local", "worktree") and names.fullmatch(name):
                 message = (
                     f"this repository's git configuration sets {one_line(without_login(name), 100)}, "
                     "which pull requests take only from your own"
@@ -80,6 +76,14 @@ class RemoteGit(Git):
                     reason="git_config",
                     hint="remove it there; if it is yours, put it in ~/.gitconfig, for example with includeIf",
                 )
+
+    async def locate(self, top: Path, remote: str, branch: str, settings: ForgeSettings) -> Site:
+        """Find out where a fetch and a push would go now.
+
+        Raises:
+            Refused: Not to one repository on a known forge, or the repository's configuration has a say in how.
+        """
+        await self.refuse_local_settings(top, _STEERING)
         try:
             fetched, pushed = [
                 os.fsdecode(await self.run(["remote", "get-url", *more, "--", remote], cwd=top)).splitlines()

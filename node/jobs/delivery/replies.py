@@ -28,6 +28,8 @@ class Repository(Struct, frozen=True):
     id: int = 0
     full_name: str = ""
     archived: bool = False
+    fork: bool = False
+    ssh_url: str = ""
     permissions: Rights = Rights()
 
 
@@ -41,13 +43,20 @@ class End(Struct, frozen=True):
 
 
 class Pull(Struct, frozen=True):
-    """A pull request."""
+    """A pull request; Gitea calls it not ``mergeable`` also as a draft, and while it checks."""
 
     number: _Id
     state: str
     head: End
     base: End
     merged_at: Annotated[datetime, Meta(tz=True)] | None = None
+    mergeable: bool | None = None
+
+
+class Complaint(Struct, frozen=True):
+    """The body of an error."""
+
+    message: str = ""
 
 
 class User(Struct, frozen=True):

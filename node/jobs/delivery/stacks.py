@@ -23,7 +23,7 @@ from node.jobs.branch.branch import JobBranch
 from node.jobs.delivery import texts
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
-from node.jobs.delivery.forge import Forge, link_of, open_forge
+from node.jobs.delivery.forge import Forge, open_forge
 from node.jobs.delivery.remote import RemoteGit
 from node.jobs.delivery.verdict import status_of
 from node.jobs.delivery.watcher import Watcher
@@ -32,7 +32,7 @@ from node.jobs.service.runner import JobRun
 from node.jobs.service.start import StartRequest
 from node.jobs.service.store import Json
 from node.jobs.state.job import Job
-from node.jobs.state.stack import Layer, Site, Stack
+from node.jobs.state.stack import Layer, Site, Stack, link_of
 
 WATCHED_MAX = 32
 """Jobs whose pull requests are watched; a further one is refused."""
@@ -50,16 +50,22 @@ class Stacks:
         self._watchers: dict[str, Watcher] = {}
         self._steering = trio.Lock()
 
-    async def start(self, request: StartRequest) -> replies.Job:
+    async def start(self, request: StartRequest, *, may_ask: bool = False) -> replies.Job:
         """Start a job from the last commit, once the forge is known to take its pull requests.
 
         Raises:
-            Refused: It does not, or the commit is not on it.
+            Refused: It does not, or the commit is not on it; with ``may_ask``, also if the remote is in doubt.
         """
         repository = await self._jobs.ports.profiles.find(request.cwd)
-        site = await self._checked_site(
+        site, doubts = await self._checked_site(
             repository.top, await current_branch(self._context.own_git, repository.top), repository.head or ""
         )
+        if doubts and may_ask:
+            raise Refused(
+                "; ".join(doubts),
+                reason="remote",
+                hint=f"to name another: hivemesh job profile edit remote NAME; {_LOCAL}",
+            )
         request = with_fields(
             request, ref=repository.head or "", settings=replace(request.settings, is_stacked=True), stack=Stack(site)
         )
@@ -70,7 +76,7 @@ class Stacks:
             f"pull requests go to {site.url}/{site.repository}, each after your yes; "
             "the job starts from your last commit, without uncommitted changes"
         )
-        return row | {"notes": [*row["notes"], note]}
+        return row | {"notes": [*row["notes"], *doubts, note]}
 
     async def resume(self, id_: str) -> None:
         """Watch a job's stack; a job that cannot be read is left out."""
@@ -109,6 +115,8 @@ class Stacks:
                 **site,
                 "watched": bool(watcher and stack.is_watched),
                 "trouble": (watcher and watcher.trouble) or None,
+                "stuck": self._jobs.json(id_, details=False).get("stuck"),
+                "inbox": watcher.questions.item_of(stack) if watcher else None,
                 "prs": rows,
             }
 
@@ -188,7 +196,7 @@ class Stacks:
                 reason="uncommitted",
                 hint=f"hivemesh job accept {short} --into BRANCH",
             )
-        return Stack(await self._checked_site(Path(base.top), base.branch, base.head))
+        return Stack((await self._checked_site(Path(base.top), base.branch, base.head))[0])
 
     def _check_room(self) -> None:
         if len(self._watchers) >= WATCHED_MAX:
@@ -216,10 +224,10 @@ class Stacks:
         remote = (await self._jobs.ports.profiles.for_task_file(top, {})).remote or remote
         return await RemoteGit(self._context.environment).locate(top, remote, into, self._settings())
 
-    async def _checked_site(self, top: Path, branch: str, commit: str) -> Site:
+    async def _checked_site(self, top: Path, branch: str, commit: str) -> tuple[Site, list[str]]:
         self._check_room()
         site = await self._site(top, branch)
-        await self._forge(site).check()
+        doubts = await self._forge(site).check()
         job_branch = JobBranch(self._context, base32(self._context.entropy(16)), Base(str(top), "", ""))
         try:
             branches = Branches(job_branch, site, self._settings())
@@ -232,7 +240,7 @@ class Stacks:
         finally:
             with trio.CancelScope(shield=True):
                 await job_branch.remove()
-        return site
+        return site, doubts
 
 
 async def _set_status(

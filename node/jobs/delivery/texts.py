@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Sequence
 
 from hive.redaction.redact import redact_secrets, strip_hidden
+from node.jobs.delivery.ci_log import around_first_error
 from node.jobs.delivery.forge import Check, Comment
 from node.jobs.lead.cautions import cautions_of, counts_of
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
@@ -94,7 +95,7 @@ def ci_prompt(failures: Sequence[Check]) -> str:
         [redact_secrets(strip_hidden(_COLOUR.sub("", text))) for text in (one.name[:1_000], one.words[-20_000:])]
         for one in failures
     ]
-    logs = [quoted("a red check", f"{name[:200]}\n{words[-5_000:]}", 6_000) for name, words in texts]
+    logs = [quoted("a red check", f"{name[:200]}\n{around_first_error(words, 5_000)}", 6_000) for name, words in texts]
     return "\n\n".join(
         [
             "The CI of a pull request fails on this tree. Find the cause and mend it; do not weaken a test or a check.",
@@ -117,7 +118,7 @@ def review_prompt(comments: Sequence[Comment]) -> str:
     return "\n\n".join(
         [
             "Reviewers have commented on the pull request of this tree. "
-            "Make the changes to the code that they ask for.",
+            "Make the changes to the code that they ask for. Answer their questions in your last words.",
             _AS_DATA,
             *texts,
         ]
@@ -173,15 +174,14 @@ def fix_plan(job: Job, layer: Layer, prompt: str, paths: Sequence[str] = ()) -> 
 
 
 def title_of(job: Job, steps: Sequence[str], place: int) -> str:
-    """Name a stage by its one step, or by its job."""
+    """Say what a stage does: by its one step, by the job's goal or name, or else by all its steps."""
     plans = [job.steps[name].plan for name in steps if not job.steps[name].is_fix]
     has_others = place > 1 or any(one.plan.stage > 1 for one in job.steps.values())
-    title = (
-        plans[0].title
-        if len(plans) == 1 and plans[0].title
-        else one_line(job.text.strip().partition("\n")[0], 100) + f" (stage {place})" * has_others
-    )
-    return redact_secrets(one_line(title, 120))
+    if (purpose := _purpose(job)) and not (len(plans) == 1 and plans[0].title):
+        title = one_line(purpose.partition("\n")[0], 100) + f" (stage {place})" * has_others
+    else:
+        title = "; ".join(map(_change_of, plans or [job.steps[name].plan for name in steps]))
+    return one_line(redact_secrets(title), 120)
 
 
 def body_of(job: Job, layer: Layer, below: Layer | None) -> str:
@@ -189,7 +189,7 @@ def body_of(job: Job, layer: Layer, below: Layer | None) -> str:
     steps = [
         f"- {one_line(job.steps[name].plan.title or name, 200)}" for name in layer.steps[:100] if name in job.steps
     ]
-    purpose = redact_secrets(job.text)
+    purpose = redact_secrets(_purpose(job))
     parts = (
         purpose if len(purpose) <= 2_000 else f"{purpose[:2_000]}…",
         "\n".join(steps),
@@ -197,6 +197,16 @@ def body_of(job: Job, layer: Layer, below: Layer | None) -> str:
         f"Stacked on #{below.number}; merge that first." if below else "",
     )
     return redact_secrets("\n\n".join(filter(None, parts)))
+
+
+def _purpose(job: Job) -> str:
+    """Return a job's goal or name; the text of a task file without a name is only that of its file."""
+    return (job.text if job.is_planned else job.plan.name).strip()
+
+
+def _change_of(plan: StepPlan) -> str:
+    text = plan.title or plan.prompt.strip() or f"Run {plan.run.strip()}"
+    return redact_secrets(text.partition("\n")[0])
 
 
 def _cautions(job: Job, landings: int | None = None) -> str:

@@ -1,5 +1,5 @@
-"""The two ways to a forge's REST interface: HTTP with a token for Gitea, and ``gh api`` for GitHub. No error repeats
-the server's words.
+"""The two ways to a forge's REST interface: HTTP with a token for Gitea, and ``gh api`` for GitHub. The token is taken
+out of replies.
 """
 
 from __future__ import annotations
@@ -60,12 +60,9 @@ class Http:
         self._url, self._token_file = url, token_file
 
     async def request(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
-        """Send one request."""
-        headers = [
-            "Content-Type: application/json",
-            "Accept-Encoding: identity",
-            f"Authorization: token {await read_token(self._token_file)}",
-        ]
+        """Return the status and the body of the reply; raises a ``MeshError`` if there is none."""
+        token = await read_token(self._token_file)
+        headers = ["Content-Type: application/json", "Accept-Encoding: identity", f"Authorization: token {token}"]
         reader = ResponseReader(REPLY_BYTES_MAX)
         with trio.move_on_after(REQUEST_S):
             try:
@@ -74,7 +71,7 @@ class Http:
                         pass
             except OurFault as error:
                 raise Unreachable(f"{self._url} cannot be reached: {error.message}") from None
-            return reader.status, bytes(reader.body)
+            return reader.status, bytes(reader.body).replace(token.encode(), b"[token]")
         raise Unreachable(f"{self._url} did not answer within {REQUEST_S:g} s")
 
 

@@ -13,18 +13,20 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from mesh.base.errors import MeshError, Refused
+from mesh.base.errors import MeshError, Refused, explained
+from mesh.base.printable import one_line
 from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
 from node.jobs.branch.branch import JobBranch
 from node.jobs.delivery import layers, texts
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
-from node.jobs.delivery.forge import open_forge
+from node.jobs.delivery.forge import Denied, open_forge
 from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Questions
 from node.jobs.delivery.remote import RemoteGit
 from node.jobs.service.jobs import COPIED, Jobs
+from node.jobs.service.journal_rows import fields_of
 from node.jobs.service.runner import JobRun
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED
@@ -34,10 +36,11 @@ from node.jobs.steps import full_check, stages
 QUIET_LOOKS, QUIET_FACTOR = 10, 5
 """After so many looks without a change, the interval is so many times as long."""
 TROUBLE_LOOKS = 3
-"""Failed looks in a row at which the person gets a notice."""
+"""Failed looks in a row at which the person is asked, whatever the fault."""
 LAYERS_MAX = 50
 """Pull requests of one job; further work is not delivered."""
 _GIVEN_UP = ("accepted", "discarded", "cancelled")
+_TROUBLE = "trouble"
 
 _log = logging.getLogger(__name__)
 
@@ -58,6 +61,8 @@ class Watcher:
         self._woken, self._looking, self._saving = Wakeup(), trio.Lock(), trio.Lock()
         self._quiet = self._failures = 0
         self._ended: set[str] = set()
+        self._told: tuple[object, str, str] | None = None
+        self._waits = self.stack.stuck
 
     async def run(self) -> None:
         """Watch until all is merged, the job is given up, or the person stops it."""
@@ -88,13 +93,15 @@ class Watcher:
         async with self._looking:
             before = deepcopy(self.stack)
             with contained(f"watching the pull requests of job {self._run.id[:12]}") as failure:
+                self.questions.begin()
                 if self.stack.is_watched and may_move:
                     await self._take_address()
                 if self.stack.is_watched:
                     await self._look(at_once=at_once)
-                self.trouble, self._failures = "", 0
+                self.trouble, self._failures, self._told, self.stack.answers = "", 0, None, {}
+                self._note_waits()
             if failure.error is not None:
-                self._fail(failure.error)
+                await self._fail(failure.error)
             self._quiet = self._quiet + 1 if before == self.stack else 0
             with suppress(MeshError):
                 await self.save()
@@ -105,6 +112,8 @@ class Watcher:
             self.stack.is_watched = False
             self._woken.set()
             self.questions.withdraw_all()
+            self.questions.begin()
+            self._note_waits()
             await self.save()
 
     async def save(self) -> None:
@@ -154,6 +163,7 @@ class Watcher:
                 self._add_layer(len(run.job.landings))
             for layer in stack.layers:
                 layer.answers = {name: answer for name, answer in layer.answers.items() if answer != "skip"}
+                layer.unsigned = ""
         job_branch = JobBranch(context, run.id, run.origin.base)
         forge, branches = (
             open_forge(stack.site, settings, context.environment),
@@ -225,11 +235,32 @@ class Watcher:
                 await self._jobs.changed().wait()
             self._woken.set()
 
-    def _fail(self, fault: MeshError) -> None:
-        short = self._run.id[:12]
-        self.trouble = "; ".join(filter(None, (fault.message, fault.hint)))
+    async def _fail(self, fault: MeshError) -> None:
+        """Ask the person at once if the forge refuses, and about any other fault once it has lasted."""
+        self.trouble = explained(fault)
         self._failures += 1
-        if self._failures == TROUBLE_LOOKS:
-            self._jobs.ports.announce(
-                "job.stopped", f"the pull requests of job {short} do not go on: hivemesh job pr list {short}"
-            )
+        may_pass = not isinstance(fault, Refused) or fault.reason in ("git", "timeout")
+        if may_pass and self._failures < TROUBLE_LOOKS:
+            return
+        # A server's words may differ each time, and another text would be another item.
+        cause = (fault.kind, getattr(fault, "reason", ""), getattr(fault, "status", 0))
+        if self._told is None or self._told[0] != cause or self.stack.answers.get(_TROUBLE) == "retry":
+            if self._told is not None:
+                self.stack.answers = {}
+            said = f"The forge says: {fault.said}" if isinstance(fault, Denied) and fault.said else ""
+            local = f"To take the work without the forge: hivemesh job accept {self._run.id[:12]}"
+            self._told = cause, fault.message, "\n\n".join(filter(None, (self.trouble, said, local)))
+        what = f"its pull requests do not go on: {one_line(self._told[1], 200)}"
+        self.questions.begin()
+        await self.questions.ask_stuck(self.stack, _TROUBLE, what, self._told[2])
+        self._note_waits()
+
+    def _note_waits(self) -> None:
+        """Record what waits for the person, for the job's row and for the report."""
+        waiting, job = self.questions.waiting, self._run.job
+        self.stack.stuck = next((one.what for one in waiting if one.kind == "problem"), "")
+        reason = self.stack.stuck or next((one.what for one in waiting), "")
+        waits = f"{job.state}: {reason}" if reason else ""  # A report may begin after an earlier row.
+        if waits != self._waits:
+            self._waits = waits
+            self._jobs.ports.journal.record("job.stuck", **fields_of(job), reason=reason or None)

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from mesh.base.printable import escaped
 from node.jobs.state.job import STEP_ENDED, Job, Step
 from node.jobs.state.lead import Finding
-from node.jobs.state.stack import Caution
+from node.jobs.state.stack import Caution, Layer, Stack
 from node.jobs.steps import full_check, update
 from node.jobs.steps.commands import is_unproved, left_out, profile_of
 from node.jobs.steps.prompts import finding_line
@@ -32,6 +32,10 @@ class Kind(NamedTuple):
 
 _UNFINISHED, _FINDINGS = "Steps that did not finish:", "Open findings of the reviews:"
 KINDS: Final = {
+    "stale": Kind("The forge was not reached, so these are the last known heads:", "unread heads"),
+    "others": Kind("Commits that the job has neither made nor checked:", "commits of others"),
+    "unpushed": Kind("Fixes that are not pushed, and so not part of the result:", "unpushed fixes"),
+    "closed": Kind("Closed without a merge, and still part of the result:", "closed pull requests"),
     "unfinished": Kind(_UNFINISHED, "unfinished steps", is_critical=True),
     "omitted": Kind(_UNFINISHED, "unfinished steps"),
     "overridden": Kind("Checks that a person has overridden:", "overridden checks", is_critical=True),
@@ -44,12 +48,14 @@ KINDS: Final = {
     "critical": Kind(_FINDINGS, "critical findings", is_critical=True),
     "findings": Kind(_FINDINGS, "other findings"),
 }
+OF_HEADS: Final = ("stale", "others", "unpushed", "closed")
+"""The kinds that say what a diff of pull requests shows."""
 _ABOUT_PATHS: Final = frozenset({"protected", "unowned"})
 """Objections that a person can lift without skipping a check."""
 
 
-def cautions_of(job: Job, landings: int | None = None) -> list[Caution]:
-    """List the cautions of a job, or of its tree after a number of merges."""
+def cautions_of(job: Job, stack: Stack | None = None, landings: int | None = None) -> list[Caution]:
+    """List the cautions of a job with its pull requests, or of its tree after a number of merges."""
     count = len(job.landings) if landings is None else landings
     own = job.steps if landings is None else steps_of(job, landings)
     later = {one.step for one in job.landings[count:]}
@@ -63,6 +69,8 @@ def cautions_of(job: Job, landings: int | None = None) -> list[Caution]:
     if count and profile.check and count == len(job.landings) and not full_check.is_checked(job):
         found.append(Caution("unchecked", "the full check has not passed on the merged steps"))
     found += _of_updates(job)
+    for layer in stack.layers if stack else ():
+        found += _of_layer(layer) if layer.landings <= count else ()
     return found
 
 
@@ -149,6 +157,23 @@ def _of_updates(job: Job) -> Iterator[Caution]:
             yield Caution("update", f"Its change: hivemesh diff {job.id[:12]}/{name}", 0)
     if (last := update.last_of(job)) is not None and last.state == "cancelled":
         yield Caution("update", f"The job did not take them in. {_line(last.reason)}")
+
+
+def _of_layer(layer: Layer) -> Iterator[Caution]:
+    name = f"pull request #{layer.number}"
+    for line in layer.others:
+        yield Caution("others", _line(line))
+    if layer.state in ("closed", "passed"):
+        yield Caution("closed", name)
+    if layer.fix is not None:
+        yield Caution("unpushed", f"{name}: still under way; hivemesh job show {layer.fix.job[:12]}")
+    elif layer.pushed and layer.head not in (layer.pushed, layer.cleared) and not layer.results:
+        yield Caution("unpushed", f"{name}: git diff {layer.pushed[:12]} {layer.head[:12]}")
+    for result in layer.results:
+        if result.is_pushed:
+            yield from result.cautions
+        elif result.commit:
+            yield Caution("unpushed", f"{name}: hivemesh diff {result.job[:12]}")
 
 
 def _line(text: str, chars_max: int = 400) -> str:

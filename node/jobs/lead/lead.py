@@ -257,6 +257,7 @@ def _start(turn: Turn, lead_turn: LeadTurn) -> None:
         results.give_up(
             turn,
             lead_turn,
-            f"the job's budget of ${job.budget_usd:.2f} is used up; an amount as the answer sets a new one",
+            f"the job's budget of ${job.budget_usd:.2f} is used up; an amount as the answer sets a new one"
+            + (f".{budget.lost_note(job)}" if job.lost_usd else ""),
         )
         turn.changes += 1

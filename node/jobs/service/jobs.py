@@ -40,6 +40,7 @@ from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Origin, Store
 from node.jobs.state.actions import Action, Ask, Record
 from node.jobs.state.events import Conditions, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
+from node.jobs.state.stack import open_links
 from node.jobs.steps.budget import needs_agents
 from node.jobs.work.agent_config import left_out_notes
 from node.jobs.work.ports import JobSite
@@ -110,6 +111,7 @@ class Jobs:
         self.anchor = read_anchor(ports.anchor, ports.context.me)
         self._runs: dict[str, JobRun] = {}
         self._held: dict[str, str] = {}
+        self._recounted: set[str] = set()
         self._changed = Wakeup()
         self._starting = trio.Lock()
         ports.work.on_change = self._notify
@@ -166,6 +168,23 @@ class Jobs:
 
         self._runs[run.id] = run
         self._nursery.start_soon(keep)
+        if not run.stop:  # A copy of this home must not end the original's tasks.
+            self._follow_lost(run.job)
+
+    def _follow_lost(self, job: Job) -> None:
+        """Have the charge for each lost task corrected when its machine is back, also after the job's end."""
+
+        async def recount(task: str) -> None:
+            with contained(f"counting a lost task of job {job.id[:12]}"):
+                cost_usd = await self.ports.work.wait_cost(task)
+                if cost_usd is not None and self.ports.store.find(job.id):
+                    with self.using(job.id) as run:
+                        if not run.stop:
+                            await run.insist(partial(run.recount, task, cost_usd))
+
+        for task in job.lost.keys() - self._recounted:
+            self._recounted.add(task)
+            self._nursery.start_soon(recount, task)
 
     @contextmanager
     def using(self, id_: str) -> Iterator[JobRun]:
@@ -403,6 +422,7 @@ class Jobs:
             self.ports.journal.record(name, **fields)
             if not self.followers[run.id] and (text := notice_of(name, run.job)):
                 self.ports.announce(name, text)
+        self._follow_lost(run.job)
         self._notify()
 
     def stopped(self, run: JobRun) -> None:
@@ -564,6 +584,7 @@ class Jobs:
             inbox=list(run.items.values()),
             left_s=estimate.median_s if estimate else None,
             lessons=lessons,
+            stack=run.origin.stack,
             details=details,
         )
         row |= _more_fields(job, run.origin)
@@ -701,6 +722,7 @@ _STOPPED_ACTIONS: list[replies.Action] = [
 
 
 def _more_fields(job: Job, origin: Origin) -> replies.Job:
+    is_closed = job.state in ("accepted", "discarded", "cancelled")
     return {
         "repository": None if origin.given_by else origin.base.top or None,
         "identity": identity_of_base(origin.base) or None,
@@ -709,4 +731,6 @@ def _more_fields(job: Job, origin: Origin) -> replies.Job:
         "needs_person": engine.needs_person(job),
         "reachable": True,
         "deliver": "local" if origin.stack is None else "pr",
+        "stuck": (origin.stack.stuck or None) if origin.stack and not is_closed else None,
+        "open_prs": open_links(origin.stack),
     }

@@ -137,6 +137,10 @@ class JobRun:
         """Add the cost of a task that was none of its actions."""
         await self._commit(lambda job, _: engine.charge(job, ended), None)
 
+    async def recount(self, task: str, cost_usd: float) -> None:
+        """Replace the charge for a lost task by its cost."""
+        await self._commit(lambda job, now: engine.recount(job, task, cost_usd, now), None)
+
     async def set_origin(self, origin: Origin) -> None:
         """Commit other facts."""
         async with self._lock:

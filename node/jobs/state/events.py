@@ -58,6 +58,7 @@ class Ended(_Result, frozen=True, kw_only=True):
         diagnosis: Sentences for the user about ``lacks``, with the remedy if one is known.
         is_outage: The agent failed because its model's service or the network did.
         is_refusal: That service has refused the content, so only a person has the turn repeated.
+        is_ended_by_cluster: Its cluster has ended it, and ``reason`` has the scheduler's words.
     """
 
     outcome: Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
@@ -85,6 +86,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     left_out: str = ""
     is_outage: bool = False
     is_refusal: bool = False
+    is_ended_by_cluster: bool = False
 
 
 class Judged(_Result, frozen=True, kw_only=True):

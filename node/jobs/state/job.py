@@ -366,6 +366,14 @@ class Outage(Struct, omit_defaults=True):
     question: str = ""
 
 
+class LostTask(Struct, frozen=True, array_like=True):
+    """The charge for a task whose cost is unknown; ``step`` is empty for the lead's."""
+
+    step: str
+    usd: float
+    is_writer: bool
+
+
 class Job(Struct, omit_defaults=True):
     """A job.
 
@@ -394,6 +402,7 @@ class Job(Struct, omit_defaults=True):
         moved: The time of the last merge.
         fixes: Fix steps since the full check last passed.
         lost_usd: The budgets of lost tasks, whose cost is unknown; they count against the job's budget.
+        lost: These tasks by their ids, until their cost is known.
         serial: Number of its last action.
         charged: The last task from outside the engine whose cost was counted.
     """
@@ -426,6 +435,7 @@ class Job(Struct, omit_defaults=True):
     budget_usd: float | None = None
     cost_usd: float | None = None
     lost_usd: float = 0
+    lost: dict[str, LostTask] = {}
     tokens: int = 0
     steps: dict[str, Step] = {}
     pending: dict[str, Pending] = {}

@@ -51,6 +51,16 @@ class Caution(Struct, frozen=True, array_like=True):
     count: int = 1
 
 
+class FixResult(Struct, omit_defaults=True):
+    """A fix job that has ended; ``commit`` is empty if it changed nothing, and ``answer`` has its agent's words."""
+
+    job: str
+    commit: str
+    answer: str
+    cautions: list[Caution] = []
+    is_pushed: bool = False
+
+
 class Layer(Struct, omit_defaults=True):
     """One stage with its branch and its pull request.
 
@@ -65,6 +75,11 @@ class Layer(Struct, omit_defaults=True):
         answers: The person's answers, by the name of their question.
         marks: Comments and red commits that have been dealt with.
         fixes: Fix jobs that have ended, by their cause.
+        unchanged: Further ones, for comments that led to no change.
+        results: The last of both.
+        others: Commits on its branch that the job did not make, one line each.
+        signed: The last head whose commits were signed, or that a person lets go without.
+        unsigned: The reason why those of ``head`` could not be signed, or empty.
         ci: ``none``, ``pending``, ``green`` or ``red``; empty before the first look.
         note: A sentence for the person.
     """
@@ -84,6 +99,11 @@ class Layer(Struct, omit_defaults=True):
     answers: dict[str, str] = {}
     marks: list[str] = []
     fixes: dict[Cause, int] = {}
+    unchanged: int = 0
+    results: list[FixResult] = []
+    others: list[str] = []
+    signed: str = ""
+    unsigned: str = ""
     fix: Fix | None = None
     ci: str = ""
     note: str = ""
@@ -95,9 +115,23 @@ class Stack(Struct):
     Attributes:
         is_watched: The node pushes, polls and mends; the store finds such jobs by this field.
         fixes_usd: The cost of its fix jobs.
+        stuck: The trouble that only a person can end, as of the last look; or empty.
+        answers: The person's answers about a look that failed.
     """
 
     site: Site
     is_watched: bool = True
     layers: list[Layer] = []
     fixes_usd: float = 0
+    stuck: str = ""
+    answers: dict[str, str] = {}
+
+
+def link_of(site: Site, number: int) -> str:
+    """Return the address of a pull request; it is not taken from the forge's reply."""
+    return f"{site.url}/{site.repository}/{'pulls' if site.kind == 'gitea' else 'pull'}/{number}"
+
+
+def open_links(stack: Stack | None) -> list[str]:
+    """List the addresses of the pull requests that are open."""
+    return [link_of(stack.site, one.number) for one in stack.layers if one.state == "open"] if stack else []

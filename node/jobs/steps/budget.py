@@ -3,6 +3,9 @@
 At all times the cost so far and everything set aside together stay within the job's budget. A step holds the money for
 its writer and for its checkers, so that work which has been paid for can also be checked. Nothing is set
 aside against a limit that the job shares with other work, since that work may spend the same money.
+
+A lost task is charged its whole budget until its cost is known. So no task gets more than half of what is left, and
+one that has used up its share goes on with a new one.
 """
 
 from __future__ import annotations
@@ -11,12 +14,14 @@ import math
 from typing import Final
 
 from node.jobs.state.events import Ended, Judged
-from node.jobs.state.job import ENDED, STEP_ENDED, Job, Pending, Step
+from node.jobs.state.job import ENDED, STEP_ENDED, Job, LostTask, Pending, Step
 
 CENT: Final = 0.01
 USEFUL_USD: Final = 0.5
 """A share below which a step without its own budget rather waits for money that others will give back."""
 _CHECKERS_PART: Final = 0.25
+_USED_UP: Final = 0.9
+"""Part of its budget from which a task counts as ended by it, and not by a lower limit of its machine."""
 _ROUNDING: Final = 1e-9
 
 
@@ -90,7 +95,8 @@ def set_aside(job: Job, step: Step, sharers: int) -> bool:
     elif free - known < USEFUL_USD and reserved_usd(job) > 0:
         return False
     else:
-        step.reserved_usd = known + min(free - known, max((free - known) / sharers, USEFUL_USD))
+        share = max((free - known) / sharers, USEFUL_USD)
+        step.reserved_usd = known + min(free - known, share, _task_usd_max(job))
     return True
 
 
@@ -100,7 +106,14 @@ def writer_usd(job: Job, step: Step) -> float | None:
     if amount is None and free_usd(job) is not None:
         known, unknown = _checkers(job, step)
         amount = max(CENT, (step.reserved_usd - known) / (1 + _CHECKERS_PART * unknown))
-    return amount
+    return None if amount is None else min(amount, _task_usd_max(job))
+
+
+def has_used_share(job: Job, pending: Pending, ended: Ended) -> bool:
+    """Tell whether a task has ended only because its share of the job's budget was used up."""
+    if job.budget_usd is None or ended.outcome != "over_budget":
+        return False
+    return (ended.cost_usd or 0) >= _USED_UP * pending.reserved_usd > 0
 
 
 def checker_usd(job: Job, step: Step) -> float | None:
@@ -111,7 +124,7 @@ def checker_usd(job: Job, step: Step) -> float | None:
         return check.budget_usd
     paid = [one.budget_usd for one in later if one.kind in ("agent", "review")]
     share = (step.reserved_usd - sum(one or 0 for one in paid)) / (1 + paid.count(None))
-    return max(share, min(USEFUL_USD, step.reserved_usd + free), CENT)
+    return min(max(share, min(USEFUL_USD, step.reserved_usd + free), CENT), _task_usd_max(job))
 
 
 def lacks_usd(job: Job, step: Step, amount: float | None) -> float:
@@ -130,7 +143,8 @@ def take(step: Step, amount: float | None) -> float | None:
 def book(job: Job, pending: Pending, ended: Ended | Judged) -> None:
     """Count the cost of a task or a model's answer, and return the rest of its budget to its step.
 
-    A task that was lost before it told its cost may have spent all of its budget, so nothing of that comes back.
+    A task that was lost before it told its cost may have spent all of its budget, so nothing of that comes back
+    before :func:`recount`.
     """
     step = None if pending.is_lead else job.steps.get(pending.step)
     cost = ended.cost_usd if ended.cost_usd is not None and 0 < ended.cost_usd < math.inf else 0
@@ -141,11 +155,39 @@ def book(job: Job, pending: Pending, ended: Ended | Judged) -> None:
             account.cost_usd = round((account.cost_usd or 0) + cost, 6)
     if isinstance(ended, Ended) and ended.outcome == "lost" and ended.cost_usd is None and pending.task:
         cost = pending.reserved_usd
-        job.lost_usd = round(job.lost_usd + cost * (job.budget_usd is not None), 6)
+        if cost and job.budget_usd is not None:
+            job.lost_usd = round(job.lost_usd + cost, 6)
+            is_writer = pending.stage in ("write", "test") and not pending.is_dropped
+            job.lost[pending.task] = LostTask(pending.step if step else "", cost, is_writer)
     if step is not None and not pending.is_dropped:
         step.reserved_usd = max(0.0, step.reserved_usd + pending.reserved_usd - cost)
         if pending.stage in ("write", "test"):
             step.spent_usd += cost
+
+
+def recount(job: Job, task: str, cost_usd: float) -> None:
+    """Replace the charge for a lost task by its cost."""
+    lost = job.lost.pop(task)
+    job.lost_usd = max(0.0, round(job.lost_usd - lost.usd, 6))
+    job.cost_usd = round((job.cost_usd or 0) + cost_usd, 6)
+    if (step := job.steps.get(lost.step)) is not None:
+        step.cost_usd = round((step.cost_usd or 0) + cost_usd, 6)
+        if lost.is_writer:
+            step.spent_usd = max(0.0, step.spent_usd - lost.usd + cost_usd)
+
+
+def lost_note(job: Job) -> str:
+    """Write the sentence about the charges for lost tasks, behind a space; empty without any."""
+    if not job.lost_usd:
+        return ""
+    return f" It counts ${job.lost_usd:.2f} that lost tasks may have spent, until their machines tell the true cost."
+
+
+def _task_usd_max(job: Job) -> float:
+    """Return the most that one task gets: half of what is left, or a small rest whole."""
+    if job.budget_usd is None:
+        return math.inf
+    return max((own_left_usd(job) or 0) / 2, min(USEFUL_USD, job.budget_usd / 2), CENT)
 
 
 def _turn_usd(job: Job, step: Step) -> float | None:

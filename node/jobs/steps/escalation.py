@@ -233,6 +233,18 @@ def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> 
             _retry(turn, other, "", by_lead=False)
 
 
+def resume_starved(turn: Turn) -> None:
+    """Let the steps that wait for a larger budget try again, because money has come back."""
+    for step in turn.job.steps.values():
+        if step.state == "needs_human" and (obstacle := step.obstacle) and obstacle.lacks_usd:
+            graph.stop(turn, step)
+            step.obstacle = None
+            if obstacle.is_written:
+                turn.move(step, "checking", "inspect")
+            else:
+                turn.move(step, "ready")
+
+
 def _retry(turn: Turn, step: Step, words: str, *, by_lead: bool) -> None:
     job, obstacle = turn.job, step.obstacle
     was_ended = step.state in ("cancelled", "failed")

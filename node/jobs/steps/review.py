@@ -105,6 +105,8 @@ def on_result(turn: Turn, step: Step, pending: Pending, event: Ended | Judged | 
         _without_verdict(turn, step, pending, event.reason, may_repeat=check.tries > 0 and check.kind == "review")
     elif event.is_refusal:
         _without_verdict(turn, step, pending, event.reason)
+    elif check.budget_usd is None and budget.has_used_share(turn.job, pending, event):
+        step.reserved_usd += max(0.0, budget.free_usd(turn.job) or 0) / 2  # The check stays the next one.
     elif event.outcome in checks.NO_VERDICT:
         _without_verdict(
             turn,

@@ -152,5 +152,5 @@ def _ask_for_money(turn: Turn, starved: list[tuple[Step, float]]) -> None:
     reason = (
         f"The job's budget of ${job.budget_usd:.2f} has ${max(left, 0):.2f} left, which is too little for this step."
     )
-    reason += f" It counts ${job.lost_usd:.2f} that lost tasks may have spent." * (job.lost_usd > 0)
+    reason += budget.lost_note(job)
     escalation.park(turn, step, Obstacle(reason, is_written=step.state == "checking", lacks_usd=max(lack, budget.CENT)))

@@ -19,6 +19,7 @@ REPORT_TURNS_MAX: Final = 3
 MESSAGE_MAX: Final = 2000
 QUESTION: Final = "The agent has a question."
 """The reason of an attempt that ends although nothing is wrong with its work."""
+_GO_ON: Final = "The last turn was cut short by its budget, which is now renewed. Go on from the files as they are."
 _SIZES: Final = {"S": (40, 20 * 60), "M": (150, 60 * 60), "hub": (150, 60 * 60)}
 """Tool calls and seconds after which the writer of a planned step is told to finish."""
 _ENDS: Final = {
@@ -89,13 +90,17 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
         return
     if event.outcome == "cancelled":
         step.next = "resume" if step.next == "same" else step.next
-        escalation.park(turn, step, Obstacle("Its task was cancelled."))
+        reason = f"{event.reason}." if event.is_ended_by_cluster else "Its task was cancelled."
+        escalation.park(turn, step, Obstacle(reason))
         return
     if event.lacks == SETUP:
         environment.on_setup_failed(turn, step, event, pending.name)
         return
+    told = step.told
     _keep(step, pending, event)
-    if event.outcome != "ok":
+    if budget.has_used_share(turn.job, pending, event) and not budget.is_spent(step):
+        _continue_with_new_share(turn, step, pending, told)
+    elif event.outcome != "ok":
         _fail(turn, step, pending, event)
     elif step.words and pending.stage == "write":
         continue_with_words(turn, step)
@@ -118,6 +123,16 @@ def _repeat_after_outage(turn: Turn, step: Step, event: Ended) -> None:
     if has_work or step.next == "same":
         step.next = "resume"
     turn.move(step, "ready")
+
+
+def _continue_with_new_share(turn: Turn, step: Step, pending: Pending, told: str) -> None:
+    """Give another turn to a writer that has used up its share of the job's budget; that is no attempt."""
+    graph.stop(turn, step)
+    step.letters = 0
+    step.next = "same" if pending.stage == "write" and escalation.can_continue(step) else "resume"
+    later, step.words = step.words, told if told.endswith(_GO_ON) else f"{told}\n\n{_GO_ON}".strip()
+    escalation.add_words(step, later)
+    turn.move(step, "ready", reason=f"it has used its share of ${pending.reserved_usd:.2f}, and gets another")
 
 
 def continue_with_words(turn: Turn, step: Step) -> None:

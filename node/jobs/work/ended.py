@@ -21,6 +21,7 @@ from node.jobs.state.events import SETUP, Ended, Started
 from node.jobs.work.lacks import find_lack_untrusted
 from node.jobs.work.output import read_output
 from node.tasks.executor.output_log import STDERR
+from node.tasks.state import clusters
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import pattern_of
 from node.tasks.state.task import Task
@@ -31,7 +32,13 @@ TAIL_BYTES_MAX = 4 * 1024
 OUTPUT_BYTES_MAX = 64 * 1024
 """Bytes of a failed command's output in which the history looks for tests."""
 Outcome = Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
+_BY_CLUSTER: dict[str, Outcome] = {
+    clusters.TIMED_OUT: "timed_out",
+    clusters.OUT_OF_MEMORY: "failed",
+    clusters.ENDED: "cancelled",
+}
 _BY_REASON: dict[str, Outcome] = {
+    **_BY_CLUSTER,
     "quota": "limited",
     "budget": "over_budget",
     "effort": "over_budget",
@@ -48,7 +55,7 @@ _BY_STATE: dict[str, Outcome] = {
 }
 _OF_OUTAGE = ("agent", "stalled", "effort")
 """Reasons with which a task ends in an outage; without a network, Codex waits until it is ended."""
-_ADVICE = re.compile(r"[;.]? *`hivemesh say`[^.]*")
+_ADVICE = re.compile(r"[;.]? *(`hivemesh say`[^.]*|(It was started once, and|[Ii]t) is not run again by itself)")
 """Advice for a task of its own, which a step does not take."""
 _SETUP_FAILED = re.compile(r"^the setup of the tree failed; see the output\.? ?")
 
@@ -93,6 +100,8 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     if outage:
         detail = redact(outage)
     cost_micro = report.cost_micro if agent is None or agent.cost_micro is None else agent.cost_micro
+    if agent is not None and not agent.input_tokens and report.cost_micro:  # Then both are estimates.
+        cost_micro = max(cost_micro or 0, report.cost_micro)
     if task.reason == "login_over" and agent and not agent.input_tokens:
         cost_micro = cost_micro or 0  # A lost task without a cost would be charged its whole budget.
     lacks = SETUP if task.reason == "setup" and outcome == "failed" else ""
@@ -119,6 +128,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         lacks=lacks,
         is_outage=bool(outage),
         is_refusal=agent is not None and agent.is_refusal and outcome == "failed",
+        is_ended_by_cluster=task.reason in _BY_CLUSTER,
         diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
     )
 

@@ -28,6 +28,7 @@ from node.jobs.work.submit import StepSubmitter, key_of, put_mark, spec_for_slot
 from node.tasks.agent.config import CONFIG
 from node.tasks.requester.placement import read_requirements
 from node.tasks.service import Tasks
+from node.tasks.state import clusters
 from node.tasks.state.events import TaskLost
 from node.tasks.state.lease import LEASE_SLACK_S
 from node.tasks.state.task import REQUESTED, Key, Task, state_rank
@@ -134,6 +135,8 @@ class ActionRun:
 
     def _is_replaced(self, task: Task, number: int) -> bool:
         """Return whether a task certainly ran nothing, so that another one may take its place."""
+        if task.reason == clusters.ENDED:  # A person decides whether it is submitted again.
+            return False
         is_unknown_here = task.reason == "restarted" and task.worker == self._context.me
         is_unstarted = task.state == "refused" or (task.state == "failed" and task.exit_code is None)
         if task.started_ms is not None or not (self._is_withdrawn(task, number) or is_unknown_here or is_unstarted):

@@ -16,7 +16,7 @@ from node.base.config.model_endpoint import Endpoint
 from node.base.config.policy_rules import duration_text
 from node.base.messages.auto_setup import Install
 from node.base.messages.steps import StepSpec
-from node.base.messages.tasks import KIND_RUN, AskCapacity
+from node.base.messages.tasks import KIND_RUN, STATES, AskCapacity, TaskReport
 from node.base.supervisor import Supervisor
 from node.jobs.state.actions import AskModel, Cancel, RunAgent, RunCommand
 from node.jobs.state.events import Done, Ended, Failed, Judged, Started
@@ -27,10 +27,12 @@ from node.jobs.work.role_run import RoleRun
 from node.jobs.work.run import CANCELLED, ActionRun, Shared
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
 from node.tasks.service import Tasks
-from node.tasks.state.task import Task
+from node.tasks.state.task import FINAL, REQUESTED, Task
 
 RETURN_S = 10.0
 """Interval at which the worker of a task that was given up is tried, so that it stops working for nothing."""
+LOST_S = 7 * 86_400.0
+"""Time for which that worker is asked for the task's cost."""
 
 _log = logging.getLogger(__name__)
 
@@ -59,7 +61,7 @@ class Work:
             placer,
             StepSubmitter(tasks.context),
             lambda: settings().stall_s,
-            lambda task: nursery.start_soon(self._end_later, task),
+            lambda task: nursery.start_soon(self._end_later, task, task.spec.timeout_s),
         )
         self._runs: dict[str, ActionRun | RoleRun] = {}
         self.role_mail: LoadRoleMail | None = None
@@ -133,13 +135,22 @@ class Work:
             )
         return structs.replace(judged, took_ms=int(1000 * (trio.current_time() - began_s)))
 
-    async def _end_later(self, task: Task) -> None:
-        with trio.move_on_after(task.spec.timeout_s):
+    async def wait_cost(self, task_id: str) -> float | None:
+        """Wait until the worker of a lost task reports its end, and return its cost; None if that stays unknown."""
+        task = next((one for one in self._context.store.find(task_id) if one.key.side == REQUESTED), None)
+        report = None if task is None else await self._end_later(task, LOST_S)
+        micro = report.agent.cost_micro if report and report.agent else None
+        return None if micro is None else micro / 1_000_000
+
+    async def _end_later(self, task: Task, limit_s: float) -> TaskReport | None:
+        with trio.move_on_after(limit_s):
             while True:
                 with suppress(MeshError):
-                    await self._shared.tasks.tracker.send_cancel(task)
-                    return
+                    report = await self._shared.tasks.tracker.send_cancel(task)
+                    if report is None or STATES[report.state] in FINAL:
+                        return report
                 await trio.sleep(RETURN_S)
+        return None
 
     def waiting(self, action: str) -> str:
         """Say why the task of an action does not run; empty if it does."""

@@ -38,6 +38,7 @@ _JOB_ENDS = {
 _OF_JOBS = (*_JOB_ENDS, "job.planning", "job.waiting", "job.running", "job.held", "job.discarded")
 EVENTS = (
     *_OF_JOBS,
+    "job.stuck",
     *(f"task.{state}" for state in sorted(FINAL)),
     *_OF_SESSIONS,
     *_BRAKES,
@@ -122,9 +123,15 @@ def _bounded(number: int | None) -> int | None:
 
 def _of_jobs(rows: Sequence[Entry]) -> Iterator[ReportItem]:
     """Tell the last state of each job, and the question at which one waits."""
-    for job, row in {_text(row.fields, "job"): row for row in rows if row.event in _OF_JOBS}.items():
-        if row.event in _JOB_ENDS:
-            why, cost_usd = _JOB_ENDS[row.event], row.fields.get("cost_usd")
+    last = {_text(row.fields, "job"): row for row in rows if row.event in _OF_JOBS}
+    # A job's pull requests can wait for a person in any of its states; a row without a reason ends that.
+    for job, row in {_text(row.fields, "job"): row for row in rows if row.event == "job.stuck"}.items():
+        is_closed = job in last and last[job].event in ("job.accepted", "job.cancelled", "job.discarded")
+        if _text(row.fields, "reason") and not is_closed:
+            last[job] = row
+    for job, row in last.items():
+        if row.event in _JOB_ENDS or row.event == "job.stuck":
+            why, cost_usd = _JOB_ENDS.get(row.event, "it waits for you"), row.fields.get("cost_usd")
             yield ReportItem(
                 row.at_ms,
                 _text(row.fields, "what") or "a job",

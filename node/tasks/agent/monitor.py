@@ -282,7 +282,25 @@ async def with_agent_report(context: TaskContext, task: Task, exited: Exited) ->
     report = dataclasses.replace(account.report, session=account.session if kept else "")
     if context.brakes.with_counted:
         report = await context.brakes.with_counted(task, report)
+    if task.spec.step is not None and exited.outcome == "cancelled" and report.cost_micro is None:
+        report = dataclasses.replace(report, cost_micro=(await report_so_far(context, task)).cost_micro)
     return dataclasses.replace(exited, agent=report, final_state=final_state, note=note + exited.note)
+
+
+async def report_so_far(context: TaskContext, task: Task) -> AgentReport:
+    """Count the cost of an agent that has ended without stating it; unknown if its folder is gone."""
+    assert task.spec.agent is not None
+    with context.opened(task) as at:
+        if at < 0:
+            return EMPTY_REPORT
+        monitor = AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task), high=True)
+        try:
+            account = await trio.to_thread.run_sync(monitor.read_all)
+        finally:
+            monitor.close()
+    micro = min(COST_MICRO_MAX, max(account.spent_micro, account.report.cost_micro or 0))
+    report = AgentReport(cost_micro=micro)
+    return await context.brakes.with_counted(task, report) if context.brakes.with_counted else report
 
 
 def reserved_cents(context: TaskContext, task: Task) -> int:

@@ -21,12 +21,14 @@ class EngineJob:
         id: The engine's id.
         state: The engine's own word for the state.
         reason: Its explanation, or empty.
+        patience_s: If only a person can end its wait, the time that they get to do so.
     """
 
     id: str
     phase: Phase
     state: str
     reason: str = ""
+    patience_s: float | None = None
 
 
 class Engine(Protocol):
@@ -36,6 +38,10 @@ class Engine(Protocol):
 
     async def submit(self, name: str, commands: Sequence[Sequence[str]], limit_s: int) -> list[str]:
         """Queue a job for each command, and return their ids. Every user of the cluster may read name and commands."""
+        ...
+
+    async def time_limit_s(self) -> int | None:
+        """Return the longest time that a job may ask for; None if there is none, or it is unknown."""
         ...
 
     async def jobs(self) -> dict[JobKey, EngineJob]:

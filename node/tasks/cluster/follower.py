@@ -18,14 +18,18 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.printable import one_line
+from node.base.config.policy_rules import duration_text
+from node.base.config.run_settings import RunSettings
 from node.base.system.files import opened_inner
 from node.base.system.open_at import open_file, read_file
 from node.base.system.remove import remove_parts
 from node.tasks.cluster.batch import CANCEL, EXPOSED, SIGNALLED, touch
-from node.tasks.cluster.engine import EngineJob
+from node.tasks.cluster.engine import Engine, EngineJob
 from node.tasks.cluster.gateway import GATHER_S, GATHER_STEPS_S, Gateway, hidden_paths, queued_id, record_id
+from node.tasks.cluster.slurm import Slurm
 from node.tasks.cluster.spool import SPOOL
 from node.tasks.cluster.ticket import (
+    RESTARTED,
     UNFINISHED,
     UNSUBMITTED,
     Ticket,
@@ -38,8 +42,9 @@ from node.tasks.cluster.ticket import (
 from node.tasks.executor.job import JobSpec, packed
 from node.tasks.executor.output_log import segment_name, segment_starts
 from node.tasks.launcher.executor_handle import read_exit
-from node.tasks.state.clusters import Cluster
+from node.tasks.state.clusters import ENDED, OUT_OF_MEMORY, TIMED_OUT, Cluster
 from node.tasks.state.context import TaskContext
+from node.tasks.state.install_end import record_notice_end
 from node.tasks.state.task import Task
 
 LOOK_S_MIN, LOOK_S_MAX = 0.25, 2.0
@@ -57,6 +62,13 @@ MOUNT_S = 600.0
 FAREWELL_S = 20.0
 """Time for the last calls of the engine about a task whose end is known."""
 KILLED_CODE = 137
+_REQUEUED = "REQUEUED"
+_REASONS = {
+    **dict.fromkeys(("NODE_FAIL", "BOOT_FAIL", "PREEMPTED", _REQUEUED), ""),
+    "TIMEOUT": TIMED_OUT,
+    "OUT_OF_MEMORY": OUT_OF_MEMORY,
+}
+"""By the state of a job; any other is ``ENDED``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,14 +79,37 @@ class Ending:
         kind: ``exited`` and ``interrupted`` (by the engine) have an exit file; ``cancelled`` and ``unstarted`` never
             ran; ``lost`` may have.
         detail: Sentence for the user, or empty.
+        reason: Tells the job of a step that it must not simply repeat the task; else empty.
     """
 
     kind: Literal["exited", "interrupted", "cancelled", "unstarted", "lost"]
     detail: str = ""
+    reason: str = ""
+
+
+async def _time_to_ask_s(context: TaskContext, engine: Engine, task: Task) -> int:
+    """Return the time of a task's job. The partition's limit cuts a default, but never a timeout that was chosen."""
+    limit_s, most_s = context.limit_s(task), await engine.time_limit_s()
+    is_default = task.spec.timeout_s in (context.settings.timeout_s, RunSettings().timeout_s)
+    if most_s is not None and (is_default or limit_s <= most_s):
+        return min(limit_s + SPARE_S, most_s)
+    return limit_s + SPARE_S
+
+
+def cut_text(time_s: int, wanted_s: int) -> str:
+    """Say that a task's time is cut."""
+    return f"the time limit is {duration_text(time_s)}, not {duration_text(wanted_s)}: the partition allows no more"
 
 
 async def issue(context: TaskContext, task: Task, job: JobSpec) -> None:
     """Write the ticket of a task, without the limits that follow from the gateway's size; raises OSError."""
+    if cluster := context.clusters.named.get(task.spec.cluster):
+        with trio.move_on_after(FAREWELL_S), suppress(Unreachable):  # Without Slurm the task waits, and has no line.
+            time_s = await _time_to_ask_s(context, Slurm(cluster, context.environment), task)
+            if time_s < context.limit_s(task):
+                line = f"hivemesh: {cut_text(time_s, context.limit_s(task))}\n"
+                job = dataclasses.replace(job, notice=job.notice + line.encode())
+                record_notice_end(context.folder_of(task.key), len(job.notice))
     dropped = ("nproc",) if context.settings.memory_bytes_max else ("nproc", "data")
     limits = {name: most for name, most in job.limits.items() if name not in dropped}
     sent = dataclasses.replace(
@@ -136,6 +171,7 @@ class Follower:
         self._context, self._gateway, self._task, self._at, self._tell = context, gateway, task, at, tell
         self._name, self._folder = gateway.cluster.name, context.folder_of(task.key)
         self._cancelled_s: float | None = None
+        self._stuck_s: float | None = None
         self._ticket: Ticket | None = None
         self._ending: Ending | None = None
         self.started = trio.Event()
@@ -255,6 +291,8 @@ class Follower:
             job = await gateway.job(ticket.key, trio.current_time())
             if job is None or job.phase == "ended" or (job.phase == "waiting" and ticket.is_taken):
                 return await self._without_job(ticket, job)
+        if self._is_given_up(job) and revoke(self._at, ticket.key):
+            return Ending("unstarted", f"{self._name} does not start job {job.id} ({job.reason})", ENDED)
         if job.phase == "waiting" and self._ticket == ticket:
             self._tell(f"job {job.id} is in the queue{job.reason and f' ({job.reason})'}")
         else:
@@ -264,14 +302,23 @@ class Follower:
                 await gateway.engine.cancel(job.id)
         return None
 
+    def _is_given_up(self, job: EngineJob) -> bool:
+        """Tell whether a step has waited long enough for a person, whom its job will ask in the inbox."""
+        if self._task.spec.step is None or job.phase != "waiting" or job.patience_s is None:
+            self._stuck_s = None
+            return False
+        self._stuck_s = self._stuck_s or trio.current_time()
+        return trio.current_time() - self._stuck_s >= job.patience_s
+
+    def _reason_of(self, state: str) -> str:
+        """Name the end of a step's job. Other tasks keep the one reason that scripts know."""
+        return "" if self._task.spec.step is None else _REASONS.get(state, ENDED)
+
     async def _submit(self, ticket: Ticket) -> Ending | None:
-        limit_s = self._context.limit_s(self._task)
+        time_s = await _time_to_ask_s(self._context, self._gateway.engine, self._task)
         try:
             await self._gateway.submit(
-                self._folder,
-                self._at,
-                int(limit_s) + SPARE_S,
-                GATHER_S if self._task.spec.step is None else GATHER_STEPS_S,
+                self._folder, self._at, time_s, GATHER_S if self._task.spec.step is None else GATHER_STEPS_S
             )
         except Refused as refused:
             ticket = self._look()[1] or ticket
@@ -289,13 +336,16 @@ class Follower:
             return Ending(
                 "unstarted",
                 f"{said} before the task began{trouble_of(self._at) or (unseen if state == 'FAILED' else '')}",
+                self._reason_of(state) and ENDED,
             )
         if not ticket.is_taken and self._look()[1] != ticket:
             return None
         if state in ("COMPLETED", "") and self._ending_in(self._look()[0]) is None:
             await trio.sleep(LATE_S)
         return self._ending_in(self._look()[0]) or Ending(
-            "lost", f"{said}, and the task left no exit code{trouble_of(self._at)}. It is not run again by itself"
+            "lost",
+            f"{said}, and the task left no exit code{trouble_of(self._at)}. It is not run again by itself",
+            self._reason_of(state),
         )
 
     async def _describe(self, ticket: Ticket, job: EngineJob | None) -> tuple[str, str]:
@@ -305,10 +355,10 @@ class Follower:
             with suppress(Refused, Unreachable):
                 state = await self._gateway.engine.outcome(ticket.key[0], id_)
         if job is not None and job.phase == "waiting":
-            return state, f"{self._name} requeued job {id_}"
-        # A job that was requeued completes its second run, in which it does nothing.
+            return _REQUEUED, f"{self._name} requeued job {id_}"
+        # A job that was requeued completes its second run, in which it only leaves this file.
         return (
-            state,
+            _REQUEUED if RESTARTED in self._look()[0] else state,
             f"{self._name} ended {f'job {id_}' if id_ else 'the job'}"
             f"{'' if state in ('', 'COMPLETED') else f' ({state})'}",
         )
@@ -327,6 +377,8 @@ class Follower:
                 await self._gateway.engine.cancel(job.id)
         if ending.kind == "interrupted":
             return Ending(
-                "interrupted", f"{said} while the task ran. It was started once, and is not run again by itself. "
+                "interrupted",
+                f"{said} while the task ran. It was started once, and is not run again by itself. ",
+                self._reason_of(state),
             )
         return Ending("exited", f"{said}. ") if ending.kind == "exited" and state not in ("", "COMPLETED") else ending

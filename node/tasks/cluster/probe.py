@@ -23,7 +23,7 @@ from node.base.system.files import opened_folder
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_folder
 from node.tasks.cluster.batch import EXPOSED, PROBED
-from node.tasks.cluster.follower import ASK_S_MAX, ASK_S_MIN, FAREWELL_S, SPARE_S, trouble_of
+from node.tasks.cluster.follower import ASK_S_MAX, ASK_S_MIN, FAREWELL_S, SPARE_S, cut_text, trouble_of
 from node.tasks.cluster.gateway import Gateway, hidden_paths, queued_id
 from node.tasks.cluster.ticket import PYTHON, find_ticket, names_in, write_ticket
 from node.tasks.launcher.bwrap import Sandbox
@@ -98,7 +98,7 @@ async def probe_cluster(context: TaskContext, cluster: Cluster, tell: Callable[[
             await trio.to_thread.run_sync(
                 write_ticket, at, {"hidden": hidden_paths(context), "probe": [PYTHON, "-I", "-S", "-c", code]}
             )
-            await _submit(gateway, folder, at)
+            await _submit(gateway, folder, at, context.settings.timeout_s, tell)
             sandbox, machine = await _wait(gateway, folder, at, tell)
             return dataclasses.replace(cluster, sandbox=sandbox, machine=machine)
         finally:
@@ -111,9 +111,15 @@ async def probe_cluster(context: TaskContext, cluster: Cluster, tell: Callable[[
                         await gateway.engine.cancel(job.id)
 
 
-async def _submit(gateway: Gateway, folder: Path, at: int) -> None:
+async def _submit(
+    gateway: Gateway, folder: Path, at: int, timeout_s: int, tell: Callable[[str], Awaitable[None]]
+) -> None:
+    """Queue the probe with the time that a task with the default timeout will ask for."""
     try:
-        await gateway.submit(folder, at, SPARE_S)
+        time_s = min(timeout_s + SPARE_S, await gateway.engine.time_limit_s() or timeout_s + SPARE_S)
+        if time_s < timeout_s:
+            await tell(f"for its tasks {cut_text(time_s, timeout_s)}")
+        await gateway.submit(folder, at, time_s)
     except Refused as fault:
         raise Refused(
             fault.message,
@@ -152,6 +158,12 @@ async def _wait(gateway: Gateway, folder: Path, at: int, tell: Callable[[str], A
                 f"the test job ended without a result{f' ({job.state})' if job else ''}{trouble_of(at)}",
                 reason="cluster",
                 hint=hint,
+            )
+        if job.phase == "waiting" and job.patience_s == 0:
+            raise Refused(
+                f"Slurm would never start a task ({job.reason.partition(':')[0]})",
+                reason="cluster",
+                hint='check --partition and --option; to ask for less time, add --option "--time=MINUTES"',
             )
         if job.phase == "waiting" and told != (
             told := f"test job {job.id} is in the queue{job.reason and f' ({job.reason})'}; Ctrl-C cancels it"

@@ -1,4 +1,4 @@
-"""Slurm as an engine, by its commands ``sbatch``, ``squeue``, ``sacct`` and ``scancel``."""
+"""Slurm as an engine, by its commands ``sbatch``, ``squeue``, ``sinfo``, ``sacct`` and ``scancel``."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ _PASSING = re.compile(
     r"mode|communication",
     re.IGNORECASE,
 )
-_TOO_LONG = "it asks for more time than is allowed; cancel it and give a shorter --timeout"
+_TOO_LONG = "it asks for more time than is allowed; it needs a shorter --timeout"
 _ADVICE = {
     **dict.fromkeys(
         ("PartitionTimeLimit", "QOSMaxWallDurationPerJobLimit", "AssocMaxWallDurationPerJobLimit"), _TOO_LONG
@@ -73,10 +73,15 @@ _ADVICE = {
         "the partition cannot give what the cluster's --option asks for",
     ),
     **dict.fromkeys(
-        ("JobHeldUser", "launch failed requeued held", "job requeued in held state"), "it waits for scontrol release"
+        ("JobHeldUser", "JobHeldAdmin", "launch failed requeued held", "job requeued in held state"),
+        "it waits for scontrol release",
     ),
+    **dict.fromkeys(("InvalidAccount", "InvalidQOS"), "check the cluster's --account and --option"),
 }
 """Explanations of the reasons for which a job would wait for ever."""
+PATIENCE_S = 600.0
+"""Time for a person to release a held job of a step, or to bring its nodes back; then the inbox asks."""
+_TIME = re.compile(rb"([^|*]+)(\*?)\|(?:(?:(\d{1,5})-)?(\d{1,2}):)?(\d{1,2}):(\d\d)")
 _ROW = re.compile(rb"(\d{1,12}(?:_(\d{1,9}))?)\|([A-Z_]{1,32})\|(hivemesh-[0-9a-f]{16})\|(.*)")
 
 
@@ -147,11 +152,29 @@ def read_jobs_untrusted(output: bytes) -> dict[JobKey, EngineJob]:
             if state in ("SUSPENDED", "STOPPED")
             else "running"
         )
-        reason += f": {_ADVICE[reason]}" if reason in _ADVICE else ""
+        patience_s = None
+        if reason in _ADVICE:
+            is_hopeless = _ADVICE[reason] == _TOO_LONG or reason in ("PartitionConfig", "BadConstraints")
+            patience_s = 0 if is_hopeless else PATIENCE_S
+            reason += f": {_ADVICE[reason]}"
         jobs[row[4].decode(), int(row[2] or 0)] = EngineJob(
-            row[1].decode(), phase, state, "" if reason == "None" else reason
+            row[1].decode(), phase, state, "" if reason == "None" else reason, patience_s
         )
     return jobs
+
+
+def read_time_limit_untrusted(output: bytes, partitions: str) -> int | None:
+    """Parse the output of ``sinfo`` for the longest limit of some partitions, or for that of the default one."""
+    names = partitions.encode("utf-8", "replace").split(b",")
+    limits: dict[bytes, int] = {}
+    for row in filter(None, map(_TIME.fullmatch, output.splitlines())):
+        days, hours, minutes, seconds = (int(part or 0) for part in row.groups()[2:])
+        limits[row[1]] = ((days * 24 + hours) * 60 + minutes) * 60 + seconds
+        if row[2]:
+            limits[b""] = limits[row[1]]
+    if not all(limits.get(name) for name in names):
+        return None
+    return max(limits[name] for name in names)
 
 
 def read_ids_untrusted(output: bytes, count: int) -> list[str]:
@@ -198,6 +221,17 @@ class Slurm:
         return read_ids_untrusted(
             await self._run(submit_words(self._cluster, name, len(commands), limit_s), script), len(commands)
         )
+
+    async def time_limit_s(self) -> int | None:
+        """Ask for the limit of the partition, unless the cluster's options set the time."""
+        options = dict(word.partition("=")[::2] for word in self._cluster.options)
+        if "--time" in options:
+            return None
+        try:
+            output = await self._run(["sinfo", "--all", "--noheader", "--format=%P|%l"])
+        except Refused:
+            return None
+        return read_time_limit_untrusted(output, options.get("--partition", self._cluster.partition))
 
     async def jobs(self) -> dict[JobKey, EngineJob]:
         """List the jobs that the controller knows, also in hidden partitions."""

@@ -26,7 +26,7 @@ PYTHON = os.path.realpath(sys.executable)
 _ENTRY = "node.tasks.cluster.batch"
 _MODULES = collect(_ENTRY, IMPORTER)
 _NAME = re.compile(r"(order|taken)\.(hivemesh-[0-9a-f]{16})\.([0-9]{1,4})")
-UNFINISHED = "order.new"
+UNFINISHED, RESTARTED = "order.new", "restarted"
 UNSUBMITTED: JobKey = (f"hivemesh-{0:016x}", 0)
 _CODE = f"""\
 import marshal, os, sys
@@ -34,7 +34,9 @@ folder, key = sys.argv[1:]
 if sys.version_info[:2] != {sys.version_info[:2]}: sys.exit(sys.executable + " is another version of Python there")
 if os.stat(".").st_mode & 0o022: sys.exit("other users can change the folder of the task")
 try: os.rename("order." + key, "taken." + key)
-except FileNotFoundError: sys.exit()
+except FileNotFoundError:
+    if os.path.exists("taken." + key): os.close(os.open({RESTARTED!r}, os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK))
+    sys.exit()
 with open("taken." + key, "r+b") as file:
     modules, order = marshal.loads(file.read()); file.truncate(0); os.fsync(file.fileno())
 at = os.open(".", os.O_RDONLY); os.fsync(at); os.close(at)

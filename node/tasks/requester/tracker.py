@@ -457,15 +457,17 @@ class TaskTracker:
             self._context.channels.look_for(task.worker)
             raise Unreachable("there is no connection to that machine")
 
-    async def send_cancel(self, task: Task, *, forget: bool = False) -> None:
-        """Ask a worker once to end a task, or to forget one that has ended; raises Unreachable or PeerFault."""
+    async def send_cancel(self, task: Task, *, forget: bool = False) -> TaskReport | None:
+        """Ask a worker once to end a task or forget it, and return its report; raises Unreachable or PeerFault."""
         async with open_channel(
             self._context.channels,
             task.worker,
             PURPOSE_CANCEL,
             TASK_MESSAGES.encode(Cancel(task.key.task, task.key.attempt, forget)),
         ) as channel:
-            await self._apply_report(task.key, await receive_message(channel))
+            reply = await receive_message(channel)
+            await self._apply_report(task.key, reply)
+        return reply if isinstance(reply, TaskReport) else None
 
     async def _send_offer(self, task: Task) -> None:
         """Send the offer. The task may run once the offer, or with a tree the end of the tree, has left."""

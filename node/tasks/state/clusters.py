@@ -22,6 +22,8 @@ from node.base.system.disk import sync_path
 from node.tasks.launcher.bwrap import Sandbox
 
 TABLE = "clusters.json"
+TIMED_OUT, OUT_OF_MEMORY, ENDED = "cluster_timeout", "cluster_memory", "cluster_ended"
+"""Reasons of a step's task that its cluster has ended, and that is not simply repeated."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -161,10 +161,12 @@ class Exited:
 
 @dataclass(frozen=True, slots=True)
 class ExecutorLost:
-    """Worker: neither the executor nor an exit file exists."""
+    """Worker: neither the executor nor an exit file exists; ``agent`` has the cost of a step's agent."""
 
     output_bytes: int
     detail: str = "the task was killed, or that machine was restarted; it is not run again by itself"
+    reason: str = "interrupted"
+    agent: AgentReport | None = None
 
 
 @dataclass(frozen=True, slots=True)

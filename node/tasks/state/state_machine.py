@@ -310,9 +310,10 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
     if task.state not in ("starting", "running"):
         return Transition(task)
     if isinstance(event, ExecutorLost):
-        lost = with_end(task, "lost", now_ms, reason="interrupted", detail=event.detail)
+        lost = with_end(task, "lost", now_ms, reason=event.reason, detail=event.detail)
         return Transition(
-            dataclasses.replace(lost, output_bytes=max(task.output_bytes, event.output_bytes)), (Action.SETTLE,)
+            dataclasses.replace(lost, output_bytes=max(task.output_bytes, event.output_bytes), agent=event.agent),
+            (Action.SETTLE,),
         )
     running = task
     began = event.outcome not in ("unstarted", "unprepared")

@@ -28,7 +28,7 @@ from node.base.operations.protocol import NOTE
 from node.base.supervisor import contained, run_supervised
 from node.base.system.processes import stat_fields
 from node.base.system.remove import remove_folder, remove_parts
-from node.tasks.agent.monitor import enforce_budget, with_agent_report
+from node.tasks.agent.monitor import enforce_budget, report_so_far, with_agent_report
 from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.agent.setup import renew_login
 from node.tasks.agent.task_gate import can_run_code
@@ -356,7 +356,8 @@ class TaskRunner:
             del self.in_clusters[key]
         task, now_ms = context.store.get(key) or task, context.now_ms()
         if ending.kind in ("exited", "interrupted"):
-            await self._settle_by_exit(task, remark=ending.detail, is_interrupted=ending.kind == "interrupted")
+            lost_by = (ending.reason or "interrupted") if ending.kind == "interrupted" else ""
+            await self._settle_by_exit(task, remark=ending.detail, lost_by=lost_by)
         elif ending.kind == "cancelled":
             await self._settle(
                 key,
@@ -370,12 +371,11 @@ class TaskRunner:
                     final_state=("cancelled", "cancelled", "cancelled before it was started"),
                 ),
             )
+        elif ending.kind == "lost":
+            lost = ExecutorLost(self._log_end(task), truncate(ending.detail, 400), ending.reason or "interrupted")
+            await self._settle(key, lost)
         else:
-            detail = truncate(ending.detail, 400)
-            await self._settle(
-                key,
-                ExecutorLost(self._log_end(task), detail) if ending.kind == "lost" else CannotStart("cluster", detail),
-            )
+            await self._settle(key, CannotStart(ending.reason or "cluster", truncate(ending.detail, 400)))
 
     async def run_task_sockets(self, task_socket: TaskSocket) -> None:
         """Serve the tools of agents, also of those that ran before the node's start, until cancelled; then no call of
@@ -498,9 +498,7 @@ class TaskRunner:
             return True
         return False
 
-    async def _settle_by_exit(
-        self, task: Task, pid: int = 0, *, remark: str = "", is_interrupted: bool = False
-    ) -> None:
+    async def _settle_by_exit(self, task: Task, pid: int = 0, *, remark: str = "", lost_by: str = "") -> None:
         folder = self._context.folder_of(task.key)
         workspace = load_state(folder) if task.spec.workspace else None
         ignored = read_ignored(folder) if workspace else None
@@ -536,15 +534,15 @@ class TaskRunner:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
             exited = dataclasses.replace(
-                exited_event(exit_, note if is_interrupted else remark + note),
+                exited_event(exit_, note if lost_by else remark + note),
                 result_bytes=collected_bytes,
                 is_warm=bool(workspace and workspace.is_warm),
                 left=left,
                 ignored=ignored,
             )
             exited = await with_agent_report(self._context, task, exited)
-            if is_interrupted:
-                exited = dataclasses.replace(exited, code=TERMINATED_CODE, final_state=("lost", "interrupted", remark))
+            if lost_by:
+                exited = dataclasses.replace(exited, code=TERMINATED_CODE, final_state=("lost", lost_by, remark))
             if task.spec.step is not None:
                 await save_report(self._context, task)
             await self._settle(task.key, await self.meter.finish(task, exited) if self.meter else exited)
@@ -594,6 +592,8 @@ class TaskRunner:
             await self._context.notes.collect(task, self._context.folder_of(key))
         move_back(self._context, key)
         if task is not None:
+            if isinstance(event, ExecutorLost) and task.spec.step is not None and task.spec.agent is not None:
+                event = dataclasses.replace(event, agent=await report_so_far(self._context, task))
             event = await keep_left_files(self._context, task, event, self._secrets.get(key))
             if isinstance(event, Exited) and event.left and (forecast := self._context.space.forecast):
                 event = dataclasses.replace(event, left=await forecast(task, event.left))

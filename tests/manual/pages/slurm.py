@@ -20,7 +20,8 @@ echo $$
 @scene("guides/slurm.md")
 def slurm(read: Reader) -> None:
     mini = read.machines["mini"]
-    for name, script in {"sbatch": SBATCH, "squeue": "#!/bin/sh\ncat ~/queue\n", "scancel": "#!/bin/sh\n"}.items():
+    others = {"squeue": "cat ~/queue", "sinfo": "echo 'gpu|infinite'", "scancel": ""}
+    for name, script in {"sbatch": SBATCH, **{name: f"#!/bin/sh\n{line}\n" for name, line in others.items()}}.items():
         (mini.programs / name).write_text(script)
         (mini.programs / name).chmod(0o755)
     laptop, _ = fleet(read)

@@ -124,7 +124,7 @@ def test_two_stages_become_two_pull_requests_that_a_person_merges(scene):
     assert (scene.look()[1]["inbox"], scene.branches()) == (None, ["main"])
     assert scene.counted() == ["inbox"]
     assert "+first" in scene.answer(1, "push")
-    assert "one.txt" not in scene.answer(2, "allow")
+    assert "b/one.txt" not in scene.answer(2, "allow")
     one, two = scene.stage(1, state="open"), scene.stage(2, state="open")
     assert scene.counted() == ["ready"]
     assert [(pull["head"]["ref"], pull["base"]["ref"]) for pull in server.pulls(name)] == [
@@ -168,6 +168,7 @@ def test_red_ci_is_mended_within_its_limit_and_pushed_only_after_a_yes(scene):
     assert "forge.ci_fix_max" in scene.answer(1, "fix")
     scene.stage(1, ci_fixes=2, inbox=...)
     assert "+leaked" in scene.answer(1, "deny")
+    assert "its CI is red" in scene.answer(1, "leave")
     assert (scene.look()[0]["head"], scene.look()[0]["inbox"], scene.remote("show", f"{one['branch']}:one.txt")) == (
         asked["head"],
         None,
@@ -252,8 +253,8 @@ def test_a_fix_is_offered_only_after_another_agent_has_approved_it(scene):
 
 
 def test_fixes_are_paid_from_the_jobs_budget_and_at_its_end_a_person_is_asked(scene):
-    (one,), server, fleet = scene.open(ONE, 1, "--budget-usd", "1"), scene.server, scene.fleet
-    fleet.on(WRITER, REVIEW).play("COST 0.60\nWRITE one.txt dear", "COST 0.70\nWRITE one.txt dearer")
+    (one,), server, fleet = scene.open(ONE, 1, "--budget-usd", "0.8"), scene.server, scene.fleet
+    fleet.on(WRITER, REVIEW).play("COST 0.30\nWRITE one.txt dear", "COST 0.31\nWRITE one.txt dearer")
     server.say(scene.name, 1, "writer", "first wish")
     assert "+dear" in scene.answer(1, "push")
     scene.look()
@@ -267,7 +268,7 @@ def test_fixes_are_paid_from_the_jobs_budget_and_at_its_end_a_person_is_asked(sc
     assert (scene.remote("show", f"{one['branch']}:one.txt"), fleet.prompts("second wish")) == ("dear", [])
     assert sorted(
         row["budget_usd"] for row in scene.home.ask("job", "list", "--all") if scene.job[:12] in row["text"]
-    ) == pytest.approx([0.99, 1])
+    ) == pytest.approx([0.79, 0.8])
 
 
 def test_a_yes_holds_for_one_address_and_the_item_says_what_its_diff_lacks(scene):

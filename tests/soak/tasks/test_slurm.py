@@ -375,7 +375,7 @@ def test_mistakes_are_one_line_each(site):
         site.gateway.run("run", "two", "--timeout", "5m", "--", "printenv", "SLURM_JOB_PARTITION", timeout_s=LONG_S).out
         == "other\n"
     )
-    task = site.gateway.ask("run", "two", "--detach", "--", "true")["task"]
+    task = site.gateway.ask("run", "two", "--detach", "--timeout", "2h", "--", "true")["task"]
     until("it says what to do", lambda: "shorter --timeout" in (site.gateway.ask("task", task)["detail"] or ""))
     site.gateway.run("cancel", task)
     site.gateway.run("wait", task, code=130)
@@ -574,3 +574,73 @@ def test_the_real_agents_work_in_a_job_and_their_changes_come_back(site):
         gateway.end()
         gateway.environ["PATH"] = path
         site.restart_gateway()
+
+
+def start_step(site: Site, mark: Path, more: str = "", on: str = "hpc") -> str:
+    script = f"echo run >> {mark}; until [ -e {mark}.go ]; do sleep 0.1; done"
+    return site.fleet.start(f'[[task]]\nname = "long"\non = "{on}"\nrun = "{script}"\n{more}')
+
+
+def nth_start(site: Site, mark: Path, count: int) -> str:
+    until(f"start {count}", lambda: mark.exists() and mark.read_text() == "run\n" * count, LONG_S)
+    return site.slurm.say("squeue", "-h", "-t", "RUNNING", "-o", "%i").strip()
+
+
+def item_of(site: Site, job: str) -> tuple[str, str]:
+    (item,) = site.fleet.wait(job)["inbox"]
+    return item, " ".join(site.laptop.run("inbox", item).out.split())
+
+
+def test_a_time_limit_is_a_failure_under_the_steps_own_retries(site, tmp_path):
+    marks = {1: tmp_path / "once", 2: tmp_path / "twice"}
+    site.gateway.run(
+        "cluster", "add", "slurm", "short", "--option=--time=1", "--folder", str(site.shared), timeout_s=LONG_S
+    )
+    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 2)
+    jobs = {1: start_step(site, marks[1], on="short"), 2: start_step(site, marks[2], "max_retries = 1\n", on="short")}
+    for count, job in jobs.items():
+        _, text = item_of(site, job)
+        assert ("ran out of time" in text, "(TIMEOUT)" in text, "not run again" in text) == (True, True, False)
+        assert marks[count].read_text() == "run\n" * count
+        assert [task["state"] for task in site.fleet.tasks(job)] == ["lost"] * count
+        site.laptop.run("job", "cancel", job)
+    site.gateway.run("cluster", "remove", "short")
+    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)
+
+
+def test_a_requeued_step_is_repeated_and_after_scancel_the_inbox_asks(site, tmp_path):
+    job = start_step(site, mark := tmp_path / "mark", "max_retries = 3\n")
+    site.slurm.say("scontrol", "requeue", nth_start(site, mark, 1))
+    site.slurm.say("scancel", nth_start(site, mark, 2))
+    item, text = item_of(site, job)
+    assert ("(CANCELLED)" in text, mark.read_text()) == (True, "run\n" * 2)
+    with site.slurm.paused():
+        site.laptop.run("answer", item, "retry")
+        site.slurm.say("scancel", *until("it is in the queue", site.slurm.live, LONG_S))
+        item, text = item_of(site, job)
+    assert ("(CANCELLED) before the task began" in text, mark.read_text()) == (True, "run\n" * 2)
+    (tmp_path / "mark.go").touch()
+    site.laptop.run("answer", item, "retry")
+    assert (site.fleet.wait(job, "ready")["steps"][0]["attempt"], mark.read_text()) == (1, "run\n" * 3)
+
+
+def test_a_default_time_is_cut_to_the_partition_and_a_step_that_can_never_start_is_an_item(site, tmp_path):
+    add = ("cluster", "add", "slurm", "hour", "--partition", "other", "--folder", str(site.shared))
+    assert "PartitionTimeLimit" in site.gateway.fault(*add, "--option=--time=90", code=5)["message"]
+    assert "the time limit is 1h, not 4h" in site.gateway.run(*add, timeout_s=LONG_S).err
+    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 2)
+    assert "the time limit is 1h, not 4h" in site.gateway.run("run", "hour", "--", "true", timeout_s=LONG_S).err
+    (tmp_path / "mark.go").touch()
+    site.fleet.wait(start_step(site, tmp_path / "mark", on="hour"), "ready")
+    job = start_step(site, tmp_path / "mark", "timeout_min = 120\n", on="hour")
+    item, text = item_of(site, job)
+    assert "PartitionTimeLimit" in text
+    assert [row["job"] for row in site.laptop.ask("fleet", "report")["stopped"] if row["job"] == job] == [job]
+    site.slurm.say("scontrol", "update", "PartitionName=other", "MaxTime=180")
+    try:
+        site.laptop.run("answer", item, "retry")
+        site.fleet.wait(job, "ready")
+    finally:
+        site.slurm.say("scontrol", "update", "PartitionName=other", "MaxTime=60")
+    site.gateway.run("cluster", "remove", "hour")
+    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)

@@ -30,19 +30,29 @@ def register_diff(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=lambda arguments, console: show_diff(console, *arguments.id.partition("/")[::2]))
 
 
+def _register_shared(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("id", metavar="JOB", help="id of the job, or the start of the id")
+    parser.add_argument("--yes-executes", action="store_true", help=_EXECUTES)
+    parser.add_argument(
+        "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
+    )
+    parser.add_argument("--others", metavar="COMMIT", help="also take what others pushed; the refusal names COMMIT")
+
+
+def _shared_args(arguments: argparse.Namespace) -> dict[str, object]:
+    stated = {name: getattr(arguments, name) for name in ("yes_executes", "ignore_claims", "others")}
+    return {"job": arguments.id, **stated, **folder_argument()}
+
+
 def register_accept(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``job accept``."""
-    parser.add_argument("id", metavar="JOB", help="id of the job, or the start of the id")
+    _register_shared(parser)
     parser.add_argument(
         "--into",
         metavar="BRANCH",
         help="this branch, which is made if it is new; default: the one on which the job started",
     )
     parser.add_argument("--base", metavar="COMMIT", help="only if that branch is still at this commit")
-    parser.add_argument("--yes-executes", action="store_true", help=_EXECUTES)
-    parser.add_argument(
-        "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
-    )
     parser.add_argument(
         "--no-check", action="store_true", help="if the branch has moved, merge without checking the merge"
     )
@@ -56,11 +66,7 @@ def register_accept(parser: argparse.ArgumentParser) -> None:
 
 def register_apply(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``job apply``."""
-    parser.add_argument("id", metavar="JOB", help="id of the job, or the start of the id")
-    parser.add_argument("--yes-executes", action="store_true", help=_EXECUTES)
-    parser.add_argument(
-        "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
-    )
+    _register_shared(parser)
     parser.set_defaults(act=_apply)
 
 
@@ -79,6 +85,7 @@ def show_diff(console: Console, job: str, step: str = "") -> int:
 
 
 def _print_diff(console: Console, found: Any, step: str) -> None:
+    _list_cautions(console, found)
     if not found["files"]:
         console.note("that step has changed nothing" if step else "no change is merged in that job")
     else:
@@ -86,12 +93,7 @@ def _print_diff(console: Console, found: Any, step: str) -> None:
 
 
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
-    args = {
-        "job": arguments.id,
-        "yes_executes": arguments.yes_executes,
-        "ignore_claims": arguments.ignore_claims,
-        **folder_argument(),
-    }
+    args = _shared_args(arguments)
     args |= {name: value for name in ("into", "base") if (value := getattr(arguments, name)) is not None}
     args["no_check"] = arguments.no_check
     found = _earlier_update(arguments, console) or _call_accept(console, args | {"update": arguments.update})
@@ -175,13 +177,7 @@ def _print_accepted(console: Console, found: Any) -> None:
 
 
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
-    args = {
-        "job": arguments.id,
-        "yes": console.yes,
-        "yes_executes": arguments.yes_executes,
-        "ignore_claims": arguments.ignore_claims,
-        **folder_argument(),
-    }
+    args = _shared_args(arguments) | {"yes": console.yes}
     while True:
         plan: dict[str, Any] = {}
         try:

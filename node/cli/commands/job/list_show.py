@@ -141,7 +141,8 @@ def _print_job(console: Console, found: replies.Job, arguments: argparse.Namespa
     _print_head(found, console)
     _print_steps(found, console, is_whole=arguments.log)
     _print_log(found, console, is_whole=arguments.log)
-    for line in (*caution_lines(found)[:-1], *waiting_lines(found, console)):
+    answers = ["", *map(shown, found["fix_answers"])] if found.get("fix_answers") else []
+    for line in (*answers, *caution_lines(found)[:-1], *waiting_lines(found, console)):
         console.text(line)
     console.flush()
     if ways := next_steps(found, console):
@@ -193,11 +194,12 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
 
 def _print_head(job: replies.Job, console: Console) -> None:
     base, untrusted = job["base"], job["untrusted"]
+    reason = job.get("stuck") or job["reason"]
     fields = {
         "job": f"{job['job']} on {job['name']}" + (f", round {job['round']}" if job["round"] > 1 else ""),
         "goal" if job["planned"] else "name": job["text"],
-        "state": (state_word(job) if console.on_terminal else job["state"])
-        + (f": {job['reason']}" if job["reason"] else ""),
+        "state": (state_word(job) if console.on_terminal or job.get("stuck") else job["state"])
+        + (f": {reason}" if reason else ""),
         "progress": summary(job),
         "now": _running(job),
         "base": (

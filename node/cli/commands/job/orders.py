@@ -11,6 +11,7 @@ from typing import Any
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base import replies
 from node.cli.client import call
+from node.cli.commands.job.accept_text import accept_warnings
 from node.cli.commands.job.text import ENDED, check_lead, read_text, short, standing
 from node.cli.console import Console, shown
 
@@ -146,6 +147,8 @@ def discard(arguments: argparse.Namespace, console: Console) -> int:
         console.home, replies.JOB_DISCARD, _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
     )
     _report(console, job, "")
+    for line in () if console.as_json else accept_warnings(job):
+        console.warn(shown(line))
     if (copy := job.get("set_aside")) and not console.as_json:
         there = f" on {shown(copy['name'])}, there" if "name" in copy else ""
         console.note(f"its commits are saved; to bring them back{there}: hivemesh undo {shown(copy['id'])}")

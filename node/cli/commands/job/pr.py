@@ -63,5 +63,9 @@ def _print(found: Any, console: Console) -> None:
             console.note(f"stage {one['stage']}: {shown(line)}")
     if found["trouble"]:
         console.warn(f"the last look failed: {shown(found['trouble'])}")
+    if found.get("inbox"):
+        console.note(f"it waits for you: hivemesh inbox {shown(found['inbox'][:12])}")
+    elif found.get("stuck") and not found["trouble"]:
+        console.warn(f"stuck: {shown(found['stuck'])}")
     if not found["watched"] and found["state"] not in ("accepted", "discarded", "cancelled"):
         console.note(f"not watched, so nothing is pushed or fixed; to resume: hivemesh job pr watch {short(found)}")

@@ -125,7 +125,7 @@ def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Name
     if is_guided and has_goal:
         offer_last_passed(console, folder)
     ask_profile = partial(offer_proposal, console, folder) if is_guided else None
-    job = _call_with_questions(args, data, console)
+    job = _call_with_questions(args | {"asks_remote": console.asks_person()}, data, console)
     for note in job.pop("notes", ()):
         console.note(shown(note))
     if lacks_profile(job) and _is_anthrex(arguments.command_line):
@@ -154,6 +154,11 @@ def _call_with_questions(args: dict[str, object], data: bytes | None, console: C
         try:
             return call(console.home, replies.JOB_START, args, timeout_s=None, on_event=console.show_event, data=data)
         except NodeError as refusal:
+            if refusal.reason == "remote" and args["asks_remote"]:
+                if not console.ask(f"{shown(refusal.message)}. Start the job all the same?"):
+                    raise
+                args["asks_remote"] = False
+                continue
             agreed, question = _QUESTIONS.get(refusal.reason, ("", ""))
             if (
                 not agreed

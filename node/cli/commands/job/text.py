@@ -43,6 +43,8 @@ def short(job: replies.Job) -> str:
 
 def shown_state(job: replies.Job) -> str:
     """Return the state that the list shows for a job."""
+    if job.get("stuck"):
+        return "stuck"
     return "paused" if job.get("paused") and job["state"] not in ENDED else str(job["state"])
 
 
@@ -53,6 +55,8 @@ def as_read(console: Console, job: replies.Job) -> replies.Job:
 
 def state_word(job: replies.Job) -> str:
     """Return a job's state as people read it."""
+    if job.get("stuck"):
+        return "stuck"
     return "paused" if job["state"] == "held" else str(job["state"])
 
 
@@ -83,7 +87,8 @@ def cost_and_budget(job: replies.Job) -> str | None:
     if not job["budget_usd"]:
         return money(job["cost_usd"] or None)
     spent = "unknown cost" if job["cost_usd"] is None and job.get("tokens") else money(job["cost_usd"] or 0)
-    return f"{spent} of {money(job['budget_usd'])}"
+    lost = f" and {money(job['lost_usd'])} held for lost tasks" if job.get("lost_usd") else ""
+    return f"{spent} of {money(job['budget_usd'])}{lost}"
 
 
 def summary(job: replies.Job) -> str:
@@ -160,7 +165,7 @@ def _without_repeat(item: replies.InboxItem) -> replies.InboxItem:
 
 
 def caution_lines(found: replies.Job) -> list[str]:
-    """Return the changed tests and open findings of a job's result, between empty lines; an older machine has none."""
+    """Return the cautions of a job's result, between empty lines; an older machine has none."""
     return ["", *map(shown, found["cautions"]), ""] if found.get("cautions") else []
 
 

@@ -196,13 +196,12 @@ class JobPane(ListPane):
     async def _read_diff(self, step: str | None) -> None:
         found = await self.client.call("job.diff", {"job": self._id, "step": step}, timeout_s=ORDER_S)
         self._read_steps.add(step)
+        lines = [Line(one, YELLOW) for one in found.get("cautions", ())]
+        lines += diff_lines(found["diff"].encode(errors="replace"), self._id)
         rest = [Line(f"this is only the start; for all of it: hivemesh job diff {self._id[:12]}", YELLOW)] * found[
             "cut"
         ]
-        self._page = (
-            f"Changes of {step}" if step else "Changes",
-            [*diff_lines(found["diff"].encode(errors="replace"), self._id), *rest] or [Line("no changes", DIM)],
-        )
+        self._page = f"Changes of {step}" if step else "Changes", [*lines, *rest] or [Line("no changes", DIM)]
         self.draw()
 
     async def _watch(self, job: replies.Job, step: replies.Step) -> None:

@@ -51,7 +51,9 @@ def state_word(job: replies.Job) -> str:
     """Return a job's state, or that it waits for a person."""
     if job.get("paused") and job["state"] == "running" and not job.get("inbox"):
         return "paused"
-    return "needs you" if job.get("inbox") else in_words(str(job["state"]))
+    if job.get("inbox"):
+        return "needs you"
+    return "stuck" if job.get("stuck") else in_words(str(job["state"]))
 
 
 def _notes(step: replies.Step) -> str:
@@ -95,7 +97,7 @@ def job_lines(job: replies.Job, items: Sequence[replies.InboxItem]) -> list[Line
     base, untrusted = job["base"], job["untrusted"]
     cost = cost_and_budget(job)
     fields = (
-        ("why", job["reason"]),
+        ("why", job.get("stuck") or job["reason"]),
         ("left", None if job["left_s"] is None else f"about {age(job['left_s'])}"),
         ("cost", cost or None),
         ("home", job["name"]),

@@ -19,8 +19,8 @@ const diffView = lazy("diff", "diffView", (text) => text);
 let ordered = 0;
 
 const current = (name, url) => resource(name, () => get(url), { version: `${state.jobChanges} ${ordered}`, maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
-const stateOf = (/** @type {Job} */ job) => (job.inbox.length ? "needs_you" : job.state === "held" || (job.paused && job.state === "running") ? "paused" : job.state);
-const colour = (/** @type {Job} */ job) => ({ ready: "blue" })[stateOf(job)] ?? tone(stateOf(job));
+const stateOf = (/** @type {Job} */ job) => (job.inbox.length ? "needs_you" : job.stuck ? "stuck" : job.state === "held" || (job.paused && job.state === "running") ? "paused" : job.state);
+const colour = (/** @type {Job} */ job) => ({ ready: "blue", stuck: "amber" })[stateOf(job)] ?? tone(stateOf(job));
 const progress = (/** @type {Job} */ job) => job.steps.length > 0 && `${job.steps.filter((step) => step.state === "done").length} of ${counted(job.steps.length, "step")}`;
 
 function jobRow(/** @type {Job} */ job, chosen) {
@@ -51,6 +51,7 @@ function accepted(/** @type {Job} */ job, { error, result }, send) {
   const warnings = [
     ...(result.untested ?? []).map((one) => `Untested: ${one}`),
     ...(result.left_out ?? []).map((one) => `Left out: ${one}`),
+    ...(result.open_prs ?? []).map((one) => `This pull request stays open: ${one}`),
     result.skipped_hooks?.length > 0 && `Your git hooks did not run: ${result.skipped_hooks.join(", ")}`,
     result.warning && `Warning: ${result.warning}`,
     result.unsigned && "The new commits are not signed, although commit.gpgsign is set.",

@@ -25,9 +25,8 @@ async def test_nothing_is_pushed_to_a_remote_whose_address_changed_after_the_yes
     await git("remote", "add", "origin", "https://git.example/me/shop")
     site = await RemoteGit(environ).locate(tmp_path, "origin", "main", settings)
     await git("remote", "set-url", "origin", "https://git.example/stranger/shop")
-    line = SimpleNamespace(
-        base=SimpleNamespace(top=str(tmp_path)), context=SimpleNamespace(environment=environ), job="job"
-    )
+    context = SimpleNamespace(environment=environ, folder=tmp_path / "tasks")
+    line = SimpleNamespace(base=SimpleNamespace(top=str(tmp_path)), context=context, job="job")
     with pytest.raises(Refused, match="stranger/shop") as refusal:
         await Branches(line, site, settings).push("1" * 40, "stage")
     assert refusal.value.reason == "other_remote"

@@ -7,6 +7,7 @@ import pytest
 from mesh.base.errors import PeerFault, Refused
 from node.jobs import engine
 from node.jobs.delivery import texts
+from node.jobs.delivery.ci_log import around_first_error
 from node.jobs.delivery.find_forge import ForgeSettings, parse_remote_untrusted
 from node.jobs.delivery.forge import Check, Comment
 from node.jobs.delivery.replies import Pull, parse_reply_untrusted
@@ -48,6 +49,8 @@ GITEA, PINNED = ForgeSettings("gitea"), ForgeSettings("gitea", "https://git.exam
         ("http://127.0.0.1:3000/me/shop.git", GITEA, "plain_http"),
         ("https://me:SECRET@other.example/me/shop", PINNED, "other_forge"),
         ("http://me:SECRET@127.0.0.1.example/me/shop", GITEA, "plain_http"),
+        ("git@gitlab.com:me/group/shop.git", PINNED, "no_forge"),
+        ("https://gitlab.example/me/shop", GITEA, "no_forge"),
         ("/srv/git/shop.git", GITEA, "no_forge"),
         ("https://git.example/me/..", GITEA, "no_forge"),
         ("https://git.example/me/shop?SECRET", GITEA, "no_forge"),
@@ -219,3 +222,14 @@ def test_a_critical_finding_alone_keeps_a_status_from_success_and_only_its_count
         job.lead.findings = (Finding(weight, "code", "SECRET.py", 1, "SECRET"),)
         found = status_of(job, 1)
         assert (found[0], found[1].endswith(count), "SECRET" in found[1]) == (state, True, False)
+
+
+@pytest.mark.parametrize("mark", ["", "##[error]Process completed with exit code 1.\n"])
+@pytest.mark.parametrize("between", [0, 5_000])
+def test_the_agent_gets_the_log_around_the_first_error(mark, between):
+    before = "npm WARN error: harmless\n" * bool(mark) + "##[group]Run pytest\n" + "collecting\n" * 5_000
+    step = "ValueError: the cause\n" + "passed\n" * between + "the summary\n"
+    log = before + step + mark + "database: checkpoint\n" * 5_000
+    prompt = texts.ci_prompt([Check("unit", "failure", around_first_error(log, 16_384))])
+    assert ("ValueError: the cause" in prompt, "harmless" in prompt, len(prompt) < 7_000) == (True, False, True)
+    assert "the summary" in prompt or not mark

@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.jobs import engine
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from node.jobs.state.events import Judged
 from tests.sim.jobs import Reply, World, prompt_of, stage_of, step_of, verdict
@@ -116,14 +117,40 @@ def test_a_writer_is_told_of_the_steps_before_it_unless_they_read_outside_text()
         assert ("> added f()" in turns(world.run(), "b")[0].prompt) == (not outside)
 
 
-@pytest.mark.parametrize(("cost_usd", "state"), [(None, "needs_human"), (0.1, "done")])
-def test_a_lost_task_that_told_no_cost_is_charged_its_budget(cost_usd, state):
-    world = World(Plan(steps=(StepPlan("a", "Write a."),)), budget_usd=2)
+@pytest.mark.parametrize(("cost_usd", "lost_usd"), [(None, 2.5), (0.1, 0)])
+def test_a_lost_task_that_told_no_cost_is_charged_its_share_and_the_job_goes_on(cost_usd, lost_usd):
+    world = World(Plan(steps=(StepPlan("a", "Write a."),)), budget_usd=5)
     world.agents["a"] = lambda call: (
         Reply(files={"*": "x"}) if call.number else Reply(outcome="lost", cost_usd=cost_usd)
     )
-    assert world.run().states["a"] == state
-    assert cost_usd or "$2.00 that lost tasks may have spent" in world.item
+    assert (world.run().job.state, world.json()["lost_usd"], world.of("ask")) == ("ready", lost_usd, [])
+
+
+def test_a_job_that_waits_for_the_charges_of_lost_tasks_asks_and_goes_on_when_one_is_lowered():
+    world = World(Plan(steps=(StepPlan("a", "Write a."),)), budget_usd=1)
+    world.agents["a"] = lambda call: Reply(files={"*": "x"}) if call.number > 1 else Reply(outcome="lost")
+    assert "$1.00 that lost tasks may have spent" in world.run().item
+    task = next(iter(world.job.lost))
+    for _ in range(2):
+        engine.recount(world.job, task, 0.1, world.now)
+    assert (world.states, world.job.lost_usd, world.job.cost_usd) == ({"a": "running"}, 0.5, 0.1)
+    assert [one.kind for one in world.job.pending.values()] == ["RunAgent"]
+
+
+def test_a_writer_and_its_verifier_get_further_shares_without_an_attempt():
+    plan = StepPlan("a", "Write a.", verify=(Verifier("agent", "Whole?"),), max_retries=0)
+    world = World(Plan(steps=(plan,)), budget_usd=10)
+    world.agents["/write"] = lambda call: Reply(files={"a.txt": f"{call.number}"}, cost_usd=0.1 if call.number else 99)
+    world.agents["/agent"] = lambda call: verdict() if call.number else Reply(cost_usd=99)
+    assert (world.run().job.state, world.job.steps["a"].attempt, len(world.of("agent"))) == ("ready", 1, 2)
+    assert [call.tree.get("a.txt") for call in turns(world)] == [None, "0"]
+
+
+def test_a_writer_that_never_ends_stops_at_the_jobs_budget():
+    world = World(Plan(steps=(StepPlan("a", "Write a.", max_retries=0),)), budget_usd=5)
+    world.agents["a"] = lambda call: Reply(files={"a.txt": f"{call.number}"}, cost_usd=99)
+    assert "too little for this step" in world.run().item
+    assert (world.job.cost_usd, world.job.steps["a"].attempt) == (pytest.approx(5, abs=0.01), 1)
 
 
 def test_the_cost_of_a_models_check_is_counted():

@@ -241,9 +241,9 @@ def test_a_checkers_budget_is_set_aside_with_its_step():
     assert (world.states, world.json()["reserved_usd"]) == ({"a": "running", "b": "ready"}, 0.55)
 
 
-def test_steps_without_a_budget_share_the_jobs_and_a_chain_does_not():
+def test_steps_without_a_budget_share_the_jobs_and_none_gets_more_than_half():
     assert [one.budget_usd for one in world_of(step("a"), step("b"), step("c"), budget_usd=6).of("write")] == [2, 2, 2]
-    assert [one.budget_usd for one in world_of(step("a"), step("b", after=("a",)), budget_usd=6).of("write")] == [6]
+    assert [one.budget_usd for one in world_of(step("a"), step("b", after=("a",)), budget_usd=6).of("write")] == [3]
 
 
 def test_a_steps_budget_covers_all_its_attempts():
@@ -260,7 +260,7 @@ def test_a_step_with_the_jobs_whole_budget_is_retried_with_what_the_job_has_left
     world.agents["a"] = lambda call: Reply(files={"a.txt": "x" * (call.number + 1)}, cost_usd=1)
     world.commands["pytest"] = lambda call: call.tree["a.txt"] == "xx"
     assert (world.run().answer("retry").run().job.state, world.job.budget_usd) == ("ready", 20)
-    assert [one.budget_usd for one in world.of("write")] == [20, 19]
+    assert [one.budget_usd for one in world.of("write")] == [10, 9.5]
 
 
 def test_a_hold_starts_no_step_and_lets_begun_ones_finish_with_their_retries():

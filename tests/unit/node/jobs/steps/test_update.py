@@ -46,7 +46,8 @@ def test_a_red_check_or_a_conflict_goes_to_an_agent_and_its_reviewer(files):
 def test_an_update_that_nobody_asked_for_is_given_up_where_it_would_need_a_person(cause):
     first = StepPlan("a", run="make") if cause == "commands" else StepPlan("a", "Write a.")
     world = moved(World(Plan(steps=(replace(first, owns=("a.py",), verify=PYTEST),)), budget_usd=1), {"new": "1"})
-    work = Reply(files={"a.py": "1"}, cost_usd=1 if cause == "money" else 0)
+    work = Reply(files={"a.py": "1"}, cost_usd=0.5 if cause == "money" else 0)
+    world.job.cost_usd = work.cost_usd  # With the step's half, all is spent.
     world.agents["a"] = world.commands["make"] = lambda call: work
     world.agents["update-1"] = lambda call: Reply(files={"new": "2"} if cause == "unowned" else {})
     world.commands["pytest"] = lambda call: call.tree.get("new") != "1"
@@ -86,7 +87,7 @@ def test_a_file_that_was_left_out_of_the_steps_stays_out_of_an_update():
     assert (world.tree, len(world.of("write"))) == (BASE | {"a.py": "update-1"}, 2)
 
 
-def test_an_update_gets_the_rest_of_a_budget_that_a_single_step_had_whole():
+def test_an_update_gets_a_share_of_a_budget_that_a_single_step_had_whole():
     world = moved(World(Plan(steps=(StepPlan("a", "Write a.", budget_usd=2),)), budget_usd=2), {"a.txt": "mine"})
     world.agents["/write"] = lambda call: Reply(files={"a.txt": call.action.step}, cost_usd=0.04)
-    assert (world.run().tree["a.txt"], world.of("write", "update-1")[0].budget_usd) == ("update-1", 1.96)
+    assert (world.run().tree["a.txt"], world.of("write", "update-1")[0].budget_usd) == ("update-1", 0.98)

@@ -15,7 +15,7 @@ from node.tasks.cluster.engine import EngineJob
 from node.tasks.cluster.follower import Follower
 from node.tasks.cluster.gateway import Gateway
 from node.tasks.cluster.slurm import fault_of
-from node.tasks.cluster.ticket import write_ticket
+from node.tasks.cluster.ticket import RESTARTED, write_ticket
 from node.tasks.launcher.executor_handle import read_exit
 from node.tasks.state.clusters import Cluster
 
@@ -40,11 +40,13 @@ class Site:
         self.context = SimpleNamespace(
             entropy=os.urandom, signals=signals, store=self.tasks, limit_s=lambda task: 60, folder_of=top.joinpath
         )
+        self.context.settings, self.most_s, self.asked_s = SimpleNamespace(timeout_s=60), None, []
         self.gateway = Gateway(self.context, Cluster("hpc", "slurm", str(top)), self)
 
     async def submit(self, name, commands, limit_s):
         await trio.sleep(0.1)
         self.calls.append(len(commands))
+        self.asked_s.append(limit_s)
         if len(self.listed) + len(commands) > self.jobs_max:
             raise fault_of("sbatch", TOO_MANY)
         fault = self.faults.pop(0) if self.faults else None
@@ -55,6 +57,10 @@ class Site:
         if fault:
             raise fault
         return ids
+
+    async def time_limit_s(self):
+        await trio.lowlevel.checkpoint()
+        return self.most_s
 
     async def jobs(self):
         await trio.sleep(0.01)
@@ -84,9 +90,9 @@ class Site:
             self.context, self.gateway, self.tasks[name], at, lambda why: self.told.update({name: why})
         ).run()
 
-    async def running(self):
-        self.begin("a")
-        await trio.sleep(1)
+    async def running(self, step=None):
+        self.begin("a", step)
+        await trio.sleep(4 if step else 1)
         (ticket,) = (self.top / "a").glob("order.*")
         ticket.rename(ticket.with_name(ticket.name.replace("order", "taken")))
         self.change("running", "RUNNING")
@@ -222,3 +228,45 @@ async def test_an_invalid_exit_file_ends_no_task_whose_job_runs(autojump_clock, 
     (folder / "exit").write_text(text)
     await trio.sleep(3)
     assert (read_exit(folder), site.endings) == (None, {})
+
+
+@pytest.mark.parametrize("step", [None, "a step"])
+@pytest.mark.parametrize(
+    ("state", "files", "reason"),
+    [
+        ("NODE_FAIL", (), ""),
+        ("PREEMPTED", (SIGNALLED,), ""),
+        ("COMPLETED", (SIGNALLED, RESTARTED), ""),
+        ("COMPLETED", (SIGNALLED,), "cluster_ended"),
+        ("CANCELLED", (SIGNALLED,), "cluster_ended"),
+        ("FAILED", (), "cluster_ended"),
+        ("TIMEOUT", (SIGNALLED,), "cluster_timeout"),
+        ("OUT_OF_MEMORY", (), "cluster_memory"),
+    ],
+)
+async def test_only_a_step_gets_a_reason_for_each_end(autojump_clock, site, step, state, files, reason):
+    folder = await site.running(step)
+    site.change("ended", state)
+    for name in files:
+        (folder / name).touch()
+        (folder / "exit").write_text(EXIT.format(-15))
+    assert (await site.ending()).reason == (reason if step else "")
+
+
+@pytest.mark.parametrize(("default_s", "most_s", "asked_s"), [(60, None, 360), (60, 30, 30), (9, 30, 360), (9, 90, 90)])
+async def test_only_a_default_time_is_cut_to_the_partitions_limit(autojump_clock, site, default_s, most_s, asked_s):
+    site.context.settings.timeout_s, site.most_s = default_s, most_s
+    site.begin("a")
+    await trio.sleep(1)
+    assert site.asked_s == [asked_s]
+
+
+async def test_a_step_that_only_a_person_can_start_leaves_the_queue_after_its_time(autojump_clock, site):
+    site.begin("a", step="a step")
+    site.begin("plain")
+    await trio.sleep(5)
+    site.change("waiting", "PENDING", "JobHeldUser", 100)
+    await trio.sleep(90)
+    assert site.endings == {}
+    ending = await site.ending()
+    assert (ending.kind, "(JobHeldUser)" in ending.detail, len(site.listed)) == ("unstarted", True, 1)

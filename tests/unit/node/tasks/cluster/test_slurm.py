@@ -13,6 +13,7 @@ from node.tasks.cluster.slurm import (
     read_ids_untrusted,
     read_jobs_untrusted,
     read_outcome_untrusted,
+    read_time_limit_untrusted,
     submit_words,
 )
 from node.tasks.state.clusters import Cluster
@@ -120,3 +121,12 @@ def test_each_element_of_an_array_runs_its_own_words_unchanged():
         for env in ({}, {"SLURM_ARRAY_TASK_ID": "1"})
     ]
     assert outputs == ["first", "$HOME ';;\n`x`"]
+
+
+@pytest.mark.parametrize(
+    ("partitions", "limit_s"),
+    [("", 3_600), ("short", 1_800), ("short,long", 2 * 86_400), ("short,open", None), ("unknown", None)],
+)
+def test_the_time_limit_of_partitions(partitions, limit_s):
+    listed = b"main*|1:00:00\nshort|30:00\nlong|2-00:00:00\nopen|infinite\n"
+    assert read_time_limit_untrusted(listed, partitions) == limit_s
