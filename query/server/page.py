@@ -164,8 +164,7 @@ def agent_setup(steps: dict[str, str], url: str) -> str:
         "<p>In a shell, type <code>TOKEN=</code> and your token, which follows <code>token=</code> in your link. "
         f"Paste what you need there.</p>{blocks}<p>Start the agent in that shell. For later shells, "
         "add the <code>export</code> commands to your profile, with the token written out. "
-        "To replace an earlier link in Claude Code, first run <code>claude mcp remove</code> with its name."
-        "</p></details>"
+        "To replace an earlier link, first run your agent's <code>mcp remove</code> with its name.</p></details>"
     )
 
 
