@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from hive.shell import pattern
+from node.base.home.paths import find_home
+from node.machines.doctor.lapses.record import AgentRecord, Lapse, open_records
 from tests.browser.fleet import Agent, shop
 from tests.browser.page import AXE, Page
 from tests.browser.test_conversation import TEXTS, open_session
@@ -172,3 +174,21 @@ def test_a_machine_that_is_away_is_one_notice(page: Page, machines: list[Node]):
         assert page.count(".detail :is(.banner, .problem, .hint, .request)") == 1
     finally:
         mini.up()
+
+
+def test_a_problem_hides_no_prompt_of_its_session(page: Page, machines: list[Node]):
+    mini = machines[1]
+    page.browser.emulate(390, 844)
+    agent = Agent(mini, "/srv/shop", "Had no hooks").write("busy")
+    mini.end()
+    lapse = Lapse("unguarded", agent.id, agent.transcript.at_ms)
+    open_records(find_home(str(mini.home), {})).write({"claude": AgentRecord((lapse,))})
+    mini.up()
+    page.find("a.session", "ran unguarded")
+    hook = agent.prompt(command="make it")
+    page.click("a.session", "Run make it?")
+    page.click(".docked button", "Allow")
+    assert reply(hook)["behavior"] == "allow"
+    page.find(".docked", "ran unguarded")
+    [item] = mini.ask("inbox")
+    mini.run("deny", item["id"])
