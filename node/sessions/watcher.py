@@ -8,7 +8,7 @@ before it is judged.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -40,7 +40,7 @@ from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled, Runni
 from node.sessions.status.status_rules import Life
 from node.sessions.status.summary import SessionBody, SessionState
 from node.sessions.transcripts import deleted_files, store, token_usage
-from node.sessions.transcripts.ingest import Transcripts
+from node.sessions.transcripts.ingest import ReadPass, Transcripts
 from node.sessions.transcripts.sandbox_home import SandboxSession
 from node.sessions.transcripts.store import Key, PromptDecision, StoredSession
 from node.sessions.transcripts.transcript_state import FinishedCall, Redact
@@ -58,26 +58,6 @@ BRANCH_PERIOD_S = 10.0
 """Seconds between two checks of a running session's branch; for other sessions it is read once."""
 RETRY_S = 30.0
 """Pause in seconds after a pass that could not be stored, for example on a full disk; the same bytes are read again."""
-
-
-@dataclass(frozen=True, slots=True)
-class ScanReport:
-    """Result of one pass.
-
-    Attributes:
-        files: Number of transcripts read.
-        bytes_read: Bytes read from transcripts, including those for recognising replaced files.
-        decisions: Number of new answers by the user to permission prompts.
-        changed: The list of sessions has changed.
-        more: There is more to read at once.
-    """
-
-    files: int
-    bytes_read: int
-    lines: int
-    decisions: int
-    changed: bool
-    more: bool
 
 
 class Watcher:
@@ -110,7 +90,7 @@ class Watcher:
         tasks_dir: Path | None = None,
         shared: SharedHome | None = None,
     ) -> None:
-        self._database = database
+        self.database = database
         self._redact = redact
         self._clock = clock
         self._folders = folders
@@ -151,11 +131,6 @@ class Watcher:
         out.
         """
         return self.disk_trouble or self._transcripts.trouble or (self._shared.trouble if self._shared else "")
-
-    @property
-    def database(self) -> Database:
-        """``sessions.db``."""
-        return self._database
 
     @property
     def progress(self) -> tuple[int, int] | None:
@@ -227,15 +202,14 @@ class Watcher:
 
     def finished_calls(self, agent: str, session: str) -> list[FinishedCall]:
         """List the latest calls that have a result in the transcripts of a session and its sub-agents."""
-        if not self._listing.knows((agent, session)):
+        if (evidence := self.evidence(agent, session)) is None:
             return []
-        evidence = self._listing.evidence((agent, session))
         transcripts = [evidence.seen, *(subagent.seen for subagent in evidence.subagents)]
         return [call for seen in transcripts for call in seen.finished]
 
     def has_transcript(self, agent: str, session: str) -> bool:
         """Tell whether a transcript of a session was ever read here, listed or not; raises Damaged or OurFault."""
-        return self._database.read(lambda connection: store.main_position(connection, agent, session)) is not None
+        return self.database.read(lambda connection: store.main_position(connection, agent, session)) is not None
 
     def show_sandboxed(self, stored: StoredSession, *, is_current: bool) -> None:
         """Show what a sandbox's transcript says of a session, unless that session is known from elsewhere.
@@ -377,7 +351,7 @@ class Watcher:
 
         They stay in the list until :meth:`take_decisions` confirms them, even after a crash.
         """
-        return store.decisions_waiting(self._database.reader, limit)
+        return store.decisions_waiting(self.database.reader, limit)
 
     async def take_decisions(self, taken: Iterable[PromptDecision]) -> None:
         """Confirm that answers are stored elsewhere, so that they are not returned again.
@@ -386,14 +360,14 @@ class Watcher:
         """
         names = [decision.source_id for decision in taken]
         now_ms = self._clock().wall_ms
-        await self._database.write(lambda connection: store.take_decisions(connection, names, now_ms))
+        await self.database.write(lambda connection: store.take_decisions(connection, names, now_ms))
 
     async def erase_deleted(self) -> None:
         """Remove the text of answers that were stored elsewhere, and then forgotten there, from the
         database's files.
         """
-        await self._database.write(deleted_files.drop_kept_texts)
-        await self._database.erase_deleted()
+        await self.database.write(deleted_files.drop_kept_texts)
+        await self.database.erase_deleted()
 
     async def session_detail(self, prefix: str, listed: Iterable[str] = ()) -> dict[str, Any] | None:
         """Describe one session of this machine for ``session show``.
@@ -408,19 +382,19 @@ class Watcher:
         Raises:
             Usage: No session, or several, have an id with this prefix.
         """
-        row = detail.pick(self._database.reader, prefix, listed)
+        row = detail.pick(self.database.reader, prefix, listed)
         row = row or next((detail.unstored_row(s.body) for s in self.listed() if s.body.session == prefix), None)
         if row is None:
             return None
         state = self.state_of((row.agent, row.session))
-        life, loaded = self._listing.life((row.agent, row.session)), detail.load(self._database.reader, row)
+        life, loaded = self._listing.life((row.agent, row.session)), detail.load(self.database.reader, row)
         kept = [one for find in self.in_sandboxes for one in find(row.session) if one.known.session == row.session]
         if kept and loaded.position is None:
-            totals = token_usage.charged(self._database.reader, row.agent, row.session)
+            totals = token_usage.charged(self.database.reader, row.agent, row.session)
             loaded = detail.of_sandbox(row, kept[0].positions, totals)
         return await trio.to_thread.run_sync(partial(detail.describe, loaded, state, life, self._prices, self._redact))
 
-    async def scan_once(self) -> ScanReport:
+    async def scan_once(self) -> ReadPass:
         """Run one pass: find changes, read new lines, store the results, update the states.
 
         Returns:
@@ -452,16 +426,15 @@ class Watcher:
             if look is not None:
                 self._note_running(look, now)
             await self._judge_shared(oldest_ms)
-            changed = False
             if look is not None or touched:
                 await self._find_conflicts(now)
                 await self._read_places(now)
-                changed = self._update()
+                self._update()
             if look is not None:
                 self.has_looked.set()
             if read.decisions:
                 self._readers.wake({SESSION})
-            return ScanReport(read.files, read.bytes_read, read.lines, read.decisions, changed, read.more)
+            return read
 
     async def wait_due(self) -> None:
         """Wait until the next pass is due."""
@@ -530,18 +503,16 @@ class Watcher:
         if (shared := self._shared) is None:
             return
         if shared.is_changed:
-            reader = self._database.reader
+            reader = self.database.reader
             keys = [(row.agent, row.session) for row in store.sessions_since(reader, oldest_ms, KEPT_MAX)]
             await trio.to_thread.run_sync(shared.judge_all, {key: store.main_path(reader, *key) or "" for key in keys})
             self._readers.wake({SESSION})
         if shared.arrived_ms:
             self._listing.guard.arrived_ms = {**self._transcripts.arrived_ms, **shared.arrived_ms}
 
-    def _update(self, only: Key | None = None) -> bool:
-        changed = self._listing.update(self._places, self._clock().wall_ms, only, self._unread)
-        if changed:
+    def _update(self, only: Key | None = None) -> None:
+        if self._listing.update(self._places, self._clock().wall_ms, only, self._unread):
             self._readers.wake({SESSION})
-        return changed
 
     def _load_session(self, key: Key) -> None:
         """Load a session from the database into the list."""
@@ -553,7 +524,7 @@ class Watcher:
             self._load_session(key)
 
     def _load_since(self, at_ms: int) -> None:
-        for row in store.sessions_since(self._database.reader, at_ms, KEPT_MAX):
+        for row in store.sessions_since(self.database.reader, at_ms, KEPT_MAX):
             self._load_missing((row.agent, row.session))
 
     def _note_running(self, look: ProcessLook, now: Now) -> None:
@@ -564,7 +535,7 @@ class Watcher:
         )
         resting = self._listing.resting if self._transcripts.is_watched else ()
         positions = (
-            store.main_position(self._database.reader, *key)
+            store.main_position(self.database.reader, *key)
             for key, process in found.items()
             if process.life.state == "alive" and key not in resting
         )
@@ -573,7 +544,7 @@ class Watcher:
     def _session_of(self, running: AgentProcess) -> Key | None:
         key = running.agent, running.session
         if running.path is not None:
-            position = store.position_of(self._database.reader, running.path)
+            position = store.position_of(self.database.reader, running.path)
             if position is None or position.helper:
                 return None
             key = position.agent, position.session

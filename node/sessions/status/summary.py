@@ -208,9 +208,6 @@ class SessionState:
         body: The published fields.
         alive: The session's process is running.
         source: Evidence that the status is based on.
-        helpers: Number of transcripts of the session's helpers (subagents).
-        bad_lines: Number of unreadable lines in its transcripts.
-        unpriced: Models without a known price.
         started_ms: Time of its first line or event.
         pid: Its process, or the one that it last had.
         hooks_only: It was used, and no transcript in ``sessions.db`` shows that.
@@ -222,9 +219,6 @@ class SessionState:
     body: SessionBody
     alive: bool
     source: str
-    helpers: int
-    bad_lines: int
-    unpriced: tuple[str, ...]
     started_ms: int = 0
     pid: int | None = None
     hooks_only: bool = False
@@ -349,9 +343,6 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         body,
         facts.alive,
         facts.status.source,
-        facts.helpers,
-        facts.bad_lines,
-        cost.unpriced,
         *local,
         turn_unfinished=facts.seen.event not in ("", Kind.ENDED.value, Kind.LIMIT.value),
     )

@@ -44,4 +44,4 @@ def session_of(task: Task, asked: WaitingBody | None) -> SessionState:
         source="task",
         repository=identity_of_roots(task.spec.repository),
     )
-    return SessionState(body, alive=True, source="task", helpers=0, bad_lines=0, unpriced=())
+    return SessionState(body, alive=True, source="task")

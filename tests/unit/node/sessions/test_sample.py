@@ -28,7 +28,7 @@ async def test_the_sample_sessions_are_active_and_contain_decisions(tmp_path):
     assert all(body.input and body.output and body.model for body in bodies)
     assert sum(body.cost_micro is not None for body in bodies) == 4
     assert "your_turn" in {body.status for body in bodies}, "a turn that ended well is not unknown"
-    assert all(state.bad_lines == 0 for state in watcher.listed())
+    assert not any("unreadable_lines" in word for body in bodies for word in body.health)
     verdicts = [(decision.verdict, decision.agent) for decision in watcher.decisions()]
     assert {("approve", "claude"), ("deny", "claude"), ("approve", "codex"), ("deny", "codex")} <= set(verdicts)
     assert all(NOW_MS - 600_000 < decision.at_ms < NOW_MS for decision in watcher.decisions())

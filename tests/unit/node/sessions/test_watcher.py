@@ -81,7 +81,8 @@ async def test_sessions_of_both_agents_are_listed(world):
     codex.usage(100, 7, cached=60)
     codex.write(world.codex)
     (report,) = await world.scan()
-    assert (report.files, report.changed) == (2, True)
+    assert report.files == 2
+    world.changed.receive_nowait()
     rows = world.rows()
     assert (rows["claude-1"]["agent"], rows["claude-1"]["project"], rows["claude-1"]["status"]) == (
         "claude",
@@ -136,7 +137,8 @@ async def test_helpers_are_not_sessions(world):
         helper.write(world.claude)
     await world.scan()
     (state,) = world.watcher.listed()
-    assert (state.helpers, state.body.input, state.body.output) == (200, 410, 405)
+    helpers = len(state.body.subagents) + state.body.subagents_omitted
+    assert (helpers, state.body.input, state.body.output) == (200, 410, 405)
 
 
 async def test_only_new_bytes_are_read(world):
@@ -151,8 +153,9 @@ async def test_only_new_bytes_are_read(world):
         append(path, made)
         total += sum(report.bytes_read for report in await world.scan(0.1))
     assert total < 20 * 3_000
+    before = world.watcher.listed()
     (report,) = await world.scan(0.1)
-    assert (report.files, report.bytes_read, report.changed) == (0, 0, False)
+    assert (report.files, report.bytes_read, world.watcher.listed()) == (0, 0, before)
     shutil.copy(session("short").write(world.codex), path)
     await world.scan(0.1)
     assert world.rows()["s"]["tokens"]["output"] == 5
@@ -365,7 +368,9 @@ async def test_a_file_that_cannot_be_read_does_not_keep_the_watch_busy(world, mo
 
 async def test_without_transcripts_the_list_is_empty(world):
     (report,) = await world.scan()
-    assert (report.files, report.changed, world.watcher.listed()) == (0, False, [])
+    assert (report.files, world.watcher.listed()) == (0, [])
+    with pytest.raises(trio.WouldBlock):
+        world.changed.receive_nowait()
 
 
 async def test_a_cancelled_pass_is_stored_completely_or_not_at_all(world):

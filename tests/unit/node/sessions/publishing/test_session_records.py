@@ -51,7 +51,7 @@ KEY = register_key(BODY)
 
 
 def states(*bodies: SessionBody) -> list[SessionState]:
-    return [SessionState(body, True, "process", 0, 0, ()) for body in bodies]
+    return [SessionState(body, True, "process") for body in bodies]
 
 
 def sealer(me: NodeId, key: bytes = b"k" * 32, mine: tuple[NodeId, ...] = (ME, PEER)) -> FleetSealer:

@@ -115,7 +115,6 @@ def test_an_unpriced_model_has_no_cost():
     state = state_of(facts, PRICES, redact)
     assert row(state.body)["cost_usd"] is None
     assert row(state.body)["tokens"]["input"] == 6
-    assert state.unpriced == ("never-heard-of",)
 
 
 def test_context_beyond_the_known_window_is_unknown():
@@ -222,7 +221,7 @@ def states(count, **more):
     made = []
     for index in range(count):
         base = body(session=f"s-{index:04}", last_active_ms=1_000 + index, **more)
-        made.append(SessionState(base, False, "age", 0, 0, ()))
+        made.append(SessionState(base, False, "age"))
     return made
 
 
