@@ -84,11 +84,10 @@ class Callers:
         if agent is None:
             if operation.shows_presence:
                 self.on_presence()
-        elif not agent.session and isinstance(thread := call.args.get(CALLER_SESSION), str):
+            return None
+        if not agent.session and isinstance(thread := call.args.get(CALLER_SESSION), str):
             # Codex tells its MCP servers the session with each call, and not by a variable.
             agent = replace(agent, session=thread[:ID_CHARS_MAX])
-        if agent is None:
-            return None
         return self.in_project(agent, *self._project(agent))
 
     def in_project(self, agent: CallingAgent, project: str | None, repository: str) -> CallingAgent:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from dataclasses import dataclass
 from typing import Any
@@ -142,11 +141,6 @@ def as_count(found: object) -> int:
 
 def as_micro(found: object) -> int | None:
     """Convert dollars to millionths of a dollar; None if the amount is not plausible."""
-    if (
-        isinstance(found, bool)
-        or not isinstance(found, int | float)
-        or not math.isfinite(found)
-        or not 0 <= found <= 1e8
-    ):
+    if isinstance(found, bool) or not isinstance(found, int | float) or not 0 <= found <= 1e8:
         return None
     return round(found * 1_000_000)

@@ -49,33 +49,8 @@ _ROLLOUT = re.compile(rf"rollout-.*?(?:({_UUID})(?:_{_UUID})?)?\.jsonl(?:\.zst)?
 _RECORD = b'{"timestamp"'
 _HEAD_BYTES = 400
 _TYPES = re.compile(rb'"type" ?: ?"([a-z_]+)"')
-_KINDS = frozenset(
-    {
-        b"session_meta",
-        b"turn_context",
-        b"response_item",
-        b"event_msg",
-        b"token_usage_record",
-        b"world_state",
-        b"compacted",
-    }
-)
 _ITEMS = frozenset(
     {b"function_call", b"custom_tool_call", b"local_shell_call", b"function_call_output", b"custom_tool_call_output"}
-)
-_EVENTS = frozenset(
-    {
-        b"task_started",
-        b"task_complete",
-        b"turn_aborted",
-        b"token_count",
-        b"item_completed",
-        b"user_message",
-        b"agent_message",
-        b"error",
-        b"thread_settings_applied",
-        b"thread_goal_updated",
-    }
 )
 _ABORTED = re.compile(r"aborted by user(?: after [0-9.]+s)?\Z")
 _STILL_RUNS = re.compile(
@@ -506,3 +481,5 @@ _READERS = {
     "token_usage_record": _record,
     "event_msg": _event,
 }
+_KINDS = frozenset(map(str.encode, _READERS))
+_EVENTS = frozenset(map(str.encode, _EVENT_READERS))
