@@ -19,6 +19,7 @@ import trio
 
 from mesh.base.errors import MeshError, OurFault, Unreachable, mesh_error_in
 from node.base.home.preflight import sql_fault_in
+from node.base.recent import put_newest
 from node.base.system.build import is_replaced
 
 Ts = TypeVarTuple("Ts")
@@ -47,11 +48,9 @@ class RecentFailures:
     def note(self, what: str, why: str) -> int:
         """Count a failure of a part, and return the number of its recent ones."""
         now_s = time.monotonic()
-        at_s, count, before = self._latest.pop(what, (now_s, 0, why))
+        at_s, count, before = self._latest.get(what, (now_s, 0, why))
         count = count + 1 if why == before and now_s - at_s < WARNED_S else 1
-        self._latest[what] = now_s, count, why
-        if len(self._latest) > WARNED_MAX:
-            del self._latest[next(iter(self._latest))]
+        put_newest(self._latest, what, (now_s, count, why), WARNED_MAX)
         return count
 
     def warnings(self) -> tuple[str, ...]:

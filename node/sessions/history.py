@@ -12,6 +12,7 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from node.base.journal.journal import Journal
+from node.base.journal.store import Entry
 from node.sessions.status.health_checks import SCORES, Finding
 from node.sessions.status.session_list import Recalled
 from node.sessions.status.status_rules import STATUSES, Status
@@ -31,6 +32,12 @@ _OF_CHECK = {"agent", "session", "check", "score", "since", "text"}
 _HEALTH = ("died", "retrying", "api_error", "conflict", "unguarded", "stuck")
 
 
+def _recent_rows(journal: Journal, start_ms: int, *events: str) -> list[Entry]:
+    since_ms = start_ms - RECALLED_MS
+    rows = (row for event in events for row in journal.latest(event, since_ms=since_ms, limit=RECALLED_ROWS))
+    return sorted(rows, key=lambda row: row.number)
+
+
 class SessionHistory:
     """Writes the changes of sessions to the journal; what happened before ``start_ms`` to a session without rows is
     left out.
@@ -39,15 +46,9 @@ class SessionHistory:
     def __init__(self, journal: Journal, start_ms: int) -> None:
         self._journal = journal
         self._start_ms = start_ms
-        since_ms = start_ms - RECALLED_MS
-        rows = [
-            row
-            for event in (_STARTED, _STATUS, _ENDED)
-            for row in journal.latest(event, since_ms=since_ms, limit=RECALLED_ROWS)
-        ]
         ordered = (
             row.fields
-            for row in sorted(rows, key=lambda row: row.number)
+            for row in _recent_rows(journal, start_ms, _STARTED, _STATUS, _ENDED)
             if row.fields.keys() >= _OF_STATUS and row.fields["status"] in STATUSES
         )
         self._written: dict[Key, Mapping[str, Any]] = {
@@ -100,14 +101,9 @@ class HealthHistory:
 
     def __init__(self, journal: Journal, start_ms: int) -> None:
         self._journal = journal
-        rows = [
-            row
-            for event in (_ON, _OFF)
-            for row in journal.latest(event, since_ms=start_ms - RECALLED_MS, limit=RECALLED_ROWS)
-        ]
         last = {
             (row.fields["agent"], row.fields["session"], row.fields["check"]): row
-            for row in sorted(rows, key=lambda row: row.number)
+            for row in _recent_rows(journal, start_ms, _ON, _OFF)
             if row.fields.keys() >= _OF_CHECK
         }
         self._on: dict[tuple[str, str, str], Mapping[str, Any]] = {

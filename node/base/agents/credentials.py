@@ -86,11 +86,9 @@ class LoginSource:
 def read_login_file(*path: str) -> bytes:
     """Read a file of the user's agent; returns nothing if it is missing or exceeds LOGIN_BYTES_MAX."""
     try:
-        with open(os.path.join(*path), "rb") as file:
-            data = file.read(LOGIN_BYTES_MAX + 1)
-    except OSError:
+        return read_settings_file(*path)
+    except UnusableSettings:
         return b""
-    return data if len(data) <= LOGIN_BYTES_MAX else b""
 
 
 def read_settings_file(*parts: str) -> bytes:

@@ -8,41 +8,27 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from node.base.system.disk import Descriptor
 from node.base.system.open_at import open_file, open_folder, open_inner
 
 
-@contextmanager
-def opened_folder(folder: Path, inode: int = 0) -> Iterator[int]:
+def opened_folder(folder: Path, inode: int = 0) -> Descriptor:
     """Open a directory for a ``with`` block; yields its descriptor.
 
     Raises:
         OSError: The directory does not exist, or is a symbolic link.
     """
-    at = open_folder(folder, inode)
-    try:
-        yield at
-    finally:
-        os.close(at)
+    return Descriptor(open_folder(folder, inode))
 
 
-@contextmanager
-def opened_inner(at: int, name: str) -> Iterator[int]:
+def opened_inner(at: int, name: str) -> Descriptor:
     """Open a directory inside an open one for a ``with`` block; yields its descriptor."""
-    inner = open_inner(at, name)
-    try:
-        yield inner
-    finally:
-        os.close(inner)
+    return Descriptor(open_inner(at, name))
 
 
-@contextmanager
-def opened_user_folder(folder: str | Path) -> Iterator[int]:
+def opened_user_folder(folder: str | Path) -> Descriptor:
     """Open a directory that the user chose. Unlike a task's, it may be a symbolic link or a mount point."""
-    at = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        yield at
-    finally:
-        os.close(at)
+    return Descriptor(os.open(folder, os.O_RDONLY | os.O_DIRECTORY))
 
 
 @contextmanager

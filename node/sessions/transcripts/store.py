@@ -14,7 +14,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any
 
 from hive.unit import Outcome
@@ -234,6 +234,8 @@ _PUT_FILE = (
     + ", ".join(f"{name}=excluded.{name}" for name in _POSITION_COLUMNS.split(", "))
     + ", gone_ms=NULL"
 )
+_PLAIN_FIELDS = attrgetter(*_POSITION_COLUMNS.split(", ")[1:-1])
+"""Gets the fields of a position that are stored as they are: all but its path and its state."""
 
 
 @functools.lru_cache(256)
@@ -399,41 +401,32 @@ def _has_ended(subagent: TranscriptState) -> bool:
     )
 
 
+def _sessions(connection: Connection, condition: str, *values: str | int) -> list[SessionRow]:
+    rows = connection.execute(f"SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE {condition}", values)
+    return [SessionRow(*row) for row in rows]
+
+
 def session_row(connection: Connection, agent: str, session: str) -> SessionRow | None:
     """Return one session, or None."""
-    row = connection.execute(
-        "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE agent=? AND session=?", (agent, session)
-    ).get
-    return SessionRow(*row) if row else None
+    return next(iter(_sessions(connection, "agent=? AND session=?", agent, session)), None)
 
 
 def sessions_since(connection: Connection, since_ms: int, limit: int) -> list[SessionRow]:
     """List the sessions active since a time, newest first."""
-    rows = connection.execute(
-        "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE last_ms>=? ORDER BY last_ms DESC LIMIT ?",
-        (since_ms, limit),
-    )
-    return [SessionRow(*row) for row in rows]
+    return _sessions(connection, "last_ms>=? ORDER BY last_ms DESC LIMIT ?", since_ms, limit)
 
 
 def sessions_before(connection: Connection, last: SessionRow | None, limit: int) -> list[SessionRow]:
     """List the next page of all sessions, newest first, given the last row of the page before."""
-    rows = connection.execute(
-        "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE (last_ms, agent, session) < (?, ?, ?) "
-        "ORDER BY last_ms DESC, agent DESC, session DESC LIMIT ?",
-        (*((last.last_ms, last.agent, last.session) if last else (1 << 62, "", "")), limit),
-    )
-    return [SessionRow(*row) for row in rows]
+    condition = "(last_ms, agent, session) < (?, ?, ?) ORDER BY last_ms DESC, agent DESC, session DESC LIMIT ?"
+    start = (last.last_ms, last.agent, last.session) if last else (1 << 62, "", "")
+    return _sessions(connection, condition, *start, limit)
 
 
 def sessions_like(connection: Connection, prefix: str, limit: int) -> list[SessionRow]:
     """List the sessions whose id has a prefix: one with just that id, then the newest first."""
-    rows = connection.execute(
-        "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE substr(session, 1, "
-        "?1)=?2 ORDER BY session=?2 DESC, last_ms DESC, session LIMIT ?3",
-        (len(prefix), prefix, limit),
-    )
-    return [SessionRow(*row) for row in rows]
+    condition = "substr(session, 1, ?1)=?2 ORDER BY session=?2 DESC, last_ms DESC, session LIMIT ?3"
+    return _sessions(connection, condition, len(prefix), prefix, limit)
 
 
 def totals_of(connection: Connection, agent: str, session: str) -> tuple[ModelTotal, ...]:
@@ -488,26 +481,7 @@ def _put_file(connection: Connection, reading: FileReading) -> list[_Reply]:
     ).get
     if old:
         _count_session(connection, old[1], old[2], 0, -bool(old[3]), -(old[4] + old[5]))
-    values = (
-        stored_path(position.path),
-        position.agent,
-        position.session,
-        int(position.helper),
-        position.device,
-        position.inode,
-        position.size,
-        position.mtime_ns,
-        position.offset,
-        int(position.skipping),
-        position.head_bytes,
-        position.head,
-        position.tail,
-        position.bad,
-        position.oversized,
-        position.last_ms,
-        encode_state(position.state),
-    )
-    connection.execute(_PUT_FILE, values)
+    connection.execute(_PUT_FILE, (stored_path(position.path), *_PLAIN_FIELDS(position), encode_state(position.state)))
     file_id = old[0] if old else connection.last_insert_rowid()
     if old and old[2] != position.session:
         connection.execute(

@@ -295,10 +295,7 @@ def _reply(record: Record) -> Row:
         row.model, row.requested, row.message_id = message.model, record.requested_model, message.id
         if usage := _usage(record):
             row.extras = _extras(record)
-            row.usage, row.context_tokens = (
-                usage,
-                usage.input + usage.cache_read + usage.write_5m + usage.write_1h + usage.output,
-            )
+            row.usage, row.context_tokens = usage, usage.prompt_tokens + usage.output
     row.final = message.stop_reason not in (None, "", "tool_use") and not row.calls
     return row
 
