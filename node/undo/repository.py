@@ -106,8 +106,8 @@ class Repository:
             raise GitError(f"git cannot read the repository of {self.tree.top}") from error
         return done.stdout or b""
 
-    def _lines(self, *args: str, feed: str = "") -> list[str]:
-        return os.fsdecode(self.run(*args, feed=feed)).split("\n")[:-1]
+    def _lines(self, *args: str) -> list[str]:
+        return os.fsdecode(self.run(*args)).split("\n")[:-1]
 
     def _names(self, *args: str) -> set[str]:
         return set(os.fsdecode(self.run(*args)).split("\0")[:-1])

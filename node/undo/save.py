@@ -147,36 +147,6 @@ def save_only_copies(
     if not found:
         return Saved(None, found.left_out)
     kind = MOVED if link else ""
-    copy = _store(
-        store,
-        found,
-        deadline,
-        what=what,
-        by=by,
-        limits=limits,
-        kind=kind,
-        spared=spared,
-        stored=stored,
-        copy_id=copy_id,
-        task=task,
-    )
-    return Saved(copy, found.left_out)
-
-
-def _store(
-    store: str,
-    found: OnlyCopies,
-    deadline: Deadline,
-    *,
-    what: str,
-    by: str,
-    kind: str,
-    limits: Limits | None = None,
-    spared: str = "",
-    stored: Mapping[tuple[str, int], str] | None = None,
-    copy_id: str = "",
-    task: TaskWork | None = None,
-) -> Copy | None:
     at_ms, names, id_ = time.time_ns() // 1_000_000, found.names(), copy_id or new_id()
     tree, parts, folder = (
         tree_around(found.top),
@@ -204,7 +174,7 @@ def _store(
         newest = list_copies(store, 1)
         is_repeated = newest and newest[0].fingerprint == about["fingerprint"] and at_ms - newest[0].at_ms < 3_600_000
         if is_repeated and copy_id in ("", newest[0].id) and newest[0].left_out_count == len(found.left_out):
-            return newest[0]  # The same call again, as after a person's yes.
+            return Saved(newest[0], found.left_out)  # The same call again, as after a person's yes.
         if is_repeated:
             start = tree.top.rstrip("/") + "/"
             stored = {
@@ -221,10 +191,10 @@ def _store(
             raise NotSaved("the disk is nearly full")
         os.mkdir(folder, 0o700)
         size = sum(_pack(part, f"{folder}/{number}.pack") for number, part in enumerate(found.parts))
-        files = _copy_files(found, tree.top, f"{folder}/files", deadline, stored or {}, link=kind == MOVED)
+        files = _copy_files(found, tree.top, f"{folder}/files", deadline, stored or {}, link=link)
         if not found:
             shutil.rmtree(folder)
-            return None
+            return Saved(None, found.left_out)
         if task:
             copied = os.path.normpath(f"{folder}/files/{os.path.relpath(task.folder, tree.top)}")
             for name in task.complete(copied):
@@ -253,7 +223,7 @@ def _store(
         raise NotSaved(
             f"the copy cannot be made: {error.strerror}" if isinstance(error, OSError) else str(error), names
         ) from error
-    return Copy(id_, final, at_ms, **about)
+    return Saved(Copy(id_, final, at_ms, **about), found.left_out)
 
 
 def _too_large(limits: Limits) -> str:

@@ -135,21 +135,16 @@ def _stored(store: str) -> list[_Stored]:
 
 def list_copies(store: str, count_max: int | None = None, *, with_routine: bool = False) -> list[Copy]:
     """List the copies, newest first."""
-    return [
-        _read(one) for one in [one for one in _stored(store) if with_routine or one.kind != ROUTINE][::-1][:count_max]
-    ]
-
-
-def _read(stored: _Stored) -> Copy:
-    fields = read_object(f"{stored.folder}/about.json") or {}
-    about = {name: value for name, value in fields.items() if name in Copy._fields}
-    return Copy(stored.id, stored.folder, stored.at_ms, **about | {"files": tuple(about.get("files", ()))})
+    folders = [one.folder for one in reversed(_stored(store)) if with_routine or one.kind != ROUTINE]
+    return list(map(read_copy, folders[:count_max]))
 
 
 def read_copy(folder: str) -> Copy:
     """Read the copy in one of the store's folders."""
-    at_ms, size, id_, *_ = os.path.basename(folder).split("-")
-    return _read(_Stored(int(at_ms), int(size), id_, folder, ""))
+    at_ms, _, id_, *_ = os.path.basename(folder).split("-")
+    fields = read_object(f"{folder}/about.json") or {}
+    about = {name: value for name, value in fields.items() if name in Copy._fields}
+    return Copy(id_, folder, int(at_ms), **about | {"files": tuple(about.get("files", ()))})
 
 
 def copy_ids(store: str) -> set[str]:
@@ -213,8 +208,8 @@ def make_room(
     _delete_leftovers(store, now_ms)
     alike = []
     for stored in _stored(store):
-        if stored.id != spared and now_ms - stored.at_ms >= KEPT_MS and not _read(stored).is_announced:
-            delete_copy(_read(stored), EXPIRED, now_ms)
+        if stored.id != spared and now_ms - stored.at_ms >= KEPT_MS and not read_copy(stored.folder).is_announced:
+            delete_copy(read_copy(stored.folder), EXPIRED, now_ms)
         elif not stored.kind:
             alike.append(stored)
     if kind == MOVED or not (like or size):
@@ -222,7 +217,8 @@ def make_room(
     if sum(stored.size for stored in alike) + size <= space_bytes and len(alike) < COPIES_MAX:
         return True
     new = Item("", COPIES, (like.repository or like.path) if like else "", size, now_ms, ONLY_COPY)
-    copies = {copy.folder: copy for copy in map(_read, alike) if like is None or copy.kind == like.kind}
+    found = (read_copy(stored.folder) for stored in alike)
+    copies = {copy.folder: copy for copy in found if like is None or copy.kind == like.kind}
     items = [new]
     for copy in copies.values():
         at_ms = now_ms if copy.id == spared else copy.at_ms
