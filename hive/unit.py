@@ -281,6 +281,11 @@ class Unit:
         )
 
 
+def short_id_of(key: bytes) -> str:
+    """Return the id that lists show for a lesson's key."""
+    return base32(key)[:SHORT_CHARS]
+
+
 def scope_of(project: str = "", language: str = "") -> str:
     """Return the narrowest scope for a project and a language, each of which may be empty."""
     return f"project:{project}" if project else f"language:{language}" if language else GLOBAL

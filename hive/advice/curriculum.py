@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from hive.advice.curriculum_text import FRAME_CHARS, LINE_CHARS_MAX, accepted_claim, block, line_head, source_name
 from hive.knowledge.lessons import Contribution, Lesson, decay, mass
-from hive.unit import APPROVE, ARTIFACT, DENY, GLOBAL, LESSON, NOTE_TOOL, SHORT_CHARS, Unit, scope_of
-from mesh.base.names import NodeId, OwnerId, base32
+from hive.unit import APPROVE, ARTIFACT, DENY, GLOBAL, LESSON, NOTE_TOOL, Unit, scope_of, short_id_of
+from mesh.base.names import NodeId, OwnerId
 
 CURRICULUM_CHARS_MAX = 4000
 """Characters of all lessons in a prompt, with their tags; a lesson that does not fit is left out."""
@@ -80,7 +80,7 @@ class Curriculum(NamedTuple):
     @property
     def lessons(self) -> list[str]:
         """The short ids of the lessons."""
-        return [base32(key)[:SHORT_CHARS] for key in self.keys]
+        return [short_id_of(key) for key in self.keys]
 
 
 class _Candidate(NamedTuple):

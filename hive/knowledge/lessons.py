@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 from hive.knowledge.trust import NONE, OWN_WEIGHT, UNNAMED, Trust
 from hive.shell.pattern import kind_of
-from hive.unit import APPROVE, DENY, LESSON, NOTE, PERMISSION, SHORT_CHARS, TECHNIQUE, Unit
-from mesh.base.names import NodeId, OwnerId, base32
+from hive.unit import APPROVE, DENY, LESSON, NOTE, PERMISSION, TECHNIQUE, Unit, short_id_of
+from mesh.base.names import NodeId, OwnerId
 
 HALF_LIFE_MS = 30 * 86_400_000
 """Age at which a decision counts only half."""
@@ -129,7 +129,7 @@ class Lesson:
     @property
     def lesson(self) -> str:
         """The short id: the first characters of the key in base32."""
-        return base32(self.key)[:SHORT_CHARS]
+        return short_id_of(self.key)
 
     @property
     def kind(self) -> str:

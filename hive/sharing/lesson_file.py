@@ -18,16 +18,15 @@ from hive.unit import (
     NOTE_TOOL,
     PERMISSION,
     PERSONAL,
-    SHORT_CHARS,
     Unit,
     decode_unit_untrusted,
     encode_unit,
+    short_id_of,
     text_pattern,
 )
 from mesh.base.clock import rfc3339
 from mesh.base.codec import Malformed
 from mesh.base.errors import Usage
-from mesh.base.names import base32
 
 FILE_BYTES_MAX = 8 * 1024 * 1024
 """Size of a file of lessons; a larger one is neither written nor read."""
@@ -48,7 +47,7 @@ class LessonFile:
 def unit_json(unit: Unit) -> dict[str, Any]:
     """Describe every field of a unit that other people can get."""
     return {
-        "lesson": base32(unit.topic.key)[:SHORT_CHARS],
+        "lesson": short_id_of(unit.topic.key),
         "scope": unit.scope,
         "category": unit.category,
         "class": unit.class_,

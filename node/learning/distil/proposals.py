@@ -16,10 +16,9 @@ from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator
 from hive.observation.corrections import is_lasting
 from hive.sharing.selection import reason_to_stay
-from hive.unit import LESSON, SHORT_CHARS, Unit
+from hive.unit import LESSON, Unit, short_id_of
 from mesh.base.db import Connection
 from mesh.base.errors import Refused
-from mesh.base.names import base32
 from node.base.messages.inbox import EDIT, PROPOSAL
 from node.base.projects.identity import short_id
 from node.base.storage.state_file import StateFile
@@ -119,7 +118,7 @@ class LessonProposals:
 
     async def retire(self, keys: Collection[bytes]) -> None:
         """Propose some lessons no further; they stay suggested."""
-        names = set(map(_short, keys))
+        names = set(map(short_id_of, keys))
 
         def retired(state: _State) -> _State:
             taken_back = {name: change for name, change in state.taken_back.items() if name not in names}
@@ -132,7 +131,7 @@ class LessonProposals:
         if not self._curator.accepted_by(unit):
             await self.retire([unit.topic.key])
             return
-        change = {_id(unit): _TakenBack(unit.topic.key, _short(successor or b""), project, quote)}
+        change = {_id(unit): _TakenBack(unit.topic.key, short_id_of(successor or b""), project, quote)}
         await self._file.change(lambda state: replace(state, taken_back=state.taken_back | change))
 
     def key_of_item(self, project: str) -> str | None:
@@ -318,9 +317,5 @@ def _files(unit: Unit) -> str:
     return "".join(f"file: {path}\n" for path in unit.files)
 
 
-def _short(key: bytes) -> str:
-    return base32(key)[:SHORT_CHARS]
-
-
 def _id(unit: Unit) -> str:
-    return _short(unit.topic.key)
+    return short_id_of(unit.topic.key)

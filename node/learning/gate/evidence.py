@@ -12,8 +12,7 @@ from typing import Any
 from hive.advice.advise import Advice, advise
 from hive.knowledge.lessons import Lesson
 from hive.knowledge.view import View
-from hive.unit import APPROVE, DENY, GLOBAL, SHORT_CHARS
-from mesh.base.names import base32
+from hive.unit import APPROVE, DENY, GLOBAL, short_id_of
 from mesh.base.printable import escaped, truncate
 from node.base.config.project_names import names_of
 from node.base.messages.inbox import FIELD_BYTES_MAX, REASONS_MAX, SCORE_ZERO, AdviceReason, ItemAdvice
@@ -112,7 +111,7 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     if not free:
         return found
     named = {reason.lesson for reason in advice.because}
-    keys = [key for key in list(view.accepted) if base32(key)[:SHORT_CHARS] in named] if named else []
+    keys = [key for key in list(view.accepted) if short_id_of(key) in named] if named else []
     lessons = [lesson for lesson in map(view.lesson, keys) if lesson and lesson.accepted]
     if advice.advice == "deny" and (denials := tuple(lesson for lesson in lessons if lesson.stance == DENY)):
         return replace(found, verdict="deny", lessons=denials)

@@ -16,11 +16,10 @@ import trio
 
 from hive.advice.advise import Advice, advise
 from hive.knowledge.curator import Curator
-from hive.unit import ACCURACY, APPROVE, DENY, SHORT_CHARS, Finding, Observation
+from hive.unit import ACCURACY, APPROVE, DENY, Finding, Observation, short_id_of
 from mesh.base.clock import Now
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
-from mesh.base.names import base32
 from node.base.config.project_names import names_of
 from node.base.journal.events import TEXT_BYTES_MAX
 from node.base.journal.journal import Journal
@@ -338,7 +337,7 @@ class Gate:
         )
         view, cwd, ended = self._curator.view, text_of(decision, "cwd"), []
         lines = [line for line in self.lines.state.lines if line.id in named and line.rule["action"] == opposite]
-        accepted = (view.lesson(key) for key in view.accepted if base32(key)[:SHORT_CHARS] in named)
+        accepted = (view.lesson(key) for key in view.accepted if short_id_of(key) in named)
         lessons = [lesson for lesson in accepted if lesson and (lesson.stance == DENY) == (opposite == "deny")]
         prompt = Prompt(
             text_of(decision, "agent"), one.session, one.project, cwd, one.tool, "", input_for(one.tool, one.subject)

@@ -15,7 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from hive.knowledge.curator import Curator
-from hive.unit import APPROVE, LESSON, NOTE, SHORT_CHARS, Unit
+from hive.unit import APPROVE, LESSON, NOTE, Unit, short_id_of
 from mesh.base.clock import rfc3339
 from mesh.base.names import NodeId, base32, name_key
 from mesh.base.ports import Member
@@ -209,7 +209,7 @@ class DepartedLessons:
 def _line(saved: Saved) -> str:
     """Describe all that keeping a lesson accepts."""
     unit = saved.unit
-    words = [base32(unit.topic.key)[:SHORT_CHARS], str(rfc3339(saved.at_ms))[:10], f"({unit.scope})"]
+    words = [short_id_of(unit.topic.key), str(rfc3339(saved.at_ms))[:10], f"({unit.scope})"]
     if unit.category != LESSON:
         words.append(f"{unit.category if unit.stance == NOTE else unit.stance} {unit.tool}({unit.pattern})")
     return " ".join(" ".join([*words, unit.text, *unit.files]).split())

@@ -12,7 +12,7 @@ import trio
 from hive.knowledge.curator import Curator
 from hive.sharing.lesson_file import unit_json
 from hive.sharing.selection import EVERYBODY, Route, Target
-from hive.unit import SHORT_CHARS, is_language, scope_of
+from hive.unit import is_language, scope_of, short_id_of
 from mesh.base.errors import MeshError, Usage
 from mesh.base.names import OwnerId, base32, typed_project
 from node.base.operations.call import Call
@@ -157,4 +157,4 @@ class LessonShareHandlers:
 
 
 def _target_json(target: Target) -> dict[str, Any]:
-    return {"scope": target[0], "lesson": base32(target[1])[:SHORT_CHARS] or None}
+    return {"scope": target[0], "lesson": short_id_of(target[1]) or None}

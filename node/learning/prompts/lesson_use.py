@@ -11,8 +11,7 @@ from msgspec.structs import replace
 
 from hive.advice.trigger import trigger_of
 from hive.knowledge.curator import Curator
-from hive.unit import SHORT_CHARS
-from mesh.base.names import base32
+from hive.unit import short_id_of
 from node.base.operations.call import Call
 from node.base.operations.server import HandlerOf
 from node.base.replies import Reply
@@ -67,7 +66,7 @@ class LessonUse:
     def told(self, keys: Iterable[bytes], at_call_of: tuple[str, ...] = ()) -> None:
         """Count that an agent got lessons; a session that gets one at its start and at a call counts once."""
         for key in keys:
-            use = self._uses.pop(name := _id(key), Use())
+            use = self._uses.pop(name := short_id_of(key), Use())
             told = use.told + (key not in self._at_start.get(at_call_of, ()))
             latest = {**use.latest, _hashed(at_call_of): False} if at_call_of else use.latest
             self._uses[name] = Use(told, use.failed_again, dict([*latest.items()][-RETIRING_SESSIONS:]))
@@ -77,7 +76,8 @@ class LessonUse:
 
     def failed(self, key: bytes, session: tuple[str, ...], *, was_reminded: bool) -> None:
         """Count a lesson's failure if the session knew the lesson; only a reminder at an earlier call can retire it."""
-        if (use := self._uses.get(name := _id(key))) and (was_reminded or key in self._at_start.get(session, ())):
+        name = short_id_of(key)
+        if (use := self._uses.get(name)) and (was_reminded or key in self._at_start.get(session, ())):
             latest = {one: failed or (was_reminded and one == _hashed(session)) for one, failed in use.latest.items()}
             self._uses[name] = replace(use, failed_again=use.failed_again + 1, latest=latest)
             self._changed.set()
@@ -96,7 +96,7 @@ class LessonUse:
     async def add_to(self, handler: HandlerOf[Reply], call: Call) -> Reply:
         """Add the use to the lessons that an operation returns."""
         found = await handler(call)
-        in_use = {_id(part.key) for part in await self._teacher.accepted()}
+        in_use = {short_id_of(part.key) for part in await self._teacher.accepted()}
         rows: list[Any] = found if isinstance(found, list) else [found]
         for row in rows:
             use = self._uses.get(row["lesson"], Use())
@@ -104,10 +104,6 @@ class LessonUse:
             row["told"], row["retired"] = use.told, use.retired and row["state"] == "muted"
             row["failed_again"] = use.failed_again if trigger_of(row["text"])[1] else None
         return found
-
-
-def _id(key: bytes) -> str:
-    return base32(key)[:SHORT_CHARS]
 
 
 def _hashed(session: tuple[str, ...]) -> str:

@@ -19,8 +19,8 @@ import trio
 
 from hive.observation.corrections import stored_corrections
 from hive.shell.pattern import kind_of, pattern_of, taught_patterns, tool_name
-from hive.unit import ARTIFACT, FAILURE, LESSON, NOTE_TOOL, PERMISSION, SHORT_CHARS, Topic, scope_of, text_pattern
-from mesh.base.names import base32, project_from
+from hive.unit import ARTIFACT, FAILURE, LESSON, NOTE_TOOL, PERMISSION, Topic, scope_of, short_id_of, text_pattern
+from mesh.base.names import project_from
 from mesh.base.printable import escaped_exactly
 from node.base.agents.transcript import encodable
 from node.base.journal.journal import Journal
@@ -76,7 +76,7 @@ class _Search:
 
     def __init__(self, keys: frozenset[bytes], topics: Mapping[bytes, Topic]) -> None:
         self.texts: set[int] = set()
-        self._keys, self._ids = keys, {base32(key)[:SHORT_CHARS] for key in keys}
+        self._keys, self._ids = keys, {short_id_of(key) for key in keys}
         self._subjects: set[int] = set()
         self._sessions: set[str] = set()
         self._reviewed: set[str] = set()

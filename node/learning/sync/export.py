@@ -10,10 +10,9 @@ from pathlib import Path
 from typing import Annotated
 
 from hive.knowledge.lessons import Lesson
-from hive.unit import GLOBAL, PERMISSION, PERSONAL, SHORT_CHARS, scope_of
+from hive.unit import GLOBAL, PERMISSION, PERSONAL, scope_of, short_id_of
 from mesh.base.codec import Count, Size
 from mesh.base.errors import MeshError, Refused
-from mesh.base.names import base32
 from node.base.agents.extras import LIBRARY
 from node.learning.observe.languages import languages_of
 from node.learning.sync import files, section, settings
@@ -45,7 +44,7 @@ class Copy:
     @property
     def lesson(self) -> str:
         """The lesson's short id."""
-        return base32(self.key)[:SHORT_CHARS]
+        return short_id_of(self.key)
 
 
 @dataclass(frozen=True, slots=True)
