@@ -218,8 +218,6 @@ class OwnDecision:
     subject: str
     verdict: Verdict
     at_ms: int
-    agent: str = ""
-    session: str = ""
     context: Context = Context()
     correction: bool = False
     outcome: Outcome = ""

@@ -143,7 +143,7 @@ def _candidate(lesson: Lesson, sources: Sources) -> _Candidate | None:
     counted = [part for part in trusted if part.owner == lesson.owner or not lesson.mine]
     uses = sum(_uses(part.unit) for part in counted)
     if lesson.accepted:
-        return _Candidate(lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), uses)
+        return _Candidate(lesson, Contribution(lesson.author, lesson.owner, b"", lesson.unit, lesson.key), uses)
     accepted = (part for part in trusted if part.unit.stance == lesson.stance and sources.is_accepted(part))
     return next((_Candidate(lesson, part, uses) for part in accepted), None)
 

@@ -249,7 +249,7 @@ class Curator:
             else:
                 self._own[key] = unit
                 self._latest_ms = max(self._latest_ms, unit.last_observed_ms)
-                self.view.put(Contribution(me.node, me.owner, b"", 0, unit, key))
+                self.view.put(Contribution(me.node, me.owner, b"", unit, key))
         if changed:
             self._own_changed()
 
@@ -603,11 +603,9 @@ class Curator:
 
     # Reading.
 
-    async def decisions(
-        self, project: str | None = None, key: bytes | None = None, since_ms: int = 0
-    ) -> list[OwnDecision]:
+    async def decisions(self, project: str | None = None, key: bytes | None = None) -> list[OwnDecision]:
         """Read this machine's stored decisions in a thread, oldest first: all, or those of a project or topic."""
-        return await self.database.write(partial(store.decisions, project=project, key=key, since_ms=since_ms))
+        return await self.database.write(partial(store.decisions, project=project, key=key))
 
     async def decided_projects(self, after: int = 0) -> tuple[list[str], int]:
         """List the projects with new or amended decisions; with the number to pass as ``after`` the next time."""
@@ -629,7 +627,7 @@ class Curator:
     def unused_lessons(self, units: Sequence[Unit]) -> list[Lesson]:
         """Describe those of some units that are not in the view."""
         me, viewpoint = self._directory.me, self.view.viewpoint()
-        lessons = (fold([Contribution(me.node, me.owner, b"", 0, unit, unit.topic.key)], viewpoint) for unit in units)
+        lessons = (fold([Contribution(me.node, me.owner, b"", unit, unit.topic.key)], viewpoint) for unit in units)
         return [
             replace(lesson, state="stale", usable=False)
             for lesson in lessons

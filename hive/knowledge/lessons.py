@@ -45,14 +45,12 @@ class Contribution:
 
     Attributes:
         record_id: 32 bytes, or empty if the unit is not published.
-        version: Version of the record, or 0.
         key: The key of the unit's topic; computed if it is not given.
     """
 
     author: NodeId
     owner: OwnerId
     record_id: bytes
-    version: int
     unit: Unit
     key: bytes = b""
 

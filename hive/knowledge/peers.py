@@ -200,7 +200,7 @@ class PeerLessons:
         for key, opened in current.items():
             known, unit = units.get(key), opened.units[key]
             if known is None or (known.owner, known.unit) != (held.owner, unit):
-                units[key] = Contribution(author, held.owner, opened.record_id, opened.version, unit, key)
+                units[key] = Contribution(author, held.owner, opened.record_id, unit, key)
                 found.append((author, key, units[key]))
         return found
 
@@ -210,7 +210,7 @@ class PeerLessons:
         if unit is None:
             units.pop(key, None)
         else:
-            units[key] = Contribution(author, OwnerId(IMPORTED), b"", 0, unit, key)
+            units[key] = Contribution(author, OwnerId(IMPORTED), b"", unit, key)
         return author, key, units.get(key)
 
     # Publishing.
@@ -305,7 +305,7 @@ class PeerLessons:
         me, policy = self._directory.me, self.sharing.policy(with_suspended=True)
 
         def audience_of(author: NodeId, key: bytes, unit: Unit) -> Audience:
-            known = self._units.get(author, {}).get(key) or Contribution(author, me.owner, b"", 0, unit, key)
+            known = self._units.get(author, {}).get(key) or Contribution(author, me.owner, b"", unit, key)
             return frozenset() if is_forgotten(known) else policy.readers(known.unit, key)
 
         others = (node for node in sorted(self._authors) if self._authors[node].mine and node != me.node)

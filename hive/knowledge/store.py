@@ -433,34 +433,24 @@ def permissions(connection: Connection) -> list[OwnUnit]:
     ]
 
 
-def decisions(connection: Connection, project: str | None, key: bytes | None, since_ms: int) -> list[OwnDecision]:
+def decisions(connection: Connection, project: str | None, key: bytes | None) -> list[OwnDecision]:
     """Read the stored decisions about tool calls, oldest first; None selects all projects or topics."""
     filters = ("" if project is None else " AND scope=:scope") + (
         "" if key is None else f" AND {mark_store.COUNTED_IN_KEY}"
     )
     rows: Any = connection.execute(
-        "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, "
-        "errors, hour, correction,"
-        f" outcome, folder FROM {_VALID_UNITS} JOIN observations ON unit=key"
-        f" WHERE category=:category AND at_ms>=:since AND subject!=''{filters} ORDER BY at_ms DESC, source DESC"
+        "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, branch, cost_cents, errors, hour,"
+        f" correction, outcome, folder FROM {_VALID_UNITS} JOIN observations ON unit=key"
+        f" WHERE category=:category AND subject!=''{filters} ORDER BY at_ms DESC, source DESC"
         f" LIMIT {-1 if project is None else READ_DECISIONS_MAX}",
-        {"category": PERMISSION, "since": since_ms, "scope": scope_of(project or ""), "key": key},
+        {"category": PERMISSION, "scope": scope_of(project or ""), "key": key},
     )
     # Most fields repeat, and the process keeps the memory that it once needed.
     shared: Any = cache(lambda value: value)
     rows = (tuple(shared(value) if isinstance(value, str) else value for value in row) for row in rows)
     return [
         OwnDecision(
-            r[0],
-            shared(Topic(*r[1:5])),
-            r[5],
-            _verdict(r[6]),
-            r[7],
-            r[8],
-            r[9],
-            shared(Context(*r[10:14])),
-            bool(r[14]),
-            *r[15:],
+            r[0], shared(Topic(*r[1:5])), r[5], _verdict(r[6]), r[7], shared(Context(*r[8:12])), bool(r[12]), *r[13:]
         )
         for r in rows
     ][::-1]

@@ -46,4 +46,4 @@ def _through_store(evidence: list[Evidence]) -> list[OwnDecision]:
                 connection, evidence, max((piece.at_ms for piece in evidence), default=0)
             )
         )
-        return database.read(lambda connection: store.decisions(connection, None, None, 0))
+        return database.read(lambda connection: store.decisions(connection, None, None))

@@ -37,7 +37,7 @@ def by(
         no,
         NOW_MS - int(days * DAY_MS),
     )
-    return Contribution(node(name, machine), owner(name), b"r" * 32, 1, replace(unit, **more))
+    return Contribution(node(name, machine), owner(name), b"r" * 32, replace(unit, **more))
 
 
 def view_of(*parts: Contribution, machine: int = 0, now_ms: int = NOW_MS, **levels: str) -> View:

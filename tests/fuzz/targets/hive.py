@@ -46,7 +46,7 @@ def take_unit(data: bytes) -> None:
         except Malformed:
             continue
         assert topic_problem(unit.topic) is None
-        found = Contribution(NodeId(b"m" * 16), OwnerId(b"o" * 16), b"r" * 32, version, unit)
+        found = Contribution(NodeId(b"m" * 16), OwnerId(b"o" * 16), b"r" * 32, unit)
         for now_ms in (0, NOW_MS, 1 << 60):
             lesson = fold([found], Viewpoint(OwnerId(b"o" * 16), now_ms, lambda owner: "o"))
             assert lesson is not None

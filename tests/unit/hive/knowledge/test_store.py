@@ -104,7 +104,7 @@ def test_findings_do_not_crowd_out_decisions(database: Database, monkeypatch: py
     monkeypatch.setattr(store, "OBSERVATIONS_MAX", 3)
     add(database, piece(2), *(piece(number, replace(TEST, category="failure")) for number in range(3, 9)))
     assert add(database, piece(1)) == 1
-    assert len(store.decisions(database.reader, "app", None, 0)) == 2
+    assert len(store.decisions(database.reader, "app", None)) == 2
 
 
 def test_units_over_the_limit_are_archived_and_then_deleted_weakest_first(
