@@ -89,7 +89,7 @@ async def open_curator(
     directory: Directory,
     sealer: Sealer,
     clock: Clock,
-    sharing: Sharing | None = None,
+    sharing: Sharing,
     keeping: Keeping | None = None,
 ) -> AsyncIterator[Curator]:
     """Run a :class:`Curator` during the block.
@@ -137,7 +137,7 @@ class Curator:
         directory: Directory,
         sealer: Sealer,
         clock: Clock,
-        sharing: Sharing | None = None,
+        sharing: Sharing,
         keeping: Keeping | None = None,
     ) -> None:
         self.database = database
@@ -545,12 +545,6 @@ class Curator:
         times = {key: mark.at_ms for key, mark in self._marks.acceptances.items()}
         heard = self._mark_records.acceptances
         return times | {key: max(mark.at_ms for mark in marks.values()) for key, marks in heard.items()}
-
-    async def forget(self, prefix: str) -> Lesson:
-        """Forget the lesson whose id starts like this, and return it as it was; see :meth:`forget_all`."""
-        lesson = self.resolve(prefix)
-        await self.forget_all([lesson])
-        return lesson
 
     async def forget_all(self, lessons: Collection[Lesson]) -> None:
         """Forget lessons on all of the user's machines; other people's parts stay, muted.

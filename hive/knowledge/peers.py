@@ -52,22 +52,6 @@ class Sharing(Protocol):
         ...
 
 
-class Unshared:
-    """The choices of a user who exchanges nothing with other people."""
-
-    def policy(self, *, with_suspended: bool = False) -> Policy:
-        """Return the default choices."""
-        return Policy()
-
-    def pair_key(self, author: NodeId, reader: NodeId) -> bytes | None:
-        """Return no key."""
-        return None
-
-    def has_old_machine(self) -> bool | None:
-        """Return False."""
-        return False
-
-
 class PeerLessons:
     """The units in the records of the mesh, and imported ones.
 
@@ -81,11 +65,11 @@ class PeerLessons:
         is_behind: The last ``read`` has left changes for the next.
     """
 
-    def __init__(self, records: Records, directory: Directory, sealer: Sealer, sharing: Sharing | None = None) -> None:
+    def __init__(self, records: Records, directory: Directory, sealer: Sealer, sharing: Sharing) -> None:
         self._records = records
         self._directory = directory
         self._sealer = sealer
-        self.sharing = sharing or Unshared()
+        self.sharing = sharing
         self.is_behind = False
         self._authors: dict[NodeId, AuthorRecords] = {}
         self._seen: dict[NodeId, tuple[int, float]] = {}

@@ -51,6 +51,7 @@ from node.learning.prompts.teacher import Teacher
 from node.sessions.transcripts import schema
 from node.sessions.transcripts.reader import each_row
 from node.sessions.watcher import Watcher
+from tests.fakes.lessons import Unshared
 from tests.fakes.records import FakeMesh
 
 PROJECT, PROVIDER = "project", "provider"
@@ -108,7 +109,7 @@ class Replay:
         self.asked: list[Question] = []
         self.results: dict[str, list[str]] = {name: [] for name in self.errors}
         node = FakeMesh().node("a", "me")
-        self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now)
+        self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now, Unshared())
         watcher = Watcher(
             sessions, {"claude": [folder / "claude"], "codex": [folder / "codex"]}, 24, redact, lambda: self.now
         )

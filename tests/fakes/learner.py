@@ -13,6 +13,7 @@ from node.learning.observe.observer import Observer
 from node.sessions.transcripts import schema
 from node.sessions.transcripts.store import DAY_MS
 from node.sessions.watcher import Watcher
+from tests.fakes.lessons import Unshared
 from tests.fakes.records import FakeMesh
 from tests.fakes.transcripts import START_MS, Claude
 
@@ -22,7 +23,7 @@ class Machine:
         self.folder, self.now, mesh = folder, Now(START_MS + 600_000, 0), FakeMesh()
         mesh.wall_ms = self.now.wall_ms
         node = mesh.node("a", "me")
-        self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now)
+        self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now, Unshared())
         self.watcher = Watcher(
             sessions, {"claude": [folder / "Claude"], "codex": [folder / "Codex"]}, 24, redact, lambda: self.now
         )

@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from hive.knowledge.lessons import Contribution
+from hive.knowledge.curator import Curator
+from hive.knowledge.lessons import Contribution, Lesson
 from hive.knowledge.trust import Trust
 from hive.knowledge.view import View
+from hive.sharing.selection import Policy
 from hive.unit import Unit
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Member
@@ -54,3 +56,23 @@ def view_of(*parts: Contribution, machine: int = 0, now_ms: int = NOW_MS, **leve
 def accepting(view: View, *parts: Contribution) -> View:
     view.accepted = {part.key: {part.unit.content_id} for part in parts}
     return view
+
+
+class Unshared:
+    """The choices of a user who exchanges nothing with other people."""
+
+    def policy(self, *, with_suspended: bool = False) -> Policy:
+        return Policy()
+
+    def pair_key(self, author: NodeId, reader: NodeId) -> bytes | None:
+        return None
+
+    def has_old_machine(self) -> bool | None:
+        return False
+
+
+async def forget(curator: Curator, prefix: str) -> Lesson:
+    """Forget the lesson whose id starts like this, and return it as it was."""
+    lesson = curator.resolve(prefix)
+    await curator.forget_all([lesson])
+    return lesson

@@ -19,6 +19,7 @@ from hive.unit import LESSON_KIND, Observation
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Refused, Usage
+from tests.fakes.lessons import Unshared, forget
 from tests.fakes.records import FakeMesh, FakeNode
 from tests.unit.hive.redaction.test_redact import MADE_UP, PARTS
 
@@ -35,7 +36,13 @@ async def running(node: FakeNode, folder: Path, keeping: Keeping | None = None) 
     database = Database(_made(folder) / "hive.db", store.SCHEMA)
     try:
         async with open_curator(
-            database, node.records, node.directory, node.sealer, lambda: Now(node.mesh.wall_ms, 0.0), keeping=keeping
+            database,
+            node.records,
+            node.directory,
+            node.sealer,
+            lambda: Now(node.mesh.wall_ms, 0.0),
+            Unshared(),
+            keeping=keeping,
         ) as curator:
             yield curator
     finally:
@@ -189,7 +196,7 @@ async def test_acknowledged_observations_survive_the_end_of_the_process_and_are_
     mesh = FakeMesh()
     a = mesh.node("a", "me")
     database = Database(_made(tmp_path / "a") / "hive.db", store.SCHEMA)
-    quiet = Curator(database, a.records, a.directory, a.sealer, lambda: Now(mesh.wall_ms, 0.0))
+    quiet = Curator(database, a.records, a.directory, a.sealer, lambda: Now(mesh.wall_ms, 0.0), Unshared())
     assert await quiet.observe([seen(1)]) == 1
     database.close()
     assert a.records.entries(LESSON_KIND) == []
@@ -212,7 +219,7 @@ async def test_forgetting_an_own_lesson_withdraws_its_record_permanently(tmp_pat
     async with running(a, tmp_path / "a") as here, running(b, tmp_path / "b") as there:
         await here.observe([seen(1), seen(2, "pytest x", "approve")])
         await until(lambda: len(there.lessons()) == 2)
-        forgotten = await here.forget(next(x.lesson for x in here.lessons() if x.stance == "deny"))
+        forgotten = await forget(here, next(x.lesson for x in here.lessons() if x.stance == "deny"))
         assert forgotten.pattern == "git push --force *"
         assert [x.pattern for x in here.lessons()] == ["pytest *"]
         await until(lambda: [x.pattern for x in there.lessons()] == ["pytest *"])
@@ -230,7 +237,7 @@ async def test_nothing_of_a_forgotten_lesson_is_left_in_the_files(tmp_path: Path
     async with running(a, tmp_path / "a") as here:
         await here.observe([seen(number, f"deploy-mark-{number} now") for number in range(200)])
         await here.publish_now()
-        await here.forget(next(lesson.lesson for lesson in here.lessons() if "mark-7 " in lesson.pattern))
+        await forget(here, next(lesson.lesson for lesson in here.lessons() if "mark-7 " in lesson.pattern))
         held = b"".join(path.read_bytes() for path in (tmp_path / "a").iterdir())
         assert b"mark-8 " in held
         assert b"mark-7 " not in held
@@ -244,7 +251,7 @@ async def test_a_forgotten_lesson_stays_so_when_an_older_database_comes_back(tmp
         await until(lambda: bool(a.records.entries(LESSON_KIND)))
     shutil.copytree(tmp_path / "a", tmp_path / "backup")
     async with running(a, tmp_path / "a") as here:
-        await here.forget(here.lessons()[0].lesson)
+        await forget(here, here.lessons()[0].lesson)
     async with running(a, tmp_path / "backup") as restored:
         assert restored.lessons() == []
         assert await restored.observe([seen(1), seen(2)]) == 0
@@ -282,7 +289,7 @@ async def test_a_lesson_by_hand_counts_sets_the_stance_and_restores_a_forgotten_
         )
         await until(lambda: [x.stance for x in there.lessons()] == ["deny"])
         assert there.show(lesson.lesson)["machines"][0]["text"] == "ask first"
-        await here.forget(lesson.lesson)
+        await forget(here, lesson.lesson)
         await until(lambda: there.lessons() == [])
         mesh.wall_ms += 1000
         again = await here.teach(Statement("", "deny", "Bash", "make deploy"))
@@ -329,7 +336,7 @@ async def test_ids_that_name_no_lesson_or_several_are_usage_errors(tmp_path: Pat
         several = [x for x in here.lessons() if x.lesson.startswith(first)]
         if len(several) > 1:
             with pytest.raises(Usage, match="lessons have an id that starts with"):
-                await here.forget(first)
+                await forget(here, first)
         assert here.show(several[0].lesson.upper())["lesson"] == several[0].lesson
 
 

@@ -27,6 +27,7 @@ from mesh.records.kinds import rule_of
 from mesh.records.sealing import FleetSealer
 from node.base.operations.call import Call
 from node.learning.lessons.handlers import HiveHandlers
+from tests.fakes.lessons import forget
 from tests.fakes.records import FakeMesh
 from tests.unit.hive.knowledge.test_curator import _stored_under, quick_rounds, running, seen, until  # noqa: F401 - a fixture
 
@@ -113,7 +114,7 @@ async def test_forgetting_one_command_of_a_line_erases_the_line(tmp_path: Path) 
         async with running(FakeMesh().node("a", "me"), tmp_path / name) as here:
             line = seen(1, "make canary && make other", "approve")
             await here.observe([line])
-            await here.forget(next(x.lesson for x in here.lessons() if x.pattern == name))
+            await forget(here, next(x.lesson for x in here.lessons() if x.pattern == name))
             assert await here.observe([line]) == 0
             assert [(x.pattern, x.positive) for x in here.lessons()] == [(other, 1)]
             assert name.encode() not in _stored_under(tmp_path / name)
@@ -129,7 +130,7 @@ async def test_distill_widens_what_three_projects_agree_on(tmp_path: Path) -> No
         await here.observe([seen(3, "make x", project="p3", language="go")])
         (wide,) = await here.distill()
         assert (wide.scope, wide.negative, await here.distill()) == ("global", 4, [])
-        await here.forget(wide.lesson)
+        await forget(here, wide.lesson)
         assert await here.distill() == []
 
 
@@ -141,7 +142,7 @@ async def test_the_warm_set_is_bounded_and_the_archive_keeps_the_counts(tmp_path
             [seen(1, "make strong"), seen(2, "make strong"), seen(3, "make weak"), seen(4, "make canary")]
         )
         assert patterns(here) == {"make taught", "make strong"}
-        await here.forget(next(x.lesson for x in await here.archived() if x.pattern == "make canary"))
+        await forget(here, next(x.lesson for x in await here.archived() if x.pattern == "make canary"))
         assert b"canary" not in _stored_under(tmp_path)
         size = 9
         here.wake()
@@ -211,7 +212,7 @@ async def test_a_machine_that_missed_forgetting_and_teaching_again_drops_its_old
         lesson = await b.teach(Statement("canary", "approve", "Bash", "make x"))
         await settle(a, b)
         with mini.cut_off():
-            await a.forget(lesson.lesson)
+            await forget(a, lesson.lesson)
             assert a.lessons() == []
             assert (await a.teach(Statement("", "deny", "Bash", "make x"))).positive == 0
             await settle(a)
@@ -276,7 +277,7 @@ async def test_listeners_are_told_of_a_forgotten_lesson_until_they_succeed(tmp_p
         here.on_forget.append(fail)
         lesson = await here.teach(Statement("set REGION first"))
         with pytest.raises(OurFault):
-            await here.forget(lesson.lesson)
+            await forget(here, lesson.lesson)
     async with running(node, tmp_path, Keeping(listeners_follow=True)) as here:
         await here.distill()
         here.on_forget.append(note)
@@ -309,12 +310,12 @@ async def test_the_first_schema_opens_whole_and_its_kept_copy_forgets_too(tmp_pa
         await settle(here)
         assert node.records.entries(ACCEPTANCE_KIND) == [], "what was forgotten for one machine stays on the others"
         assert b"canary" in copy.read_bytes()
-        await here.forget(next(x.lesson for x in here.lessons() if "canary" in x.pattern))
+        await forget(here, next(x.lesson for x in here.lessons() if "canary" in x.pattern))
         assert b"canary" not in _stored_under(tmp_path)
         with closing(Database(copy, store.SCHEMA[:1])) as old:
             assert old.reader.execute("SELECT pattern FROM units").get == "make kept"
         copy.write_bytes(b"damaged, with make kept in it" * 99)
-        await here.forget(here.lessons()[0].lesson)
+        await forget(here, here.lessons()[0].lesson)
         assert b"make kept" not in _stored_under(tmp_path)
 
 
@@ -418,7 +419,7 @@ async def test_after_a_reset_only_new_decisions_teach_what_a_stolen_machine_made
         await settle(a, b)
         assert [(x.state, x.negative) for x in a.lessons()] == [("mine", 1)]
         await until(lambda: not a.database.read(mark_store.read).unerased)
-        await a.forget((await a.teach(Statement("there is room again"))).lesson)
+        await forget(a, (await a.teach(Statement("there is room again"))).lesson)
 
 
 async def test_later_approvals_crowd_a_denial_neither_out_of_use_nor_off_other_machines(

@@ -35,6 +35,7 @@ from node.jobs.state.actions import Placement, Record, RunAgent, RunCommand
 from node.jobs.state.events import Ended
 from node.learning.prompts.teacher import Teacher
 from node.tasks.state.history_schema import SCHEMA
+from tests.fakes.lessons import Unshared, forget
 from tests.fakes.machines import Fleet
 
 KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
@@ -144,7 +145,9 @@ async def shop(tmp_path: Path) -> AsyncIterator[Shop]:
         closing(Database(tmp_path / "tasks.db", [SCHEMA], durable=False)) as shop.database,
         closing(Database(tmp_path / "hive.db", hive_store.SCHEMA, durable=False)) as hive,
     ):
-        async with open_curator(hive, tower.records, tower.directory, tower.sealer, shop.clock) as shop.curator:
+        async with open_curator(
+            hive, tower.records, tower.directory, tower.sealer, shop.clock, Unshared()
+        ) as shop.curator:
             shop.teacher = Teacher(shop.curator, tower.directory, lambda: shop.count_max, list)
             shop.start()
             yield shop
@@ -189,7 +192,7 @@ async def test_lessons_are_frozen_chosen_by_files_and_given_once(shop: Shop) -> 
     assert "later" not in await shop.prompt("j", "b")
     assert await shop.prompt("j", continues="task") == "Do it."
     assert shop.history.lessons_of("j")["a"] == [cart.lesson]
-    await shop.curator.forget(cart.lesson)
+    await forget(shop.curator, cart.lesson)
     assert await shop.prompt("j") == "Do it."
     shop.count_max = 0
     assert await shop.prompt("j", "b") == await shop.prompt("off") == "Do it."

@@ -40,7 +40,7 @@ from node.tasks.agent.prompt_format import read_question_untrusted
 from node.tasks.agent.prompts import OpenPrompt
 from tests.fakes import gate as rules
 from tests.fakes.inbox import OwnSources
-from tests.fakes.lessons import by, owner
+from tests.fakes.lessons import Unshared, by, forget, owner
 from tests.fakes.records import FakeMesh, FakeNode
 
 
@@ -129,7 +129,7 @@ async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         closing(Database(tmp_path / "journal.db", journal_store.SCHEMA, durable=False)) as journal,
     ):
         async with open_curator(
-            hive, node.records, node.directory, node.sealer, lambda: Now(node.mesh.wall_ms, 0.0)
+            hive, node.records, node.directory, node.sealer, lambda: Now(node.mesh.wall_ms, 0.0), Unshared()
         ) as curator:
             yield Desk(tmp_path, node, curator, journal)
 
@@ -317,7 +317,7 @@ async def test_a_forgotten_lesson_takes_its_line_along(desk: Desk) -> None:
     await desk.decide("make mark-7731", 10)
     await desk.answer(*await desk.proposals())
     assert await desk.verdict("make mark-7731") == "allow"
-    await desk.curator.forget(desk.curator.lessons()[0].lesson)
+    await forget(desk.curator, desk.curator.lessons()[0].lesson)
     assert (await desk.verdict("make mark-7731"), await desk.proposals()) == ("none", [])
     assert "mark-7731" not in (desk.rules.data / "gate/learned.json").read_text()
 
@@ -428,7 +428,7 @@ async def test_an_old_file_of_lines_allows_nothing_that_was_forgotten_and_nothin
     await desk.decide("cargo test later", 1)
     backup = desk.gate.lines.state
     for pattern in ("cargo test later", "cargo test a"):
-        await desk.curator.forget(next(one.lesson for one in desk.curator.lessons() if one.pattern == pattern))
+        await forget(desk.curator, next(one.lesson for one in desk.curator.lessons() if one.pattern == pattern))
         assert await desk.verdict(pattern) == "none"
         desk.gate.lines.write(backup)
     assert await desk.verdict("cargo test a") == "none"

@@ -13,6 +13,7 @@ from node.hooks.event import HookEvent
 from node.sessions.transcripts import ingest, store
 from node.sessions.transcripts.store import DAY_MS
 from tests.fakes.learner import edit, open_machine, run, session
+from tests.fakes.lessons import forget
 from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage, write
 
 RED = "Exit code 1\nFAILED tests/test_a.py::test_b - assert 1 == 2"
@@ -114,7 +115,7 @@ async def test_a_correction_is_one_lesson_that_recall_does_not_feed(machine, mon
         later.append(made)
     await machine.learn(*later)
     assert machine.curator.own_units() == [lesson.unit]
-    await machine.curator.forget(lesson.shown()["lesson"])
+    await forget(machine.curator, lesson.shown()["lesson"])
     assert b"npm here" not in machine.stored().lower()
 
 

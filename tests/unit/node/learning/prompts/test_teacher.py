@@ -19,6 +19,7 @@ from node.learning.prompts.session_lessons import SessionLessons
 from node.learning.prompts.task_lessons import outcome_of
 from node.learning.prompts.teacher import Teacher
 from node.tasks.state.task import Task
+from tests.fakes.lessons import Unshared
 from tests.fakes.machines import Fleet
 
 
@@ -33,7 +34,9 @@ async def test_lessons_reach_each_context_once_and_no_task_of_another_person(tmp
         return reply.text.count("accepted note")
 
     with closing(Database(tmp_path / "hive.db", SCHEMA)) as database:
-        async with open_curator(database, tower.records, tower.directory, tower.sealer, read_clock) as curator:
+        async with open_curator(
+            database, tower.records, tower.directory, tower.sealer, read_clock, Unshared()
+        ) as curator:
             prices = await curator.teach(Statement("Prices are cents."))
             await curator.teach(Statement("I work late.", class_="personal"))
             teacher = Teacher(curator, tower.directory, lambda: 5, lambda: [bens.node])
