@@ -491,10 +491,6 @@ class Curator:
 
     # Accepting and forgetting.
 
-    async def accept(self, key: bytes, content_id: bytes) -> None:
-        """Accept one lesson; see :meth:`accept_all`."""
-        await self.accept_all({key: content_id})
-
     async def accept_all(self, shown: Mapping[bytes, bytes]) -> None:
         """Accept lessons on this machine, all or none; each key comes with the content id of what the user saw.
 

@@ -284,7 +284,7 @@ class LessonProposals:
             if unit.topic.key != shown_key:
                 await self._curator.set_rejected(shown_key, rejected=True)
         elif not one.only_ends:
-            await self._curator.accept(shown_key, unit.content_id)
+            await self._curator.accept_all({shown_key: unit.content_id})
         if one.ends is not None and not (words and one.ends.topic.key in (shown_key, unit.topic.key)):
             await self._curator.set_rejected(one.ends.topic.key, rejected=True)
         return unit

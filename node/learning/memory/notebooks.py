@@ -243,7 +243,7 @@ class Notebooks:
         return merge.combine(ours, theirs, partial(self._past, key), self.author().now_ms)
 
     def _commit(
-        self, repository: NotedRepository, before: Notes, after: Notes, also: Callable[[Connection], None] | None = None
+        self, repository: NotedRepository, before: Notes, after: Notes, also: Callable[[Connection], None]
     ) -> None:
         if not merge.fits(after.entries.values()):
             raise Refused(f"{repository.project} would have too many memory files; delete some", reason="full")
@@ -252,8 +252,7 @@ class Notebooks:
         known = self.repositories().get(repository.key, repository)
 
         def put(connection: Connection) -> None:
-            if also is not None:
-                also(connection)
+            also(connection)
             if after != before:
                 named = replace(known, roots=known.roots or repository.roots)
                 store.put_notes(connection, named, before, after, self.author().now_ms)

@@ -71,7 +71,7 @@ class Observer:
         self.gate_dir = ""
         self.task_repository: Callable[[str], str] = lambda _: ""
         self.note_clones: Callable[[list[tuple[str, str]]], object] = lambda _: None
-        watcher.on_read.append(self._wake)
+        watcher.on_read.append(self._due.set)
         curator.on_forget.append(self._erase)
 
     def on_answer(self, listener: Callable[[PromptDecision], None]) -> None:
@@ -112,17 +112,17 @@ class Observer:
         if teaches(event):
             decision = self._dialogs.decision(event, APPROVE if allowed else DENY)
             self._queued.append((replace(decision, at_ms=self._clock().wall_ms), "" if allowed else words))
-            self._wake()
+            self._due.set()
 
     def answered_automatically(self, event: HookEvent) -> None:
         """Take a call that the node answered, which Codex's transcript shows like a person's answer."""
         self._queued.append((self._dialogs.decision(event, ""), ""))
-        self._wake()
+        self._due.set()
 
     async def add(self, rows: Sequence[Stored]) -> None:
         """Store sightings that come from no transcript."""
         await self._database.write(partial(failures_and_corrections.put_observations, rows=rows))
-        self._wake()
+        self._due.set()
 
     def has(self, source: bytes) -> bool:
         """Return whether a sighting is stored."""
@@ -151,9 +151,6 @@ class Observer:
             except MeshError as error:
                 _log.error("what sessions taught could not be stored: %s", error.message)
                 await trio.sleep(RETRY_S)
-
-    def _wake(self) -> None:
-        self._due.set()
 
     async def _erase(self, keys: frozenset[bytes]) -> None:
         await self._database.write(

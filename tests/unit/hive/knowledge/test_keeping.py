@@ -177,7 +177,7 @@ async def test_an_acceptance_holds_for_its_bytes_and_its_machine(tmp_path: Path)
         await a.count([found(1, text="set REGION first")])
         await settle(a, b)
         (shown,) = b.lessons()
-        await b.accept(shown.key, shown.unit.content_id)
+        await b.accept_all({shown.key: shown.unit.content_id})
         await a.count([found(2, text="Set region first!", files=("x.py",))])
         await settle(a, b)
         assert [(x.state, x.positive) for x in a.lessons() + b.lessons()] == [("suggested", 2), ("accepted", 2)]
@@ -186,7 +186,7 @@ async def test_an_acceptance_holds_for_its_bytes_and_its_machine(tmp_path: Path)
         await settle(a, b)
         assert b.lessons()[0].state == "mine"
         with pytest.raises(Refused, match="has changed"):
-            await b.accept(shown.key, shown.unit.content_id)
+            await b.accept_all({shown.key: shown.unit.content_id})
         await b.withdraw_acceptance(shown.key)
         await settle(a, b)
         assert a.accepted_by(shown.unit) == set()

@@ -166,7 +166,7 @@ async def test_an_accepted_failure_of_two_jobs_is_told_until_five_clean_ones(sho
     await shop.red("j2", failing(4))
     assert shop.lesson("test_total").positive == 2
     assert await shop.prompt("unaccepted") == "Do it."
-    await shop.curator.accept((failure := shop.lesson("test_total")).key, failure.unit.content_id)
+    await shop.curator.accept_all({(failure := shop.lesson("test_total")).key: failure.unit.content_id})
     assert await shop.prompt("j2", "b") == "Do it."
     assert "test_total" in await shop.prompt("again")
     await shop.red("again", failing(5))
@@ -292,7 +292,7 @@ async def test_a_key_in_a_log_is_in_no_unit_row_dossier_or_prompt(shop: Shop) ->
         await shop.record(job, "blocked", notes=(f"the token {KEY} was refused",))
         await shop.end(job)
     for lesson in shop.curator.lessons():
-        await shop.curator.accept(lesson.key, lesson.unit.content_id)
+        await shop.curator.accept_all({lesson.key: lesson.unit.content_id})
     text = await shop.prompt("j3")
     assert "pytest" in text
     assert len(shop.curator.lessons()) == 2

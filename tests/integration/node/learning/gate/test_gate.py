@@ -218,7 +218,7 @@ async def test_only_an_acceptance_on_this_machine_allows_and_its_end_stops_that_
     *_, part = (desk.hear(name, "make deploy", yes=2**31 - 1) for name in ("ben", "cyd", "me"))
     await desk.decide("make deploy", 30)
     assert await desk.verdict("make deploy") == "none"
-    await desk.curator.accept(part.key, desk.curator.view.lesson(part.key).unit.content_id)
+    await desk.curator.accept_all({part.key: desk.curator.view.lesson(part.key).unit.content_id})
     assert [await desk.verdict(one) for one in ("make deploy", "make deploy; ./b", "make deploy X=1")] == [
         "allow",
         "none",
@@ -233,7 +233,7 @@ async def test_a_denial_answers_only_when_accepted_and_a_correction_ends_that(de
     assert await desk.verdict("make deploy") == "allow"
     part = desk.hear("me", "make deploy", no=1)
     assert (await desk.verdict("make deploy"), desk.last()["advice"]) == ("none", "deny")
-    await desk.curator.accept(part.key, part.unit.content_id)
+    await desk.curator.accept_all({part.key: part.unit.content_id})
     assert await desk.verdict("make deploy") == "deny"
     assert len(await desk.gate.correct(desk.last(), "allow")) == 1
     assert await desk.verdict("make deploy") != "deny"
