@@ -178,13 +178,21 @@ def _check_choice(setting: Setting, raw: object) -> Value | None:
     return raw if isinstance(raw, str) and raw in setting.choices else None
 
 
-def _check_addresses(setting: Setting, raw: object) -> Value | None:
+def _texts(raw: object, count_max: int) -> list[str] | None:
+    """Return one text or several as a new list; None for anything else, or for too many."""
     texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > ADDRESSES_MAX or (not texts and setting.key == "listen"):
+    if not isinstance(texts, list) or len(texts) > count_max or not all(isinstance(text, str) for text in texts):
+        return None
+    return list(texts)
+
+
+def _check_addresses(setting: Setting, raw: object) -> Value | None:
+    texts = _texts(raw, ADDRESSES_MAX)
+    if texts is None or (not texts and setting.key == "listen"):
         return None
     takes_urls = setting.key == "advertise"
-    found = [(takes_urls and read_url(text.strip())) or read_endpoint(text) for text in texts if isinstance(text, str)]
-    if len(found) != len(texts) or None in found:
+    found = [(takes_urls and read_url(text.strip())) or read_endpoint(text) for text in texts]
+    if None in found:
         return None
     if setting.key == "advertise" and any(one is not None and not (one.host and one.port) for one in found):
         return None
@@ -200,43 +208,25 @@ def _check_address_or_off(setting: Setting, raw: object) -> Value | None:
 
 def _check_folders(setting: Setting, raw: object) -> Value | None:
     """Validate one folder or several; a single one stays a text, as versions that know no lists need it."""
-    if isinstance(raw, str):
-        raw = [raw] if raw else []
-    if not isinstance(raw, list) or len(raw) > PATHS_MAX:
+    texts = [] if raw == "" else _texts(raw, PATHS_MAX)
+    if texts is None or any(len(text.encode(errors="replace")) > PATH_BYTES_MAX for text in texts):
         return None
-    found = [
-        text
-        for text in raw
-        if isinstance(text, str)
-        and len(text.encode(errors="replace")) <= PATH_BYTES_MAX
-        and "\0" not in text
-        and os.path.isabs(os.path.expanduser(text))
-    ]
-    if len(found) != len(raw):
+    if any("\0" in text or not os.path.isabs(os.path.expanduser(text)) for text in texts):
         return None
-    return found if len(found) > 1 else "".join(found)
+    return texts if len(texts) > 1 else "".join(texts)
 
 
 def _check_paths(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > PATHS_MAX:
+    texts = _texts(raw, PATHS_MAX)
+    if texts is None or any(len(text.encode(errors="replace")) > PATH_BYTES_MAX for text in texts):
         return None
-    found = [
-        os.path.expanduser(text)
-        for text in texts
-        if isinstance(text, str) and len(text.encode(errors="replace")) <= PATH_BYTES_MAX
-    ]
-    if len(found) != len(texts) or any(refused_path(path, ()) for path in found):
-        return None
-    return list(found)
+    found = [os.path.expanduser(text) for text in texts]
+    return None if any(refused_path(path, ()) for path in found) else found
 
 
 def _check_places(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > PATHS_MAX:
-        return None
-    found = [text.lower() for text in texts if isinstance(text, str) and is_place(text)]
-    return list(found) if len(found) == len(texts) else None
+    texts = _texts(raw, PATHS_MAX)
+    return [text.lower() for text in texts] if texts is not None and all(map(is_place, texts)) else None
 
 
 def _check_policy(setting: Setting, raw: object) -> Value | None:
@@ -248,12 +238,11 @@ def _check_policy(setting: Setting, raw: object) -> Value | None:
 
 
 def _check_rules(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > RULES_MAX or not all(isinstance(text, str) for text in texts):
+    if (texts := _texts(raw, RULES_MAX)) is None:
         raise Usage(f"{setting.key} must be {_expected(setting)}")  # Without the value, which may hold a secret URL.
     for text in texts:
         parse_rule_untrusted(text)
-    return list(texts)
+    return texts
 
 
 def _check_variables(setting: Setting, raw: object) -> Value | None:
@@ -269,17 +258,13 @@ def _check_variables(setting: Setting, raw: object) -> Value | None:
 
 
 def _check_machines(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > (setting.high or MACHINES_MAX):
-        return None
-    return list(texts) if all(isinstance(text, str) and _MACHINE.fullmatch(text) for text in texts) else None
+    texts = _texts(raw, setting.high or MACHINES_MAX)
+    return texts if texts is not None and all(map(_MACHINE.fullmatch, texts)) else None
 
 
 def _check_names(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > PATHS_MAX:
-        return None
-    return list(texts) if all(isinstance(text, str) and _NAME.fullmatch(text) for text in texts) else None
+    texts = _texts(raw, PATHS_MAX)
+    return texts if texts is not None and all(map(_NAME.fullmatch, texts)) else None
 
 
 def _check_tree_folder(setting: Setting, raw: object) -> Value | None:
@@ -290,15 +275,11 @@ def _check_tree_folder(setting: Setting, raw: object) -> Value | None:
 
 
 def _check_words(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if (
-        not isinstance(texts, list)
-        or len(texts) > PATHS_MAX
-        or not all(isinstance(text, str) and _WORD.fullmatch(text) for text in texts)
-    ):
+    texts = _texts(raw, PATHS_MAX)
+    if texts is None or not all(map(_WORD.fullmatch, texts)):
         return None
     if not setting.choices:
-        return list(texts)
+        return texts
     words = [text.lower().replace("-", "_") for text in texts]
     return words if set(words) <= set(setting.choices) else None
 
