@@ -260,7 +260,8 @@ class KnowledgeWorld(World):
         first = self.machines[0]
         cold = View(lambda: first.replica.me, lambda: first.now().wall_ms, peers.owner_name)
         cold.trust = first.curator.view.trust
-        cold.replace(peers.published())
+        for contribution in peers.published():
+            cold.put(contribution)
         return next(
             (
                 f"T2: {m.name} has another view of the same records"

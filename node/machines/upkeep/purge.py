@@ -53,8 +53,8 @@ _FOLDERS_OF_INIT = {
         (undo_store.NAME_PATTERN, undo_store.PART_PATTERN, undo_store.SEEN_PATTERN, undo_store.SNAPSHOTS_PATTERN)
     ),
     "run": (
-        r"(lock|version|makers|jobs\.anchor|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|"
-        r"(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|copies|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?"
+        r"(lock|version|makers|jobs\.anchor|restart(\.token)?|inherited|(service|limit)\.asked|control\.(sock|at)|"
+        r"(hooks|pane|sign)\.sock|tmux\.(sock|at|conf)|terminfo|copies|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?"
     ),
 }
 _FOLDERS_OF_NODE = {
