@@ -81,7 +81,7 @@ class IdleWork:
             hint="check the disk",
         )
 
-    def hold(self, _: str, tag: str) -> str:
+    def hold(self, tag: str) -> str:
         """Say why a job may start no new step, if it is idle work."""
         return why_held(self._file.state, self._facts()) if tag == TAG else ""
 
@@ -120,7 +120,7 @@ class IdleWork:
                 node.replica.now_ms(),
             )
             self._heard_ms = max([self._heard_ms or 0, *(span.last_ms for span in heard.spans)])
-        if (held := self.hold("", TAG)) != self._held:
+        if (held := self.hold(TAG)) != self._held:
             self._held = held
             self._jobs.wake()
         async with self._changing:

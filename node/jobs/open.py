@@ -127,7 +127,7 @@ async def open_jobs(node: Node, nursery: Supervisor) -> OpenJobs:
     handlers, idle = JobHandlers(node, fleet, pull_requests), IdleWork(node, jobs)
     fleet.local_handlers = handlers.local_handlers() | pull_requests.handlers() | result_handlers(node, fleet)
     fleet.local_handlers["job.accept"] = partial(accept_job, node, fleet)
-    jobs.hold_by.append(idle.hold)
+    jobs.hold_by = idle.hold
     node.get(BUDGETS).job_projects = jobs.projects_with_agents
     nursery.keep_running("the history of jobs", history.history.run)
     nursery.keep_running("idle work", idle.run)

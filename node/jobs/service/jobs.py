@@ -95,14 +95,14 @@ class Jobs:
     """The jobs whose home is this machine. Unfinished ones are in memory, each with its runner.
 
     Attributes:
-        hold_by: Each gets the id and the tag of a job, and returns a reason why it must start no new step, or nothing.
+        hold_by: Gets the tag of a job, and returns a reason why it must start no new step, or nothing.
         anchor: The mark of this home, which the origin of a job must have.
         followers: Commands that follow each job; without one, its end is sent as a notice.
     """
 
     def __init__(self, ports: JobPorts, nursery: Supervisor) -> None:
         self.ports = ports
-        self.hold_by: list[Callable[[str, str], str]] = [lambda id_, _: self._held.get(id_, "")]
+        self.hold_by: Callable[[str], str] = lambda tag: ""
         self.followers = Counter[str]()
         self._nursery = nursery
         self._action_runner = ActionRunner(
@@ -110,7 +110,6 @@ class Jobs:
         )
         self.anchor = read_anchor(ports.anchor, ports.context.me)
         self._runs: dict[str, JobRun] = {}
-        self._held: dict[str, str] = {}
         self._recounted: set[str] = set()
         self._changed = Wakeup()
         self._starting = trio.Lock()
@@ -139,11 +138,6 @@ class Jobs:
         """Have the conditions of all jobs looked at."""
         for run in self._runs.values():
             run.wake()
-
-    def hold(self, id_: str, reason: str) -> None:
-        """Keep a job from starting new steps while the node runs; an empty reason frees it."""
-        self._held = {key: why for key, why in (self._held | {id_: reason}).items() if why}
-        self.wake()
 
     def _notify(self) -> None:
         self._changed.set()
@@ -403,7 +397,7 @@ class Jobs:
             wait_for_hold(hold, mine=True).detail if hold else "",
             f"the limit `{limit}` is reached; to allow more: hivemesh inbox" if limit else "",
             ports.work.alone(),
-            *(ask(run.id, run.origin.tag) for ask in self.hold_by),
+            self.hold_by(run.origin.tag),
         )
         return Conditions(held=next(filter(None, reasons), ""), machines=run.machines)
 
@@ -438,7 +432,6 @@ class Jobs:
 
     async def finish(self, run: JobRun) -> None:
         """Do what follows from the end of a job."""
-        self._held.pop(run.id, None)
         await self._action_runner.finish(run, self.ports.store.tasks(run.id))
 
     async def accompany(self, run: JobRun) -> None:

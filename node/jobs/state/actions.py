@@ -274,8 +274,6 @@ class Record(_Action, frozen=True, kw_only=True):
     commit: str = ""
     changed: tuple[str, ...] = ()
     tests: tuple[str, ...] = ()
-    tasks: tuple[str, ...] = ()
-    lessons: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 
 

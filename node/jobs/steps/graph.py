@@ -44,10 +44,10 @@ def set_plan(turn: Turn, plan: Plan, *, is_approved: bool = True) -> None:
     turn.changes += 1
 
 
-def approve(turn: Turn, names: Collection[str] | None = None) -> None:
-    """Let the named steps start, or all."""
+def approve(turn: Turn, names: Collection[str]) -> None:
+    """Let the named steps start."""
     for name, step in turn.job.steps.items():
-        step.is_approved |= names is None or name in names
+        step.is_approved |= name in names
     turn.changes += 1
 
 
@@ -187,7 +187,6 @@ def record(turn: Turn, step: Step, outcome: Outcome) -> None:
             cost_usd=step.cost_usd,
             commit=step.merged,
             changed=step.changed,
-            tasks=tuple(step.tasks),
             notes=(*(one.reason for one in step.earlier), *serious, *recovered),
         )
     )

@@ -59,9 +59,9 @@ class Turn:
         if pending.kind in _TASKS or pending.kind == "Ask":
             self.emit(Cancel(id=self.new_id(pending.step, "cancel"), action=action))
 
-    def cancel_all(self, step: str, stages: Collection[str] | None = None) -> None:
-        """Cancel a step's actions, or those of some of its stages; never the lead's, nor a move of the branch."""
-        for action in awaited(self.job, step, stages):
+    def cancel_all(self, step: str) -> None:
+        """Cancel a step's actions; never the lead's, nor a move of the branch."""
+        for action in awaited(self.job, step):
             if self.job.pending[action].kind != "MoveLine":
                 self.cancel(action)
 

@@ -55,8 +55,6 @@ class Machine:
     node: str
     name: str
     platform: str
-    slots: int
-    agents: tuple[str, ...]
     has_sandbox: bool
     asks: bool = False
     network: str = ""

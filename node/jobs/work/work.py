@@ -197,8 +197,6 @@ class Work:
                 base32(member.node),
                 cluster or member.name,
                 told.platform,
-                told.slots,
-                told.agents,
                 told.has_sandbox,
                 told.verdict == "ask",
                 told.network,

@@ -155,7 +155,7 @@ def test_one_protected_path_among_200_tasks_stands_on_top():
     world = goal(forged + tasks, yes=True, budget_usd=9).run()
     (ask,) = world.asks
     assert ask.title.startswith("PROTECTED .github/workflows/ci.yml")
-    machines = [Machine("1", "laptop", "linux", 1, (), True, network="off"), Machine("2", "mac", "macos", 1, (), False)]
+    machines = [Machine("1", "laptop", "linux", True, network="off"), Machine("2", "mac", "macos", False)]
     text = item_text(world.job, ask.id, facts_of(machines, "Estimate: 20 to 40 min"))
     assert text.splitlines()[:9] == [
         "Protected paths:",

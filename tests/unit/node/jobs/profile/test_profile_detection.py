@@ -17,8 +17,8 @@ from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
 from node.jobs.work.ports import Machine
 
-LAPTOP, TOWER = (Machine(f"{name}-id", name, "linux-x86_64", 2, (), True) for name in ("laptop", "tower"))
-MAC = Machine("mac-id", "mac", "macos-arm64", 2, (), False)
+LAPTOP, TOWER = (Machine(f"{name}-id", name, "linux-x86_64", True) for name in ("laptop", "tower"))
+MAC = Machine("mac-id", "mac", "macos-arm64", False)
 NOTHING = Version()
 
 

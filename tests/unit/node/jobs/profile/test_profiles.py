@@ -111,7 +111,7 @@ def with_machine(around: Around, perform) -> None:
 
     @asynccontextmanager
     async def open_prover(name, repository):
-        machine = Machine("id", "laptop", "linux-x86_64", 2, (), True, has_auto_setup=True)
+        machine = Machine("id", "laptop", "linux-x86_64", True, has_auto_setup=True)
         yield Prover("p", "c", [machine], perform, [Install("cargo", "", "cargo fetch")])
 
     (around.top / "Cargo.toml").write_text("")
