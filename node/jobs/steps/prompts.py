@@ -16,6 +16,7 @@ from node.jobs.plan.placeholders import Kind, split_prompt
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile
 from node.jobs.state.actions import Quote
+from node.jobs.state.job import Attempt, Failure
 from node.jobs.state.lead import Finding
 
 Prompt = tuple[str | Quote, ...]
@@ -105,28 +106,6 @@ class Assignment(Struct, frozen=True):
     summaries: Mapping[str, str] = {}
 
 
-class Failure(Struct, frozen=True):
-    """The reason why an attempt was not merged.
-
-    Attributes:
-        reason: One sentence of the engine.
-        source: The command or the agent that produced ``output``.
-        is_review: ``output`` has findings of a review.
-    """
-
-    reason: str
-    output: str = ""
-    source: str = "the check"
-    is_review: bool = False
-
-
-class Earlier(Struct, frozen=True):
-    """An earlier attempt: the files that it changed, and its last words."""
-
-    changed: Sequence[str] = ()
-    message: str = ""
-
-
 class Setback(Struct, frozen=True, kw_only=True):
     """All that has happened to a step since its first turn began.
 
@@ -148,7 +127,7 @@ class Setback(Struct, frozen=True, kw_only=True):
     conflicts: Sequence[str] = ()
     findings: Sequence[str] = ()
     strays: Sequence[str] = ()
-    earlier: Sequence[Earlier] = ()
+    earlier: Sequence[Attempt] = ()
     meanwhile: Sequence[str] = ()
     advice: str = ""
     has_work: bool = False
@@ -266,7 +245,7 @@ def next_turn(work: Assignment, setback: Setback, *, is_fresh: bool, test: str =
     has_findings = failure is not None and bool(setback.findings)
     tries = [_earlier(number, one) for number, one in enumerate(setback.earlier[first:], first + 1)]
     parts = (
-        _failed(failure, has_output=not (has_findings and failure is not None and failure.is_review)),
+        _failed(failure, has_output=not (has_findings and failure is not None and failure.kind == "review")),
         section(
             "Findings of the review",
             *([quoted("the reviewer", bullets(setback.findings, 900), 12_000), _FIX_FINDINGS] if has_findings else []),
@@ -455,7 +434,7 @@ def _failed(failure: Failure | None, *, has_output: bool = True) -> str:
     return section(
         "The last attempt was not accepted",
         one_line(failure.reason, 2000),
-        quoted(failure.source, failure.output) if failure.output and has_output else "",
+        quoted(failure.source or "the check", failure.output) if failure.output and has_output else "",
         "Find the cause before you change anything; the same change will fail in the same way." * has_output,
     )
 
@@ -525,7 +504,7 @@ def _ending(names_test: bool) -> str:
     return section("When you are done", _DONE_RULE % (_RED_FIELDS if names_test else ""))
 
 
-def _earlier(number: int, attempt: Earlier) -> str:
+def _earlier(number: int, attempt: Attempt) -> str:
     changed = (
         f"Attempt {number} changed:\n{bullets(attempt.changed, 120)}"
         if attempt.changed

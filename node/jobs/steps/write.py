@@ -65,7 +65,7 @@ def start(turn: Turn, step: Step) -> None:
         _run_command(turn, step)
     elif commands.is_paired(job, step) and not step.red:
         step.red_start = step.red_start or step.commit
-        _run_agent(turn, step, "test", (*prompts.pair_writer(assignment(job, step), _failure(step)), *_words(step)))
+        _run_agent(turn, step, "test", (*prompts.pair_writer(assignment(job, step), step.failure), *_words(step)))
     else:
         step.told = step.words
         _run_agent(
@@ -147,25 +147,18 @@ def _prompt(job: Job, step: Step, meanwhile: list[str]) -> prompts.Prompt:
     work, failure, is_fresh = assignment(job, step), step.failure, step.next != "same"
     test = step.test if commands.is_paired(job, step) else ""
     setback = prompts.Setback(
-        failure=None if failure is None or failure.kind in ("conflict", "blocked", "environment") else _failure(step),
+        failure=None if failure is None or failure.kind in ("conflict", "blocked", "environment") else failure,
         stopped=failure.output if failure and failure.kind in ("blocked", "environment") else "",
         is_repaired=step.without_cache,
         conflicts=failure.paths if failure and step.next != "fresh" else (),
         findings=[prompts.finding_line(one) for one in step.findings if one.about == "code"],
         strays=commands.left_out(job, step),
-        earlier=[prompts.Earlier(one.changed, one.message) for one in step.earlier],
+        earlier=step.earlier,
         meanwhile=meanwhile,
         advice=step.words,
         has_work=step.commit != step.start,
     )
     return prompts.next_turn(work, setback, is_fresh=is_fresh, test=test)
-
-
-def _failure(step: Step) -> prompts.Failure | None:
-    failure = step.failure
-    if failure is None:
-        return None
-    return prompts.Failure(failure.reason, failure.output, failure.source or "the check", failure.kind == "review")
 
 
 def _words(step: Step) -> prompts.Prompt:
@@ -228,7 +221,7 @@ def _offer(job: Job, step: Step) -> Offer | None:
         job.project,
         job.base,
         step.start,
-        prompts.for_session(assignment(job, step), _failure(step), step.words),
+        prompts.for_session(assignment(job, step), step.failure, step.words),
     )
 
 
