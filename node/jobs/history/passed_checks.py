@@ -12,6 +12,7 @@ from mesh.base.crypto import digest
 from mesh.base.db import Database
 from mesh.base.errors import Refused
 from node.base.git.command import Git, GitFailed
+from node.base.recent import put_newest
 from node.jobs.history import store
 from node.jobs.history.origin import Origin
 from node.jobs.plan.profile import Profile
@@ -87,7 +88,5 @@ class Passes:
                 )
             except (GitFailed, Refused, OSError):
                 return None
-            self._trees[commit] = tree
-            if len(self._trees) > TREES_MAX:
-                del self._trees[next(iter(self._trees))]
+            put_newest(self._trees, commit, tree, TREES_MAX)
         return tree

@@ -10,9 +10,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.jobs.lead import change, gates, prompts, rights
-from node.jobs.plan.document import read_document_untrusted
-from node.jobs.plan.errors import PlanError, Problem, quoted
-from node.jobs.plan.fields import Fields
+from node.jobs.plan.agent_reports import open_report, raise_any
+from node.jobs.plan.errors import PlanError, quoted
 from node.jobs.plan.plan import Plan
 from node.jobs.state.job import STEP_ENDED, Job, Step
 from node.jobs.state.lead import Decision, Gate, Handled, LeadTurn, Verb
@@ -31,11 +30,8 @@ def parse_decisions_untrusted(data: bytes) -> tuple[Decision, ...]:
     Raises:
         PlanError: With all its problems.
     """
-    document = read_document_untrusted(data, prompts.DECISIONS)
-    if not isinstance(document.value, dict):
-        raise PlanError([f"{prompts.DECISIONS}:1: the file must be one JSON object"])
-    problems: list[Problem] = []
-    top, found = Fields(document.value, (), problems), []
+    document, top, problems = open_report(data, prompts.DECISIONS)
+    found = []
     for fields in top.tables("decisions"):
         is_stated = fields.has("do")
         word = fields.word(_VERBS, "do")
@@ -52,8 +48,7 @@ def parse_decisions_untrusted(data: bytes) -> tuple[Decision, ...]:
     if len(found) > DECISIONS_MAX:
         top.report("decisions", f"there are more than {DECISIONS_MAX} decisions")
     top.close()
-    if problems:
-        raise PlanError(document.sentences(problems))
+    raise_any(document, problems)
     return tuple(found)
 
 

@@ -70,7 +70,7 @@ def parse_done_untrusted(data: bytes) -> DoneReport:
     Raises:
         PlanError: With all its problems.
     """
-    document, fields, problems = _open(data, "done.json")
+    document, fields, problems = open_report(data, "done.json")
     fields.raw("red")  # Earlier versions asked for it.
     if document.value.get("blocked") is False:
         fields.raw("blocked")
@@ -87,7 +87,7 @@ def parse_done_untrusted(data: bytes) -> DoneReport:
         fields.report("blocked", "'blocked' needs a 'text' that says what blocks the work")
     if not (report.summary or report.blocked):  # Then an unknown key may be its way to say that it is blocked.
         fields.close()
-    _raise_any(document, problems)
+    raise_any(document, problems)
     return report
 
 
@@ -97,7 +97,7 @@ def parse_verdict_untrusted(data: bytes) -> Verdict:
     Raises:
         PlanError: With all its problems.
     """
-    document, fields, problems = _open(data, "verdict.json")
+    document, fields, problems = open_report(data, "verdict.json")
     word = fields.word(("approve", "changes"), "verdict", synonyms=_VERDICTS)
     if word is None and not problems:
         fields.report("verdict", "'verdict' is missing; it is approve or changes")
@@ -109,7 +109,7 @@ def parse_verdict_untrusted(data: bytes) -> Verdict:
     for table in () if word == "changes" and findings else (fields, *tables):
         table.skip_remarks()
         table.close()
-    _raise_any(document, problems)
+    raise_any(document, problems)
     return Verdict("approve" if word == "approve" else "changes", findings)
 
 
@@ -149,7 +149,8 @@ def _finding(fields: Fields) -> Finding:
     )
 
 
-def _open(data: bytes, source: str) -> tuple[Document, Fields, list[Problem]]:
+def open_report(data: bytes, source: str) -> tuple[Document, Fields, list[Problem]]:
+    """Read a report that must be one JSON object, with an empty list for its problems; raises PlanError."""
     document = read_document_untrusted(data, source)
     if not isinstance(document.value, dict):
         raise PlanError([f"{source}:1: the file must be one JSON object"])
@@ -157,6 +158,7 @@ def _open(data: bytes, source: str) -> tuple[Document, Fields, list[Problem]]:
     return document, Fields(document.value, (), problems), problems
 
 
-def _raise_any(document: Document, problems: list[Problem]) -> None:
+def raise_any(document: Document, problems: list[Problem]) -> None:
+    """Raise PlanError if a report has problems."""
     if problems:
         raise PlanError(document.sentences(problems))

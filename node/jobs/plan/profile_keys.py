@@ -160,14 +160,9 @@ def value_text(value: object) -> str:
     return ", ".join(value) if isinstance(value, (list, tuple)) else str(value)
 
 
-def value_of(profile: Profile, key: str) -> Any:
-    """Return the value of a key."""
-    return getattr(profile, key)
-
-
 def with_value(profile: Profile, key: str, value: object) -> Profile:
     """Return a profile with a validated value; another check has not been proved anywhere."""
-    if value == value_of(profile, key):
+    if value == getattr(profile, key):
         return profile
     return replace(profile, **{key: value}, **({"ok_on": ()} if key == "check" else {}))
 

@@ -13,7 +13,7 @@ from mesh.base.errors import Usage
 from mesh.base.printable import truncate
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX
 from node.jobs.plan.profile import AUTO, NONE, ModelRow, Profile
-from node.jobs.plan.profile_keys import TEXT_CHARS_MAX, parse_profile_untrusted, value_of
+from node.jobs.plan.profile_keys import TEXT_CHARS_MAX, parse_profile_untrusted
 from node.jobs.profile.detect.candidates import Candidates, Check, OneTest, sample_for
 from node.jobs.profile.detect.ci import all_of
 from node.jobs.profile.detect.ci_omitted import omitted_commands
@@ -132,12 +132,12 @@ class Detection:
             omitted = await trio.to_thread.run_sync(omitted_commands, found[0].command, self.files, list(self.left_out))
             for command, why in omitted.items():
                 self.left_out.setdefault(command, why)
-        kept = {key: value_of(self.used.profile, key) for key in self.used.edited}
+        kept = {key: getattr(self.used.profile, key) for key in self.used.edited}
         if found[0].command == self.used.profile.check:
             kept |= {
                 key: value
                 for key in ("source", "protected", "hub", "generated")
-                if (value := value_of(self.used.profile, key)) and not value_of(profile, key)
+                if (value := getattr(self.used.profile, key)) and not getattr(profile, key)
             }
         own_way = [OneTest(profile.test_one, profile.test_passed, sample)] * bool(profile.test_one and sample)
         profile = replace(

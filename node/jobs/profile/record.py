@@ -13,7 +13,7 @@ from mesh.base.clock import rfc3339
 from node.base.messages.tasks import SETUP_PATH
 from node.base.storage.checksummed import digest
 from node.jobs.plan.profile import AUTO, NONE, Profile
-from node.jobs.plan.profile_keys import KEYS, value_of, value_text, with_value
+from node.jobs.plan.profile_keys import KEYS, value_text, with_value
 from node.jobs.state.events import SETUP
 
 SET_CHECK = 'hivemesh job profile edit check "COMMAND" --yes'
@@ -144,7 +144,7 @@ def changed_keys(record: Record) -> list[str]:
     return [
         key
         for key in KEYS
-        if record.proposal and value_of(record.proposal.profile, key) != value_of(record.used.profile, key)
+        if record.proposal and getattr(record.proposal.profile, key) != getattr(record.used.profile, key)
     ]
 
 
@@ -221,14 +221,14 @@ def card_text(record: Record) -> str:
         )
     lines, proposal = [], record.proposal
     for key in changed_keys(record):
-        before = value_text(value_of(record.used.profile, key))
+        before = value_text(getattr(record.used.profile, key))
         lines += [
-            f"{key}: {value_text(value_of(proposal.profile, key)) or '(none)'}",
+            f"{key}: {value_text(getattr(proposal.profile, key)) or '(none)'}",
             *[f"  before: {before}"] * bool(before),
         ]
         lines += [f"  now: {one}" for one in installs_of(proposal)] * (key == "setup")
         lines += [f"  {where_text(proposal.checked.get(key))}"] * (
-            KEYS[key].kind == "command" and bool(value_of(proposal.profile, key))
+            KEYS[key].kind == "command" and bool(getattr(proposal.profile, key))
         )
     if record.used.lost:
         lines += ["", f"As it is now, {lost_text(record.used)}."]
@@ -278,12 +278,12 @@ def record_json(record: Record, manifests: Mapping[str, str], progress: str = ""
     keys = [
         {
             "key": key,
-            "value": value_of(shown.profile, key),
-            "default": value_of(Profile(), key),
+            "value": getattr(shown.profile, key),
+            "default": getattr(Profile(), key),
             "about": one.about,
             "checked": checked_json(shown.checked.get(key)),
             "changed": key in changed,
-            "used": value_of(record.used.profile, key),
+            "used": getattr(record.used.profile, key),
         }
         for key, one in KEYS.items()
     ]

@@ -16,7 +16,7 @@ from node.base.messages.profile import PROFILE_BYTES_MAX, PROFILE_MESSAGES, Prof
 from node.base.peers.asking import ask, ask_all
 from node.base.peers.purposes import PURPOSE_PROFILE
 from node.base.peers.serving import request_of
-from node.jobs.plan.profile_keys import KEYS, check_value, model_text, value_of
+from node.jobs.plan.profile_keys import KEYS, check_value, model_text
 from node.jobs.profile.record import Version
 from node.jobs.profile.store import ProfileStore
 
@@ -34,7 +34,7 @@ def parse_copy_untrusted(data: bytes) -> Version:
     try:
         version = msgspec.json.decode(data, type=Version)
         for key in KEYS:
-            check_value(key, value_of(version.profile, key))
+            check_value(key, getattr(version.profile, key))
         for choice in (
             choice for row in version.profile.models.values() for choice in (row.choice, row.fallback) if choice
         ):

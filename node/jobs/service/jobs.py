@@ -33,7 +33,7 @@ from node.jobs.plan.profile import Profile
 from node.jobs.profile.profiles import Profiles
 from node.jobs.service.copied_home import read_anchor
 from node.jobs.service.journal_rows import fields_of, notice_of, rows_of
-from node.jobs.service.run_action import ActionRunner, history_origin, remaining
+from node.jobs.service.run_action import ActionRunner, history_origin, remaining, site_of
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Origin, Stored, UnreadableJob
@@ -43,7 +43,6 @@ from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.state.stack import open_links
 from node.jobs.steps.budget import needs_agents
 from node.jobs.work.agent_config import left_out_notes
-from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
 from node.tasks.state.context import TaskContext
@@ -228,19 +227,16 @@ class Jobs:
                 caller = base32(caller_id(self.ports.context, request.agent)) if request.agent else ""
                 address = request.agent.address if request.agent else ""
                 warnings = await self.ports.profiles.warnings(Path(base.top))
-                left_out = await self._left_out(request, id_, base)
-                found = await self.create(
-                    id_,
-                    request.brief(),
-                    Origin(
-                        base,
-                        caller=caller,
-                        address=address,
-                        tag=request.tag,
-                        stack=request.stack,
-                        is_from_ref=bool(request.ref),
-                    ),
+                origin = Origin(
+                    base,
+                    caller=caller,
+                    address=address,
+                    tag=request.tag,
+                    stack=request.stack,
+                    is_from_ref=bool(request.ref),
                 )
+                left_out = await self._left_out(id_, request.brief(), origin)
+                found = await self.create(id_, request.brief(), origin)
             except BaseException:
                 with trio.CancelScope(shield=True):
                     await self.forget_base(id_, base)
@@ -250,18 +246,10 @@ class Jobs:
         )
         return found | {"notes": [*notes, *left_out, *limits, *warnings]}
 
-    async def _left_out(self, request: StartRequest, id_: str, base: Base) -> list[str]:
-        if request.plan is not None and not any(step.prompt for step in request.plan.steps):
+    async def _left_out(self, id_: str, brief: Brief, origin: Origin) -> list[str]:
+        if brief.plan is not None and not any(step.prompt for step in brief.plan.steps):
             return []
-        site = JobSite(
-            id_,
-            Path(base.top),
-            by_agent=request.agent is not None,
-            base="" if request.ref and request.stack is None else base.commit,
-            first_commit=base.commit,
-            is_auto=request.settings.is_auto,
-        )
-        return await left_out_notes(self.ports.context, site)
+        return await left_out_notes(self.ports.context, site_of(self.new_job(id_, brief, origin.base), origin))
 
     def _within_session_limit(self, request: StartRequest) -> StartRequest:
         if request.agent is None or (cents := session_share_cents(self.ports.context, request.agent)) is None:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from node.base.agents.catalog import JOB_AGENTS, job_part
 from node.base.agents.registry import DEFAULT
 from node.jobs.plan.profile import Choice
+from node.jobs.plan.profile_keys import model_text
 from node.jobs.state.actions import RunAgent
 
 
@@ -52,15 +53,10 @@ def options_of(action: RunAgent, defaults: Mapping[str, str]) -> tuple[Option, .
         fallback = replace(fallback, agent=first.agent or DEFAULT)
     options = [Option(first)] if first.agent else [Option(replace(first, agent=agent)) for agent in JOB_AGENTS]
     if fallback is not None:
-        options.append(Option(fallback, f"runs with its fallback {title(fallback)}: {{why}}", at_quota=True))
+        options.append(Option(fallback, f"runs with its fallback {model_text(fallback)}: {{why}}", at_quota=True))
     if action.unlike is not None and action.unlike.agent in JOB_AGENTS:
         options = _for_reviewer(options, action.unlike, defaults, is_named=bool(first.agent))
     return tuple(options)
-
-
-def title(choice: Choice) -> str:
-    """Name a choice as the table of models does."""
-    return f"{choice.agent}:{choice.model or 'default'}"
 
 
 def _with_agent(choice: Choice, wished: str) -> Choice:
@@ -98,8 +94,5 @@ def _for_reviewer(
     models = job_part(author.agent).review_models
     model = next(model for model in models if model not in (authors or models[0]))
     same = Choice(author.agent, model, effort)
-    return [
-        *kept,
-        *others,
-        Option(same, f"is reviewed by the author's agent with another model, {title(same)}: {{why}}", at_quota=True),
-    ]
+    note = f"is reviewed by the author's agent with another model, {model_text(same)}: {{why}}"
+    return [*kept, *others, Option(same, note, at_quota=True)]

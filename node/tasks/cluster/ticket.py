@@ -18,7 +18,8 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 
-from node.base.system.open_at import open_file, open_inner
+from node.base.system.files import opened_inner
+from node.base.system.open_at import open_file
 from node.tasks.cluster.engine import JobKey
 from node.tasks.launcher.bundle import IMPORTER, collect
 
@@ -62,12 +63,8 @@ class Ticket:
 
 def names_in(at: int) -> set[str]:
     """List a task's folder, which is opened anew so that a network file system asks its server; raises OSError."""
-    fresh = open_inner(at, ".")
-    try:
-        with os.scandir(fresh) as entries:
-            return {entry.name for entry in islice(entries, NAMES_MAX)}
-    finally:
-        os.close(fresh)
+    with opened_inner(at, ".") as fresh, os.scandir(fresh) as entries:
+        return {entry.name for entry in islice(entries, NAMES_MAX)}
 
 
 def find_ticket(names: Iterable[str]) -> Ticket | None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import stat
 from collections.abc import Iterable
 from contextlib import suppress
 from itertools import islice
@@ -13,8 +12,8 @@ from typing import NamedTuple
 
 from node.base.messages.tasks import SETUP_PATH
 from node.base.storage.checksummed import digest
-from node.base.system.files import inner_place, opened_user_folder
-from node.tasks.environment.tree_files import resolve
+from node.base.system.files import inner_place, opened_user_folder, read_inner
+from node.tasks.environment.tree_files import read_linked
 
 FILE_BYTES_MAX = 256 << 10
 """Bytes that are read of a CI file or a manifest. The rest of a manifest is ignored; a larger CI file is named."""
@@ -67,14 +66,14 @@ def is_ci_file(path: str) -> bool:
     return path.startswith(WORKFLOWS) or path == ".gitlab-ci.yml"
 
 
-def _open(top: int, path: str, flags: int) -> int:
+def _open(top: int, path: str) -> int:
     with inner_place(top, os.fsencode(path)) as (parent, name):
-        return os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC | flags, dir_fd=parent)
+        return os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC | os.O_DIRECTORY, dir_fd=parent)
 
 
 def _names(top: int, folder: str) -> list[str]:
     with suppress(OSError):
-        handle = _open(top, folder, os.O_DIRECTORY) if folder else os.dup(top)
+        handle = _open(top, folder) if folder else os.dup(top)
         try:
             with os.scandir(handle) as found:
                 names = [
@@ -88,13 +87,9 @@ def _names(top: int, folder: str) -> list[str]:
 
 
 def _read(top: int, path: str) -> bytes | None:
-    with suppress(OSError):
-        handle = _open(top, (resolve(top, path) or path) if path in (SETUP_PATH, *INSTRUCTIONS) else path, 0)
-        try:
-            return os.pread(handle, FILE_BYTES_MAX, 0) if stat.S_ISREG(os.fstat(handle).st_mode) else None
-        finally:
-            os.close(handle)
-    return None
+    if path in (SETUP_PATH, *INSTRUCTIONS):
+        return read_linked(top, path, FILE_BYTES_MAX)
+    return read_inner(top, os.fsencode(path), FILE_BYTES_MAX)
 
 
 def read_files(top: Path, projects: Iterable[str] = ()) -> Files:
@@ -103,7 +98,7 @@ def read_files(top: Path, projects: Iterable[str] = ()) -> Files:
         below = []
         for folder in dict.fromkeys(filter(None, projects)):
             with suppress(OSError):
-                inner = _open(at, folder, os.O_DIRECTORY)
+                inner = _open(at, folder)
                 try:
                     below.append((folder, _read_project(inner)))
                 finally:

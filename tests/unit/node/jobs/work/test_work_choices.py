@@ -14,11 +14,12 @@ from node.base.messages.steps import HomeFile, StepFiles, StepSpec
 from node.base.messages.tasks import Capacity, TaskSpec
 from node.hooks.gate.read_only import refusal
 from node.jobs.plan.profile import Choice
+from node.jobs.plan.profile_keys import model_text
 from node.jobs.state.actions import Placement, Quote, RunAgent
 from node.jobs.work.choose_machine import NoSlot, Offer, find_slot
 from node.jobs.work.content import INLINE_BYTES_MAX, inline
 from node.jobs.work.ended import outcome_of
-from node.jobs.work.options import options_of, title
+from node.jobs.work.options import options_of
 from node.tasks.launcher.bwrap import SandboxSpec
 from node.tasks.launcher.mounts import Bind
 from node.tasks.requester.placement import read_requirements
@@ -47,7 +48,7 @@ def chosen(
         action.placement,
         (),
     )
-    return found.kind if isinstance(found, NoSlot) else f"{title(found.option.choice)} {found.note}".strip()
+    return found.kind if isinstance(found, NoSlot) else f"{model_text(found.option.choice)} {found.note}".strip()
 
 
 def test_the_fallback_is_taken_at_a_quota_and_said_but_not_under_a_hold():
