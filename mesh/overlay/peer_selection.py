@@ -214,19 +214,8 @@ def with_room(others: Iterable[OtherMember], asking: NodeId, links: Collection[N
     """List machines that another one can try instead of this one: live, reachable, with room, and without a link to
     this one.
     """
-    named: list[NodeId] = []
-    for other in others:
-        if (
-            other.node != asking
-            and other.node not in links
-            and other.live
-            and other.dialable
-            and other.links < DEGREE_MAX
-        ):
-            named.append(other.node)
-            if len(named) == NAMED_MAX:
-                break
-    return named
+    roomy = (other.node for other in others if other.live and other.dialable and other.links < DEGREE_MAX)
+    return [node for node in roomy if node != asking and node not in links][:NAMED_MAX]
 
 
 def full_reason(named: Sequence[NodeId]) -> str:

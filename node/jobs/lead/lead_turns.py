@@ -23,6 +23,7 @@ CONTEXT_WARNING_PCT: Final = 90
 OF_LEAD: Final = ("brainstorm", "spec", "plan", "lead")
 """Kinds of lead turn that belong to the one conversation of planner and lead."""
 READERS: Final = ("read_spec", "read_plan", "read_result")
+_ROLES: Final = {"draft": "brainstorm", "size": "helper", **dict.fromkeys(READERS, "reviewer")}
 _REPORTS: Final = {
     "plan": (prompts.PLAN,),
     "part": (prompts.PLAN,),
@@ -48,15 +49,7 @@ def start(turn: Turn, lead_turn: LeadTurn) -> None:
         lead_turn.words, lead.said = "\n\n".join(filter(None, (lead_turn.words, *lead.said))), []
         lead_turn.problems, lead_turn.task = (), ""
     continues = lead_turn.task or (_conversation(turn) if lead_turn.kind in OF_LEAD else "")
-    role = (
-        "brainstorm"
-        if lead_turn.kind == "draft"
-        else "reviewer"
-        if lead_turn.kind in READERS
-        else "helper"
-        if lead_turn.kind == "size"
-        else "lead"
-    )
+    role = _ROLES.get(lead_turn.kind, "lead")
     row, files, free = models.row_of(job, role), _files(job, lead_turn), budget.free_usd(job)
     choice = job.settings.lead if role == "lead" and job.settings.lead != Choice() else row.choice
     if lead_turn.kind in OF_LEAD and continues and lead.conversation.choice.agent != choice.agent:

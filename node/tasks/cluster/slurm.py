@@ -58,6 +58,11 @@ _ENDED = (
     "REVOKED",
     "TIMEOUT",
 )
+_PHASES: dict[str, Phase] = {
+    **dict.fromkeys(_WAITING, "waiting"),
+    **dict.fromkeys(("SUSPENDED", "STOPPED"), "suspended"),
+    **dict.fromkeys(_ENDED, "ended"),
+}
 _PASSING = re.compile(
     r"unable to contact|connect failure|timed out|temporarily|try again|zero bytes|connection (refused|reset)|standby "
     r"mode|communication",
@@ -143,15 +148,7 @@ def read_jobs_untrusted(output: bytes) -> dict[JobKey, EngineJob]:
     jobs = {}
     for row in filter(None, map(_ROW.fullmatch, output.splitlines())):
         state, reason = row[3].decode(), one_line(row[5].decode("utf-8", "replace"), 100)
-        phase: Phase = (
-            "waiting"
-            if state in _WAITING
-            else "ended"
-            if state in _ENDED
-            else "suspended"
-            if state in ("SUSPENDED", "STOPPED")
-            else "running"
-        )
+        phase = _PHASES.get(state, "running")
         patience_s = None
         if reason in _ADVICE:
             is_hopeless = _ADVICE[reason] == _TOO_LONG or reason in ("PartitionConfig", "BadConstraints")
