@@ -85,10 +85,8 @@ class Conversation(Generic[Reply]):
         self._reader = _SocketReader(self._socket)
         self._file = io.BufferedReader(self._reader, 1 << 16)
         self.result: Reply = None  # type: ignore[assignment]  # until the events have been read
-        has_data = sends_later or data is not None
-        request = {"v": VERSION, "verb": operation, "args": args, **({"data": True} if has_data else {})}
         try:
-            self._socket.sendall(json.dumps(request, separators=(",", ":")).encode() + b"\n")
+            self._socket.sendall(request_line(operation, args, has_data=sends_later or data is not None))
             if data is not None:
                 for piece in (*(data[at : at + DATA_BYTES_MAX] for at in range(0, len(data), DATA_BYTES_MAX)), b""):
                     self._socket.sendall(len(piece).to_bytes(4, "big") + piece)
@@ -211,6 +209,12 @@ def stream(home: Home, operation: Name[Reply], args: Mapping[str, object]) -> Co
         Refused: The socket belongs to another user.
     """
     return Conversation(home, operation, args, None)
+
+
+def request_line(operation: Name[Reply], args: Mapping[str, object], *, has_data: bool) -> bytes:
+    """Encode the first line of a connection; with ``has_data``, pieces of data follow it."""
+    request = {"v": VERSION, "verb": operation, "args": args, **({"data": True} if has_data else {})}
+    return json.dumps(request, separators=(",", ":")).encode() + b"\n"
 
 
 def _gone() -> NodeGone:

@@ -12,7 +12,7 @@ from typing import Any
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import first_few
 from node.base import replies
-from node.cli.client import NodeError, call, stream
+from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
@@ -195,10 +195,8 @@ def _print_losses(console: Console, found: Mapping[str, Any]) -> None:
 
 
 def _apply_artifacts(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> Any:
-    with stream(console.home, "apply.artifacts", {**args, "artifacts": list(patterns)}) as conversation:
-        for event, _ in conversation.events():
-            console.show_event(event)
-        return conversation.result
+    args = {**args, "artifacts": list(patterns)}
+    return call(console.home, "apply.artifacts", args, timeout_s=None, on_event=console.show_event)
 
 
 def _print_artifacts(console: Console, found: Any) -> None:
@@ -228,7 +226,7 @@ def _apply_changes(console: Console, args: replies.ApplyArgs) -> Any:
     while True:
         plan: dict[str, Any] = {}
         try:
-            return _ask(console, args, plan)
+            return call(console.home, replies.APPLY, args, timeout_s=None, on_event=plan.update)
         except NodeError as refusal:
             if refusal.reason != "needs_yes" or not _confirm(console, refusal, plan):
                 raise
@@ -268,14 +266,6 @@ def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> b
     if not console.ask(f"{shown(refusal.message)} Apply it?"):
         raise Refused("nothing was changed", reason="needs_yes")
     return True
-
-
-def _ask(console: Console, args: Mapping[str, object], plan: dict[str, Any]) -> Any:
-    """Call ``apply`` on the node, and store its planned changes in ``plan``."""
-    with stream(console.home, replies.APPLY, args) as conversation:
-        for event, _ in conversation.events():
-            plan.update(event)
-        return conversation.result
 
 
 def list_files(console: Console, plan: Mapping[str, Any]) -> None:

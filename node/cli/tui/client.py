@@ -13,9 +13,9 @@ from typing import Any, cast
 
 from mesh.base.errors import OurFault
 from node.base.home.paths import Home
-from node.base.operations.protocol import ANSWER_LINE_BYTES_MAX, VERSION
+from node.base.operations.protocol import ANSWER_LINE_BYTES_MAX
 from node.base.replies import Name, Reply
-from node.cli.client import ANSWER_S, NodeGone, answered, connect
+from node.cli.client import ANSWER_S, NodeGone, answered, connect, request_line
 
 RETRY_S = 1.0
 """Pause before a stream that has failed is opened again."""
@@ -76,10 +76,7 @@ class NodeClient:
         connection = socket.socket(fileno=connect(self.home).detach())
         reader, writer = await asyncio.open_unix_connection(sock=connection, limit=ANSWER_LINE_BYTES_MAX)
         try:
-            writer.write(
-                json.dumps({"v": VERSION, "verb": operation, "args": args, **({"data": True} if data else {})}).encode()
-                + b"\n"
-            )
+            writer.write(request_line(operation, args, has_data=data))
             yield Exchange(reader, writer)
         finally:
             writer.transport.abort()

@@ -27,7 +27,7 @@ from node.base.peers.rights import inherited_text
 from node.base.system.launchd import INSTALL_DAEMON
 from node.base.system.ssh import ADD_LOGIN_PATH, OnReply, Output, SshConnection, open_ssh
 from node.base.system.wheel import Wheel, build_wheel
-from node.cli.client import ANSWER_S, Conversation, NodeError, call
+from node.cli.client import ANSWER_S, Conversation, NodeError, answered, call
 from node.cli.commands.init.command import HOOK_EFFECTS
 from node.cli.commands.init.first_start import offer_setup
 from node.cli.commands.machine.connect import add_ssh_route
@@ -313,13 +313,8 @@ class RemoteMachine:
         hint = self._console.advice(error.get("hint", ""), self._there())
         if error.get("reason") == "network_disk":
             hint = f"name a folder on a local disk there: hivemesh invite --ssh {quote(self._host)} --ssh-home DIR"
-        raise NodeError(
-            f"{self._host}: {error['message']}",
-            kind=error["kind"],
-            hint=hint,
-            exit_code=int(code or 1),
-            reason=error.get("reason", ""),
-        )
+        message = f"{self._host}: {error['message']}"
+        raise answered(error | {"message": message, "hint": hint, "exit": int(code or 1)})
 
     def _there(self, *words: str) -> str:
         """Return the command line that runs a ``hivemesh`` command there, to be typed here."""

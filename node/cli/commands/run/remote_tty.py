@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import MeshError, Usage
 from node.base import replies
-from node.base.operations.protocol import DATA_BYTES_MAX, VERSION
+from node.base.operations.protocol import DATA_BYTES_MAX
 from node.base.system.late_keys import BEAT_S, LATE_MS, KeySender, Stamp, steady_ms
 from node.base.system.tty_frames import CELLS_MAX, KEYS_BYTES_MAX, REASONS, WINDOW_BYTES, TtyFrame
-from node.cli.client import Conversation, NodeGone, call, connect, stream
+from node.cli.client import Conversation, NodeGone, call, connect, request_line, stream
 from node.cli.commands.run.follow import Detached, print_event, resume
 from node.cli.commands.run.install_output import InstallOutput
 from node.cli.commands.terminal.local_terminal import LocalTerminal, open_local_terminal
@@ -258,12 +258,7 @@ class _Keys(threading.Thread):
         with suppress(MeshError):
             self._connection = connect(self._console.home)
             self._connection.setblocking(False)
-            self._unsent = (
-                json.dumps(
-                    {"v": VERSION, "verb": "input", "args": {"task": self._task, "offset": 0}, "data": True}
-                ).encode()
-                + b"\n"
-            )
+            self._unsent = request_line("input", {"task": self._task, "offset": 0}, has_data=True)
             self._stated_size = (0, 0)
 
     def _disconnect(self) -> None:

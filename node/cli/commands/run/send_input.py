@@ -17,8 +17,8 @@ from queue import Empty, SimpleQueue
 
 from mesh.base.errors import MeshError
 from node.base import replies
-from node.base.operations.protocol import DATA_BYTES_MAX, VERSION
-from node.cli.client import call, connect
+from node.base.operations.protocol import DATA_BYTES_MAX
+from node.cli.client import call, connect, request_line
 from node.cli.console import Console
 
 TYPE_CHECKING = False
@@ -78,8 +78,7 @@ class InputSender(threading.Thread):
 
     def _send(self, connection: _socket.socket) -> None:
         """Send input over one connection until the node ends it."""
-        request = {"v": VERSION, "verb": "input", "args": {"task": self._task, "offset": self._start}, "data": True}
-        connection.sendall(json.dumps(request).encode() + b"\n")
+        connection.sendall(request_line("input", {"task": self._task, "offset": self._start}, has_data=True))
         connection.setblocking(False)
         self._sent, self._said_end, self._unsent, self._answers = -1, False, b"", b""
         while True:

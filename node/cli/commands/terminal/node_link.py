@@ -9,9 +9,8 @@ from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, OurFault
 from node.base.home.paths import Home
 from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX
-from node.base.operations.protocol import VERSION
 from node.base.system.late_keys import TEXT_BYTES_MAX
-from node.cli.client import NodeGone, answered, connect
+from node.cli.client import NodeGone, answered, connect, request_line
 
 UNSENT_BYTES_MAX = 2 * TEXT_BYTES_MAX
 """Bytes that wait for the node; with more the connection counts as lost."""
@@ -30,9 +29,7 @@ class NodeLink:
         self._socket.setblocking(False)
         self._received = bytearray()
         self.fd = self._socket.fileno()
-        self.unsent = bytearray(
-            json.dumps({"v": VERSION, "verb": "terminal.attach", "args": args, "data": True}).encode() + b"\n"
-        )
+        self.unsent = bytearray(request_line("terminal.attach", args, has_data=True))
         self.flush()
 
     def send(self, message: Struct) -> None:

@@ -28,7 +28,7 @@ def start_node(console: Console, options: Sequence[str]) -> None:
     import subprocess
 
     from node.base.system.program import command_line
-    from node.cli.client import NodeError
+    from node.cli.client import answered
 
     words = shlex.split(console.advice("hivemesh up -d --json"))[1:]
     ran = subprocess.run(
@@ -39,10 +39,4 @@ def start_node(console: Console, options: Sequence[str]) -> None:
             error = json.loads(ran.stdout)["error"]
         except (ValueError, KeyError):
             error = {"message": "the node did not start", "kind": OurFault.kind, "hint": "to see why: hivemesh up"}
-        raise NodeError(
-            error["message"],
-            kind=error["kind"],
-            hint=error["hint"],
-            exit_code=max(ran.returncode, 1),
-            reason=error.get("reason", ""),
-        )
+        raise answered(error | {"exit": ran.returncode})
