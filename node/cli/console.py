@@ -274,6 +274,11 @@ class Console:
         except OSError:
             _discard(sys.stderr)
 
+    def warn_each(self, warnings: Iterable[str]) -> None:
+        """Print untrusted texts as warnings, one a line."""
+        for warning in warnings:
+            self.warn(f"warning: {shown(warning)}")
+
     def show_event(self, event: Mapping[str, object]) -> None:
         """Print an event of the node if it is a note or a warning."""
         if event.get("kind") == "note":
@@ -376,11 +381,16 @@ class Console:
         sys.stderr.flush()
         return sys.stdin.readline()
 
+    def confirm(self, question: str, refusal: str, *, reason: str = "declined", hint: str = "") -> None:
+        """Ask as :meth:`ask` does, and raise ``Refused`` with the message ``refusal`` after a no."""
+        if not self.ask(question):
+            raise Refused(refusal, reason=reason, hint=hint)
+
     def confirm_deletion(self, question: str) -> None:
         """Ask before work is deleted, but only on a terminal: scripts need no ``--yes``.
 
         Raises:
             Refused: The answer is no.
         """
-        if self.may_ask() and not self.ask(question):
-            raise Refused("nothing was deleted", reason="declined")
+        if self.may_ask():
+            self.confirm(question, "nothing was deleted")

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from mesh.base.printable import first_few
 from node.base import replies
 from node.cli.client import NodeError, call
@@ -263,8 +263,7 @@ def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> b
         list_files(console, plan)
     if not console.may_ask():
         return False
-    if not console.ask(f"{shown(refusal.message)} Apply it?"):
-        raise Refused("nothing was changed", reason="needs_yes")
+    console.confirm(f"{shown(refusal.message)} Apply it?", "nothing was changed", reason="needs_yes")
     return True
 
 

@@ -105,5 +105,4 @@ def _print_status(console: Console, found: Any) -> None:
             how = "through ssh"
         rtt = f", {link['rtt_ms']:.0f} ms" if link["rtt_ms"] is not None else ""
         console.text(f"  link      {shown(link['name'])} {how}{rtt}", indent=12)
-    for warning in found["warnings"]:
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(found["warnings"])

@@ -65,7 +65,7 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
             error.message += f" (stopped before it: {', '.join(one.id for one in stopped)})"
         raise
     finally:
-        _warn(console, warnings)
+        console.warn_each(dict.fromkeys(warnings))
     if console.as_json:
         console.json([one.json() for one in stopped])
     elif not arguments.now:
@@ -88,7 +88,7 @@ def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
         for line in outcome.details() or [f"{session.label} on {session.machine}: its command had ended"]:
             console.text(shown(line))
         console.flush()
-        _warn(console, outcome.warnings)
+        console.warn_each(dict.fromkeys(outcome.warnings))
 
 
 def _run(console: Console, work: Callable[[Ask], Awaitable[Outcome]]) -> Outcome:
@@ -161,12 +161,7 @@ def _stop_all(console: Console, reason: str | None, *, now: bool) -> int:
         console.note(f"  to go on: {RESUME_ALL}")
         console.note("  a session whose turn has ended then waits for a message")
         console.note("  sessions that you start from now on are not paused")
-    _warn(console, outcome.warnings)
+    console.warn_each(dict.fromkeys(outcome.warnings))
     if not (now or console.as_json):
         _offer_now(console, outcome.stopped, "--all")
     return 0
-
-
-def _warn(console: Console, warnings: list[str]) -> None:
-    for line in dict.fromkeys(warnings):
-        console.warn(f"warning: {shown(line)}")

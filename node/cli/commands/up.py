@@ -116,6 +116,5 @@ def show_ready(console: Console, facts: dict[str, Any]) -> None:
     console.line(f"  reachable at  {shown(', '.join(facts['advertise']) or 'no address')}")
     if facts.get("api"):
         console.line(f"  api           {shown(facts['api'])}")
-    for warning in facts["warnings"]:
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(facts["warnings"])
     console.flush()

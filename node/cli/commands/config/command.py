@@ -64,8 +64,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _show(arguments: argparse.Namespace, console: Console) -> int:
     found, warnings, _ = read_form(console.home, console.environ)
     rows: list[dict[str, Any]] = [row | {"value": without_secrets(row["key"], row["value"])} for row in found]
-    for warning in warnings:
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(warnings)
     return console.show(rows, _print_settings)
 
 
@@ -187,8 +186,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, 
 
 def _reload(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "config.reload")
-    for warning in lost_warnings(console.home):
-        console.warn(shown(f"warning: {warning}"))
+    console.warn_each(lost_warnings(console.home))
     return console.show(
         found,
         lambda *_: console.note(

@@ -129,8 +129,7 @@ def _agree_to_replace(console: Console, name: str) -> bool:
     console.warn(shown(f"A phone called {name} is paired already. It stays so until the new one has logged in."))
     if options := [_option(right) for right in _CONSENTS if old.get(right)]:
         console.warn(f"It has {' '.join(options)}. The new one gets only the rights that you give it now.")
-    if not console.ask("Replace it?"):
-        raise Refused("no phone was paired", reason="declined", hint="to keep both, choose another --name")
+    console.confirm("Replace it?", "no phone was paired", hint="to keep both, choose another --name")
     return True
 
 

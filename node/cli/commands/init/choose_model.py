@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 
 import trio
 
@@ -28,7 +27,6 @@ def choose_model(console: Console) -> Endpoint | None:
     for number, one in offered.items():
         console.warn(f"  {number}  {shown(one.title)}")
     while True:
-        sys.stderr.write("Type its number, or Enter for none: ")
-        sys.stderr.flush()
-        if (answer := sys.stdin.readline().strip().lower()) in (*offered, "", "n", "no", "none"):
+        answer = console.read_answer("Type its number, or Enter for none:").strip().lower()
+        if answer in (*offered, "", "n", "no", "none"):
             return offered.get(answer)

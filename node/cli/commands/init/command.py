@@ -345,8 +345,7 @@ def _set(console: Console, key: str, value: str, *, is_shown: bool = True) -> No
 def _make_home(console: Console) -> None:
     warnings = make_home(console.home)
     refuse_agents_here("init", console.home)  # Records that a person made a new home.
-    for warning in warnings:
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(warnings)
 
 
 def _upgrade(console: Console, plugins: list[Plugin], *, is_agreed: bool) -> dict[str, object]:
@@ -361,8 +360,7 @@ def _upgrade(console: Console, plugins: list[Plugin], *, is_agreed: bool) -> dic
 
 def _install(console: Console, plan: Plan) -> dict[str, object]:
     remember_settings(console.home)
-    for warning in lost_warnings(console.home):
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(lost_warnings(console.home))
     # First, because a hook without this file asks before every call.
     write_rules_file(console.home, _settings(console))
     for plugin in plan:

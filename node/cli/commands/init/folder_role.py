@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from typing import Any
 
 from mesh.base.errors import Usage
@@ -30,9 +29,8 @@ def ask_role(console: Console) -> str:
         return ""
     found: Any = call(console.home, "role.show", {"cwd": folder})
     while not found["role"]:
-        sys.stderr.write("Role by which mail finds the sessions in this folder, such as impl? [none] ")
-        sys.stderr.flush()
-        if (answer := sys.stdin.readline().strip()).lower() in ("", "n", "no", "none"):
+        line = console.read_answer("Role by which mail finds the sessions in this folder, such as impl? [none]")
+        if (answer := line.strip()).lower() in ("", "n", "no", "none"):
             break
         try:
             return bind_folder(console, answer)

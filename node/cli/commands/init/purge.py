@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from mesh.base.errors import Refused
 from node.base.home.lock import lock_holder
 from node.cli.commands.self.service import find_service
 from node.cli.console import Console, shown
@@ -32,8 +31,7 @@ def purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
             f"This deletes {keys} for good. Other machines go on listing it, "
             f"unless you first run `hivemesh machine leave`."
         )
-    if not console.ask("Delete all of this?"):
-        raise Refused("nothing was deleted", reason="declined")
+    console.confirm("Delete all of this?", "nothing was deleted")
     # The node first, or it could mend a plugin that is half removed.
     if lock_holder(home) is not None:
         stop_node(home)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Iterable
 
 from mesh.base.errors import Usage
@@ -50,9 +49,8 @@ def ask_cap(console: Console) -> str | None:
     """Ask for a cap, unless there is one; returns its line, or None."""
     while not _caps([*own_lines(console.home), *shared_lines(console)]):
         console.warn("A limit counts what all your machines spend, and pauses agents on all of them.")
-        sys.stderr.write("Pause agents after how many dollars a week? [no limit] ")
-        sys.stderr.flush()
-        if (answer := sys.stdin.readline().strip()).lower() in ("", "n", "no", "none"):
+        answer = console.read_answer("Pause agents after how many dollars a week? [no limit]").strip()
+        if answer.lower() in ("", "n", "no", "none"):
             break
         try:
             return cap_line(answer) or None

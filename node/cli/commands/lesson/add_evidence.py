@@ -6,7 +6,7 @@ import argparse
 import os
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.commands.lesson.list_add_remove import SLOW_S
@@ -66,8 +66,7 @@ def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
             f"  > {shown(found['text'])}",
             quotes=True,
         )
-    if not console.ask(f"Tell this to every new session in {shown(project)}?"):
-        raise Refused("nothing was changed", reason="needs_yes")
+    console.confirm(f"Tell this to every new session in {shown(project)}?", "nothing was changed", reason="needs_yes")
     lesson: Any = call(
         console.home, "hive.teach", {"text": found["text"], "project": project, "folder": working_folder()}
     )

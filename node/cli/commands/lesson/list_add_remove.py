@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import MeshError, Usage
 from mesh.base.names import project_from
 from node.base import replies
 from node.base.projects.work_tree import TreeFinder, working_folder
@@ -343,8 +343,7 @@ def _confirmed(console: Console, prefixes: list[str], question: str) -> Any:
     for row in () if console.as_json else rows:
         _print_content(console, row, to_confirm=console.may_ask() and not console.on_terminal)
     console.flush()
-    if not console.ask(question.format(counted(len(rows), "lesson"))):
-        raise Refused("nothing was changed", reason="needs_yes")
+    console.confirm(question.format(counted(len(rows), "lesson")), "nothing was changed", reason="needs_yes")
     return rows
 
 

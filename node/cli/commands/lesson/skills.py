@@ -122,8 +122,7 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
                 reason="needs_yes",
                 hint=_exact_command(arguments, seen),
             )
-        if not console.ask("Install it? Claude Code will follow these instructions."):
-            raise Refused("nothing was installed", reason="declined")
+        console.confirm("Install it? Claude Code will follow these instructions.", "nothing was installed")
         digest = seen["digest"]
     found: Any = call(
         console.home,

@@ -6,7 +6,7 @@ import argparse
 import os
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from mesh.base.printable import escaped_exactly
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
@@ -98,8 +98,7 @@ def _print_plan(console: Console, found: Any) -> None:
 
 def _confirm(console: Console, question: str) -> None:
     console.flush()
-    if not console.ask(question):
-        raise Refused("nothing was changed", reason="declined")
+    console.confirm(question, "nothing was changed")
 
 
 def _sync(arguments: argparse.Namespace, console: Console) -> int:

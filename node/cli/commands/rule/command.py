@@ -166,8 +166,7 @@ def warn_unprotected(console: Console) -> None:
         found += [*unhooked_warnings(home, settings.rules_in_force, plugins), *stray_warnings(home, settings.rules)]
         found += _quota_warnings(console, settings.rules_in_force)
     console.flush()
-    for text in found:
-        console.warn(f"warning: {shown(text)}")
+    console.warn_each(found)
 
 
 def _quota_warnings(console: Console, lines: Sequence[str]) -> list[str]:

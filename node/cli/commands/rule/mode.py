@@ -56,8 +56,7 @@ def _set(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print(console: Console, found: Any) -> int:
-    for warning in found["warnings"]:
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(found["warnings"])
     if console.as_json:
         console.json(found)
         return 0

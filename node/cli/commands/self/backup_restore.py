@@ -98,8 +98,7 @@ def _backup(arguments: argparse.Namespace, console: Console) -> int:
     console.line(f"wrote {shown(target)} ({size(written.size)}), and checked it")
     _print_contents(console, found)
     console.flush()
-    for warning in written.warnings:
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(written.warnings)
     for file, kind, loss in (
         (OWNER_KEY, "owner", "invite your own machines"),
         (ROOT_KEY, "root", "make or overrule admins"),
@@ -278,10 +277,8 @@ def _confirm(console: Console, found: dict[str, Any]) -> None:
     ]:
         console.warn(line, quotes=True) if console.as_json else console.text(line, indent=4)
     console.flush()
-    for warning in found["warnings"]:
-        console.warn(f"warning: {shown(warning)}")
-    if not console.ask("Restore it?"):
-        raise Refused("nothing was restored", reason="needs_yes", hint="to restore, answer y")
+    console.warn_each(found["warnings"])
+    console.confirm("Restore it?", "nothing was restored", reason="needs_yes", hint="to restore, answer y")
 
 
 def _apply_rules(console: Console) -> None:

@@ -156,8 +156,7 @@ def _free(console: Console, args: dict[str, Any], *, is_dry: bool) -> int:
     if rows and not is_dry:
         only_copies = sum(row["only_copies"] for row in rows)
         loss = f" {only_copies} of them may exist nowhere else." if only_copies else ""
-        if not console.ask(f"Delete these on {name}?{loss}"):
-            raise Refused("nothing was deleted", reason="declined")
+        console.confirm(f"Delete these on {name}?{loss}", "nothing was deleted")
         answer = _call(console, "space.free", args | {"before_ms": machine["listed_ms"]})
     console.show(answer | {"dry_run": is_dry}, _print_freed, args["machine"])
     has_failed = any(row["stays"] in ("in_use", "failed") for row in answer["machines"][0]["stored"])

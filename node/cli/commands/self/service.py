@@ -295,8 +295,7 @@ def offer_service(console: Console) -> None:
     if DARWIN or not service.available().works:
         warn_without_service(console)
         return
-    for warning in make_home(console.home):
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(make_home(console.home))
     write_note(asked, "")
     # A home that --home names is mostly one for a test.
     if not console.ask("Start this machine's node at every login?", default=not console.home.one_folder):

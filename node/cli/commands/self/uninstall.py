@@ -63,8 +63,7 @@ def _uninstall(arguments: argparse.Namespace, console: Console) -> int:
         _print_plan(console, answer) if is_there else console.line("HiveMesh has no files on this machine.")
     if is_there and not arguments.dry_run:
         _refuse_busy(home)
-        if not console.ask("Uninstall HiveMesh from this machine?"):
-            raise Refused("nothing was changed", reason="declined")
+        console.confirm("Uninstall HiveMesh from this machine?", "nothing was changed")
         try:
             answer |= _carry_out(console, plugins)
         except OSError as error:

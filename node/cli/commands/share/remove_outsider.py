@@ -92,8 +92,7 @@ def remove_via(console: Console, project: str, via: str) -> int:
         raise Usage(f"{links.project} is published to {shown(host.name)}", hint="name that machine after --via")
     if links.active and not console.yes:
         links.warn()
-        if not console.ask(f"End {counted(len(links.active), 'link')} for good?"):
-            raise Refused("no link was ended", reason="declined")
+        console.confirm(f"End {counted(len(links.active), 'link')} for good?", "no link was ended")
     revoked = [_revoke_one(console, base32(link.grant)) for link in links.active]
     found: Any = client.call(console.home, "query.unpublish", {"project": links.project})
     console.note(f"ended {counted(len(revoked), 'link')}")

@@ -74,8 +74,7 @@ def _agree(console: Console, project: str, plan: replies.ServerPlan, url: str | 
     if earlier := sum(row.project == project for row in active_here(console)):
         console.warn(f"It also answers to the project's {counted(earlier, 'earlier token')}.")
     if plan["url"]:
-        if not console.ask(f"Serve them at {shown(plan['url'])}, which is open already?"):
-            raise Refused("nothing was shared", reason="declined")
+        console.confirm(f"Serve them at {shown(plan['url'])}, which is open already?", "nothing was shared")
         return None
     proposed = Place(in_url(plan["host"]), plan["port"])
     if url is not None:

@@ -331,8 +331,7 @@ def _indexed_project(word: str, index_dir: Path) -> str:
 def _show(console: Console, report: IndexReport) -> None:
     from query.indexing.ignore_warnings import index_warnings
 
-    for warning in filter(None, (report.warning, *index_warnings(console.home.index_dir, report.project))):
-        console.warn(f"warning: {shown(warning)}")
+    console.warn_each(filter(None, (report.warning, *index_warnings(console.home.index_dir, report.project))))
     if console.as_json:
         console.json(report.as_json())
     else:
