@@ -83,7 +83,7 @@ def older_version(home: Home) -> str:
     except MeshError:  # The command's own call reports that, if it needs the node.
         return ""
     version = str(status["node"]["version"])
-    return version if _numbers(version) < _numbers(VERSION) else ""
+    return version if version_numbers(version) < version_numbers(VERSION) else ""
 
 
 def _released_options(command: str, version: str) -> list[str]:
@@ -91,11 +91,12 @@ def _released_options(command: str, version: str) -> list[str]:
 
     with open(RELEASED_OPTIONS, "rb") as file:
         releases = tomllib.load(file)
-    added = [options for release, options in releases.items() if _numbers(release) <= _numbers(version)]
+    added = [options for release, options in releases.items() if version_numbers(release) <= version_numbers(version)]
     return [option for options in added for option in options.get(command, "").split()]
 
 
-def _numbers(version: str) -> list[int]:
+def version_numbers(version: str) -> list[int]:
+    """Return the numbers of a version, by which versions are compared."""
     import re
 
     return [int(number) for number in re.findall("[0-9]+", version)[:3]]

@@ -69,7 +69,6 @@ class DemoEnvironment:
         stderr = self.folder / f"{name}-{words[0]}.stderr"
         with stderr.open("w") as errors:
             process = self._spawn(command, self.folder, stdin=subprocess.DEVNULL, stderr=errors, start_new_session=True)
-        assert process.stdout is not None
         line = first_line(process)
         try:
             found = json.loads(line)
@@ -78,6 +77,11 @@ class DemoEnvironment:
         if until not in found:
             raise StepFailed(f"`hivemesh {' '.join(words)}` did not start on {name}: {_start_error(stderr, found)}")
         return dict(found)
+
+    def start_node(self, name: str, *options: str) -> None:
+        """Start the node of a machine; it is not announced, and only this machine can reach it."""
+        unseen = ("--listen", "127.0.0.1:0", "--no-discovery", "--api", "off")
+        self.start(name, "up", "--name", name, *unseen, *options, until="fingerprint")
 
     def start_shell(self, name: str, folder: Path) -> subprocess.Popen[str]:
         """Start a shell whose process has this name, and that reads its commands from a pipe."""

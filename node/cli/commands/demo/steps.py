@@ -133,20 +133,7 @@ class Demo:
         git(repository, "commit", "-q", "-m", "A small shop")
         self._write_sessions()
         for name in (LAPTOP, STUDIO, BUILDER):
-            self._env.start(
-                name,
-                "up",
-                "--name",
-                name,
-                "--listen",
-                "127.0.0.1:0",
-                "--no-discovery",
-                "--runs",
-                "mine",
-                "--api",
-                "off",
-                until="fingerprint",
-            )
+            self._env.start_node(name, "--runs", "mine")
             self._tell(f"HiveMesh is running on {name}.")
         python = os.path.realpath(sys.base_prefix)
         if not python.startswith("/usr"):

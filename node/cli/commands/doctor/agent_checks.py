@@ -17,6 +17,7 @@ from node.base.agents.registry import get_agent, names_with, plugin_of
 from node.base.config.settings import Settings
 from node.base.operations.checks import Check
 from node.base.system.files import read_plain
+from node.cli.outdated_node import version_numbers
 
 VERSION_S = 20.0
 """Longest wait for an agent's ``--version``; then it counts as broken."""
@@ -111,7 +112,7 @@ def _check_version(name: str, program: str, environ: Mapping[str, str]) -> Check
     if not (found := re.search(rb"\d{1,9}\.\d{1,9}\.\d{1,9}", said)):
         return Check("agent", "warn", f"{program} does not tell its version", agent.install, "agent")
     version = found[0].decode()
-    if _numbers(version) < _numbers(oldest):
+    if version_numbers(version) < version_numbers(oldest):
         return Check(
             "agent",
             "warn",
@@ -122,12 +123,9 @@ def _check_version(name: str, program: str, environ: Mapping[str, str]) -> Check
     return Check(
         "agent",
         "ok",
-        f"{agent.title} {version} at {program}" + f"; tested up to {newest}" * (_numbers(version) > _numbers(newest)),
+        f"{agent.title} {version} at {program}"
+        + f"; tested up to {newest}" * (version_numbers(version) > version_numbers(newest)),
     )
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(part) for part in version.split(".")]
 
 
 def check_window(environ: Mapping[str, str]) -> Check:

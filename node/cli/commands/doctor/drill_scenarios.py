@@ -29,22 +29,7 @@ class Stage:
         self.repository = Path()
         self._numbers = itertools.count(1)
         (environment.folder / "user").mkdir()
-        self.start_node()
-
-    def start_node(self) -> None:
-        """Start the node; it is not announced, and only this machine can reach it."""
-        self.environment.start(
-            MACHINE,
-            "up",
-            "--name",
-            MACHINE,
-            "--listen",
-            "127.0.0.1:0",
-            "--no-discovery",
-            "--api",
-            "off",
-            until="fingerprint",
-        )
+        environment.start_node(MACHINE)
 
     def person(self, *words: str) -> Any:
         """Run a command as the user."""
@@ -124,7 +109,7 @@ def _crash(stage: Stage) -> None:
         "mail to a role that nobody has does not wait",
     )
     stage.environment.kill_node(MACHINE)
-    stage.start_node()
+    stage.environment.start_node(MACHINE)
     wait_for(
         "the node knows the session again",
         lambda: stage.edit(reader, "b.py") is not None and "error" not in reader.use("whoami"),

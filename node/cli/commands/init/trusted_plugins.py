@@ -27,8 +27,7 @@ def settle_trusted(console: Console, plugins: list[Plugin], settings: Settings, 
         )
         if is_agreed or not works_unchanged(plugin):
             continue
-        may_ask = console.may_ask() and console.is_typed() and not console.yes
-        if may_ask and console.ask(f"Update it now? Afterwards, {plugin.part.trust}."):
+        if console.asks_person() and console.ask(f"Update it now? Afterwards, {plugin.part.trust}."):
             continue
         plugin.is_kept = True
         console.warn(f"the trusted plugin stays, and your rules hold; to update it: {REPLACE_TRUSTED}")

@@ -106,10 +106,7 @@ def _exact_command(arguments: argparse.Namespace, found: Any) -> str:
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
     found = _fetch(arguments, console)
-    console.json(found) if console.as_json else console.note(
-        f"to install exactly this: {_exact_command(arguments, found)}"
-    )
-    return 0
+    return console.show(found, lambda *_: console.note(f"to install exactly this: {_exact_command(arguments, found)}"))
 
 
 def _install(arguments: argparse.Namespace, console: Console) -> int:
@@ -130,7 +127,6 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
         {"name": arguments.name, "from": arguments.source, "digest": digest},
         timeout_s=SLOW_S,
     )
-    console.json(found) if console.as_json else console.text(
-        f"installed {found['name']}: {counted(len(found['files']), 'file')}"
+    return console.show(
+        found, lambda *_: console.text(f"installed {found['name']}: {counted(len(found['files']), 'file')}")
     )
-    return 0

@@ -73,13 +73,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_clusters(console: Console, found: Any) -> None:
     heads = ("NAME", "GATEWAY", "STATE", Column("PARTITION", 1), Column("TASKS", 1), Column("SANDBOX", 2))
-    rows = [
-        [
-            "-" if one[key] is None else shown(str(one[key]))
-            for key in ("name", "gateway", "state", "partition", "tasks", "sandbox")
-        ]
-        for one in found
-    ]
+    rows = [[one[key] for key in ("name", "gateway", "state", "partition", "tasks", "sandbox")] for one in found]
     print_table(
         console, heads, rows, empty="no clusters; on a machine with sbatch: hivemesh machine cluster add slurm NAME"
     )

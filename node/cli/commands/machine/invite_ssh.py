@@ -48,6 +48,7 @@ from node.cli.commands.machine.server_address import resolve, to_advertise
 from node.cli.commands.self.service import LINGER, judge, start_node
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import labelled
+from node.cli.outdated_node import version_numbers
 from node.cli.shared.right_questions import ask_about_new, ask_speakers, inherited_by
 from node.cli.table import machine
 from node.machines.diagnosis import is_private
@@ -146,16 +147,12 @@ def choose_installation(found: Mapping[str, str], wheel: Wheel) -> str:
         ``install`` into the command's own environment, ``update`` the environment that another tool made, or empty if
         the machine has this version or a newer one.
     """
-    there, here = _numbers(found.get("version", "")), _numbers(VERSION)
+    there, here = version_numbers(found.get("version", "")), version_numbers(VERSION)
     if not there:
         return "install"
     if there > here or (there == here and found.get("build", wheel.build) == wheel.build):
         return ""
     return "install" if "build" in found else "update"
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 class RemoteMachine:
@@ -332,7 +329,7 @@ class RemoteMachine:
         wheel = build_wheel()
         how = choose_installation(found, wheel)
         if not how:
-            if _numbers(found["version"]) > _numbers(VERSION):
+            if version_numbers(found["version"]) > version_numbers(VERSION):
                 self._console.note(f"it keeps its version, which is newer than {VERSION}")
             return how
         if how == "install" and "installer" not in found:
@@ -343,7 +340,7 @@ class RemoteMachine:
             if how == "install"
             else [self._command, wheel.name, size]
         )
-        other = "another build of " if _numbers(found.get("version", "")) == _numbers(VERSION) else ""
+        other = "another build of " if version_numbers(found.get("version", "")) == version_numbers(VERSION) else ""
         self._console.note(f"copying {other}hivemesh {VERSION} ({len(wheel.content) / 1e6:.1f} MB)")
 
         def on_reply(name: str, value: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
@@ -45,9 +46,7 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     if not console.ask(f"Replace the key of {shown(plan['name'])}? Its name, roles and grants stay."):
         raise Refused("the key was not replaced", reason="needs_yes", hint="to confirm, answer y or add --yes")
 
-    def show(event: Mapping[str, object]) -> None:
-        _show_event(console, event)
-
+    show = partial(_show_event, console)
     try:
         found: Any = call(
             console.home, "mesh.rotate", {"timeout_s": timeout_s}, timeout_s=timeout_s + ANSWER_S, on_event=show

@@ -39,8 +39,7 @@ def _order(console: Console, act: str, terminal: str, **more: object) -> Any:
 
 
 def _report(console: Console, found: Any, text: str) -> int:
-    console.json(found) if console.as_json else console.line(shown(text))
-    return 0
+    return console.show(found, lambda *_: console.line(shown(text)))
 
 
 def _rename(arguments: argparse.Namespace, console: Console) -> int:

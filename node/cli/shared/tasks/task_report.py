@@ -43,7 +43,7 @@ def row(task: replies.Task, now: datetime, machine: str) -> tuple[object, ...]:
         now: The time.
         machine: Name of the worker, with suffix.
     """
-    since_s = _seconds(_last_at(task), now)
+    last_at = _last_at(task)
     cost = task.get("cost_usd")
     where = machine if task.get("side") != "worked" else f"here, for {task.get('requester_name')}"
     parts = task.get("parts")
@@ -53,7 +53,7 @@ def row(task: replies.Task, now: datetime, machine: str) -> tuple[object, ...]:
     return (
         str(task["task"])[:12],
         state(task),
-        age(since_s),
+        age(None if last_at is None else (now - last_at).total_seconds()),
         None if parts else took(task, now),
         where,
         task["exit_code"],
@@ -260,7 +260,3 @@ def _read(text: object) -> datetime | None:
     except ValueError:
         return None
     return at.replace(tzinfo=UTC) if at is not None and at.tzinfo is None else at
-
-
-def _seconds(at: datetime | None, now: datetime) -> float | None:
-    return None if at is None else max(0.0, (now - at).total_seconds())

@@ -15,8 +15,8 @@ from mesh.base.ids import short_session
 from node.base import replies
 from node.base.operations.unheard import away_names
 from node.cli.commands.inbox.item_text import item_notes, ready_words
-from node.cli.console import age, counted, shown
-from node.cli.table import Column, table_lines
+from node.cli.console import counted, shown
+from node.cli.table import Column, time_ago
 from node.cli.tui.answers import Answers, identity
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
@@ -153,26 +153,21 @@ class InboxPane(ListPane):
         self.draw()
 
     def _draw_list(self) -> None:
-        now = datetime.now(UTC)
-
-        def since(row: replies.InboxItem | Item) -> str:
-            return age((now - datetime.fromisoformat(row["since"])).total_seconds()) if row["since"] else ""
-
         cells: dict[Any, tuple[str, ...]] = {}
         if self._items is not None:
             cells = {
-                key: (_kind(one), self.machine_name(one), since(one), one["summary"] or "")
+                key: (_kind(one), self.machine_name(one), time_ago(one["since"]), one["summary"] or "")
                 for key, one in self._items.items()
             }
             cells |= {
-                key: (_kind(one), self.machine_name(one), since(one), one["title"]) for key, one in self._ready.items()
+                key: (_kind(one), self.machine_name(one), time_ago(one["since"]), one["title"])
+                for key, one in self._ready.items()
             }
             if runs := self._runs():
                 cells = {key: row for key, row in cells.items() if key not in runs}
                 cells[_RUNS] = "results", "", "", f"{counted(len(runs), 'run')} left changes"
-        rows = table_lines(_HEADS, list(cells.values()), columns=self.entries.columns)[1:]
         self.entries.display = bool(cells)
-        self.entries.show([Line(row, item=key, one_row=True) for key, row in zip(cells, rows, strict=True)])
+        self.entries.show(self.table(_HEADS, list(cells.values()), cells)[1:])
 
     def draw(self) -> None:
         """Show the list and the chosen item."""
