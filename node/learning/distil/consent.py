@@ -22,11 +22,10 @@ from mesh.base.errors import Refused
 from node.base.messages.inbox import OPTIONS_MAX, PROPOSAL
 from node.base.storage.state_file import StateFile
 from node.hooks.provider import provider_of
-from node.inbox.sources.questions import Question
+from node.inbox.sources.questions import NodeQuestions, Question
 from node.learning.distil.history import History, PastSession, PastSessions, Project, mark_of
 from node.learning.distil.logins import ReadingLogin
 from node.learning.distil.offer_text import offer_text, vanished_text
-from node.learning.distil.proposals import Box
 
 SESSIONS_MIN = 10
 """Sessions of a project from which the inbox offers to read them."""
@@ -98,7 +97,7 @@ class MessageConsent:
         self,
         past: PastSessions,
         gate_dir: str,
-        box: Box,
+        box: NodeQuestions,
         switches: Switches,
         logins: Callable[[], Awaitable[list[ReadingLogin]]],
         now_ms: Callable[[], int],

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 import msgspec
 import trio
@@ -24,7 +24,7 @@ from node.base.projects.identity import short_id
 from node.base.storage.state_file import StateFile
 from node.inbox.items.choices import Asked, Choice, as_lines
 from node.inbox.items.ticks import ALL, read_ticks
-from node.inbox.sources.questions import Question
+from node.inbox.sources.questions import NodeQuestions, Question
 
 WEEKLY_MAX = 5
 """Lessons from failures and corrections that enter the inbox in seven days; each yes makes room for one more, up to
@@ -45,16 +45,6 @@ TYPED = "you typed: "
 
 LeftOut = Callable[[str, str], Awaitable[str]]
 """Says, given a project and its repository, which accepted lessons have no room in a prompt; else returns nothing."""
-
-
-class Box(Protocol):
-    """The inbox's questions."""
-
-    async def ask_person(self, question: Question) -> str:
-        """Open a question, unless it is open."""
-
-    def withdraw(self, key: str) -> None:
-        """Close a question."""
 
 
 class _TakenBack(msgspec.Struct, frozen=True):
@@ -110,7 +100,7 @@ class LessonProposals:
         left_out: Is asked after a yes.
     """
 
-    def __init__(self, curator: Curator, box: Box, path: str, left_out: LeftOut) -> None:
+    def __init__(self, curator: Curator, box: NodeQuestions, path: str, left_out: LeftOut) -> None:
         self._curator, self._box, self._left_out = curator, box, left_out
         self._file = StateFile(path, _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins)
         self._open: dict[str, tuple[object, Question]] = {}
