@@ -103,7 +103,7 @@ class Question:
 
 
 def question_untrusted(
-    text: object, limit: object = LIMIT_DEFAULT, kinds: object = None, offset: int = 0, also: object = None
+    text: object, limit: object = LIMIT_DEFAULT, kinds: object = None, also: object = None
 ) -> Question:
     """Validate a question and its limit, and extract the search terms.
 
@@ -111,7 +111,6 @@ def question_untrusted(
         text: The question; must be a text of 1 to QUESTION_BYTES_MAX bytes that is not blank.
         limit: Number of answers; must be 1 to LIMIT_MAX.
         kinds: A list of KINDS; None or an empty list for all.
-        offset: Number of best answers to skip; from a verified cursor.
         also: A list of other phrasings, or a single one; blank and repeated ones are ignored.
 
     Returns:
@@ -136,7 +135,7 @@ def question_untrusted(
     if not isinstance(also, (list, tuple)) or len(also) > ALSO_MAX or not all(map(_is_phrasing, also)):
         raise BadQuestion(f"also takes up to {ALSO_MAX} texts of at most {ALSO_BYTES_MAX} bytes", reason="bad_also")
     others = tuple(one for one in dict.fromkeys(map(_clean, also)) if one.strip() and one != clean)
-    return Question(clean, terms_of(folded(clean)), limit, tuple(one for one in KINDS if one in kinds), offset, others)
+    return Question(clean, terms_of(folded(clean)), limit, tuple(one for one in KINDS if one in kinds), also=others)
 
 
 def _clean(text: str) -> str:

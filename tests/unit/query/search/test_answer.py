@@ -1,5 +1,6 @@
 import hashlib
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -55,12 +56,13 @@ def test_pages_keep_their_size_and_order_and_every_citation_holds(tmp_path, fill
     index = make(tmp_path / "p.db", file)
     quotes, cursor = [], "0"
     while cursor:
-        page = answer(index, question_untrusted("water", 20, None, int(cursor)), cursor_of=str, bytes_max=bytes_max)
+        question = replace(question_untrusted("water", 20), offset=int(cursor))
+        page = answer(index, question, cursor_of=str, bytes_max=bytes_max)
         assert len(json.dumps(page)) <= bytes_max
         quotes += page["answers"]
         cursor = page["next_cursor"]
     assert [one["id"] for one in quotes] == [
-        index.search(question_untrusted("water", 1, None, at))[0].id for at in range(25)
+        index.search(replace(question_untrusted("water", 1), offset=at))[0].id for at in range(25)
     ]
     assert len({one["id"] for one in quotes}) == 25
     for one in quotes:
