@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 import trio
 
@@ -114,9 +115,7 @@ class HiveHandlers:
                     {"kind": "note", "text": f"reading transcripts: {progress['read']} of {progress['total']}"}
                 )
 
-        learned = await self.observer.learn(report)
-        status = self.curator.status()
-        return {"learned": learned, "observations": status["observations"], "units": status["units"]}
+        return {"learned": await self.observer.learn(report), **_counts(self.curator.status())}
 
     async def teach(self, call: Call) -> object:
         """Store a lesson that the user typed."""
@@ -244,3 +243,7 @@ def _statistics(lessons: list[Lesson]) -> dict[str, object]:
         "classes": dict.fromkeys(CLASSES, 0) | Counter(lesson.unit.class_ for lesson in lessons),
         "states": dict.fromkeys(states, 0) | Counter(lesson.state for lesson in lessons),
     }
+
+
+def _counts(status: dict[str, Any]) -> dict[str, object]:
+    return {"observations": status["observations"], "units": status["units"]}
