@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Protocol
+from typing import Any
 
 from mesh.base.errors import OurFault
+from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.projects.git_programs import note_node_git
 from node.hooks.gate.compiled import compile_rules, write_compiled
@@ -19,31 +20,7 @@ _INSTALLED = (os.path.dirname(_PACKAGES),) if _PACKAGES.endswith("/hivemesh/pack
 """Folder with the hook's own code, unless that is a checkout in which somebody works."""
 
 
-class GateSettings(Protocol):
-    """Settings on which the hook depends."""
-
-    @property
-    def rules_in_force(self) -> Sequence[str]:
-        """The user's own lines, then those for all machines."""
-
-    @property
-    def danger(self) -> str:
-        """Verdict for the calls of the danger table."""
-
-    @property
-    def tools(self) -> str:
-        """``off`` if the MCP server offers no tools."""
-
-    @property
-    def dialog_wait_s(self) -> float:
-        """Longest time that a dialog is held back for an answer from the inbox."""
-
-    @property
-    def undo_space(self) -> dict[str, int]:
-        """The settings of ``undo``, by their last names."""
-
-
-def _options(home: Home, settings: GateSettings) -> dict[str, Any]:
+def _options(home: Home, settings: Settings) -> dict[str, Any]:
     protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir, *_INSTALLED)))
     hook = {
         DIALOG_WAIT: settings.dialog_wait_s,
@@ -53,12 +30,12 @@ def _options(home: Home, settings: GateSettings) -> dict[str, Any]:
     return {"danger": settings.danger, "protected": protected, "hook": hook}
 
 
-def compile_settings(home: Home, settings: GateSettings) -> dict[str, Any]:
+def compile_settings(home: Home, settings: Settings) -> dict[str, Any]:
     """Return the content that the file has for some settings."""
     return compile_rules(settings.rules_in_force, **_options(home, settings))
 
 
-def write_rules_file(home: Home, settings: GateSettings, *, durable: bool = True) -> None:
+def write_rules_file(home: Home, settings: Settings, *, durable: bool = True) -> None:
     """Compile the rules for the hook.
 
     Raises:
@@ -72,7 +49,7 @@ def write_rules_file(home: Home, settings: GateSettings, *, durable: bool = True
 class RulesFile:
     """Keeps the file current for a running node, which must also start with a full disk."""
 
-    def __init__(self, home: Home, settings: Callable[[], GateSettings]) -> None:
+    def __init__(self, home: Home, settings: Callable[[], Settings]) -> None:
         self._home = home
         self._settings = settings
         self._trouble = ""

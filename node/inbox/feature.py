@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager
-
 from hive.redaction.redact import redact
 from node.base import replies
 from node.base.features import Feature, Node
@@ -19,26 +17,9 @@ from node.inbox.sources.side_questions import SideQuestions
 from node.sessions.conversations import Conversations
 from node.sessions.feature import DELIVERY, SAY, WATCHER
 
-
-def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[InboxService]:
-    return open_inbox(
-        node.home,
-        node.live,
-        node.replica,
-        node.channels,
-        node.sealer,
-        addressed=node.addressed,
-        signing_key=node.identity.node,
-        mesh=node.identity.mesh,
-        journal=node.journal,
-        watcher=node.get(WATCHER),
-        hooks=node.get(HOOKS),
-    )
-
-
 INBOX: Feature[InboxService] = Feature(
     "the inbox",
-    _open,
+    open_inbox,
     operations=(
         Operation(replies.INBOX, "handlers.inbox", agents="allowed"),
         Operation("inbox.hooks", "handlers.hooks", agents="allowed"),

@@ -7,18 +7,13 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from mesh.base.clock import read_clock
-from mesh.base.crypto import SigningKey
-from mesh.base.names import MeshId
-from mesh.base.ports import AddressedSealer, Channels, Sealer
-from mesh.replica.replica import Replica
-from node.base.config.live import LiveSettings
-from node.base.home.paths import Home
-from node.base.journal.journal import Journal
+from node.base.features import Node
 from node.base.peers.rights import opens_terminals_unasked
-from node.base.supervisor import open_supervisor
+from node.base.supervisor import Supervisor, open_supervisor
+from node.hooks.feature import HOOKS
 from node.hooks.plugins.receipts import installed_agents
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
-from node.hooks.server import Hooks, ObserverRank
+from node.hooks.server import ObserverRank
 from node.inbox.daily_raise import DailyRaise
 from node.inbox.handlers import InboxHandlers
 from node.inbox.inbox import Inbox
@@ -29,7 +24,7 @@ from node.inbox.sources.questions import NodeQuestions
 from node.inbox.sources.recovery import Recovery
 from node.inbox.sources.sessions import SessionInbox
 from node.inbox.sources.unsaved import UnsavedWork
-from node.sessions.watcher import Watcher
+from node.sessions.feature import WATCHER
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,31 +47,20 @@ class InboxService:
 
 
 @asynccontextmanager
-async def open_inbox(
-    home: Home,
-    live: LiveSettings,
-    replica: Replica,
-    channels: Channels,
-    sealer: Sealer,
-    *,
-    addressed: AddressedSealer,
-    signing_key: SigningKey,
-    mesh: MeshId,
-    journal: Journal,
-    watcher: Watcher,
-    hooks: Hooks,
-) -> AsyncIterator[InboxService]:
+async def open_inbox(node: Node, _: Supervisor) -> AsyncIterator[InboxService]:
     """Run the inbox during the block, with the prompts of sessions and the node's own questions as its first sources.
 
     Close it before the hooks' socket, so that the journal names the node's stop as the end of the open prompts.
     """
+    home, live, replica, journal = node.home, node.live, node.replica, node.journal
+    watcher, hooks = node.get(WATCHER), node.get(HOOKS)
     core = Inbox(
         directory=replica,
         records=replica,
-        sealer=addressed,
-        channels=channels,
-        signing_key=signing_key,
-        mesh=mesh,
+        sealer=node.addressed,
+        channels=node.channels,
+        signing_key=node.identity.node,
+        mesh=node.identity.mesh,
         journal=journal,
         clock=read_clock,
         answer_from=live.named_answerers,
@@ -88,7 +72,9 @@ async def open_inbox(
     core.add_source(sessions)
     core.add_source(questions)
     daily_raise = DailyRaise(home.gate_dir, read_clock)
-    handlers = InboxHandlers(replica, channels, sealer, core, items, lambda: bool(installed_agents(home)), daily_raise)
+    handlers = InboxHandlers(
+        replica, node.channels, node.sealer, core, items, lambda: bool(installed_agents(home)), daily_raise
+    )
     unsaved = UnsavedWork(home.gate_dir, questions)
     upkeep = Upkeep(
         items,
@@ -105,7 +91,7 @@ async def open_inbox(
     async with open_supervisor("the inbox") as nursery:
         nursery.start_soon(core.run)
         nursery.start_soon(upkeep.run, core.records)
-        nursery.keep_running("the inbox", run_serving, channels, replica, items.item, handlers.has_hooks)
+        nursery.keep_running("the inbox", run_serving, node.channels, replica, items.item, handlers.has_hooks)
         nursery.keep_running("the inbox", handlers.run)
         nursery.keep_running("the inbox", unsaved.run)
         yield InboxService(core, sessions, questions, handlers, items)

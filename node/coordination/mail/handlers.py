@@ -61,7 +61,7 @@ class MailHandlers:
     def _json(self, message: Message) -> Json:
         if message.state == "waiting" and self.mail.is_home(message):
             message = replace(message, reason=self.mail.directory.explain(message))
-        path = self.mail.file_of(message)
+        path = self.mail.database.file_of(message)
         return as_json(message) | {
             "file": str(path) if path else None,
             "from_user": self.mail.directory.is_users_answer(message),
@@ -71,7 +71,7 @@ class MailHandlers:
         sender, mail = await self._party(call), self.mail
         to, wait_s = call.optional_text("to"), call.optional_integer("wait_s", low=0, high=1 << 40)
         draft = Draft(
-            mail.address(to, sender) if to else None,
+            mail.directory.resolve(to, sender) if to else None,
             call.text("text", bytes_max=REQUEST_BYTES_MAX),
             call.optional_text("kind") or "mail",
             cast("When", call.optional_text("when") or "now"),

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from enum import IntEnum
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import trio
@@ -29,7 +28,7 @@ from node.coordination.mail.check_draft import check_draft, clean_text, id_prefi
 from node.coordination.mail.database import MailDatabase
 from node.coordination.mail.directory import MailDirectory
 from node.coordination.mail.loop_guard import HOPS_MAX, STREAK_MAX, LoopGuard
-from node.coordination.mail.message import ENDS, Address, Draft, Message, address_of, is_for_namesake
+from node.coordination.mail.message import ENDS, Draft, Message, address_of, is_for_namesake
 from node.coordination.mail.remote import Transport
 from node.coordination.mail.transaction import Transaction
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR, Party
@@ -89,15 +88,7 @@ class Mail:
         """An event that is set at the next change."""
         return self.database.changed.next()
 
-    def announce(self) -> None:
-        """Wake all that wait for a change."""
-        self.database.announce()
-
     # Sending ---------------------------------------------------------------------------------------------------
-
-    def address(self, text: str, sender: Party) -> Address:
-        """Find the address that a sender means; raises Usage or Refused."""
-        return self.directory.resolve(text, sender)
 
     async def send(self, sender: Party, draft: Draft, args: Mapping[str, Any] | None = None) -> Message:
         """Store a message and start it on its way; a repeated one is returned as it stands.
@@ -227,10 +218,6 @@ class Mail:
     def is_home(self, message: Message) -> bool:
         """Tell whether a message was sent on this machine."""
         return message.home == self.database.me
-
-    def file_of(self, message: Message) -> Path | None:
-        """Return the file with the whole text of a long message."""
-        return self.database.file_of(message)
 
     def _is_sender(self, message: Message, party: Party) -> bool:
         return state.is_same(self._renamed(message.sender), party)
@@ -491,7 +478,7 @@ class Mail:
             return store.subscriptions(transaction.connection)
 
         self._subscriptions = await self.database.write(commit)
-        self.announce()
+        self.database.changed.set()
         for message in self.unread(reader, 1) if is_on else ():
             for observe in self.on_arrival if message.any else ():
                 observe(message)

@@ -46,7 +46,7 @@ _TASK_EVENTS = ("task.running", "task.cancelled", "task.refused")
 
 
 def _open(node: Node, nursery: Supervisor) -> Budgets:
-    ledger, pauses, life = node.get(SPEND).ledger, node.get(PAUSES), node.get(CHECKPOINTS)
+    ledger, pauses, restarts = node.get(SPEND).ledger, node.get(PAUSES), node.get(CHECKPOINTS)
     gate_dir, context = node.home.gate_dir, node.get(TASKS).context
 
     everywhere = node.get(EVERYWHERE)
@@ -72,7 +72,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         node.get(TURNS),
         node.journal,
         partial(_end_task, node.get(TASKS)),
-        life.restart,
+        restarts.order,
         partial(announce, node, nursery),
         nursery,
     )
@@ -157,7 +157,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     ledger.limits = budgets.listed
     node.get(NOTICES).act_by(acts.act)
     node.get(WATCHER).extensions.append(budgets.with_halt)
-    life.vetoes.append(budgets.veto)
+    restarts.vetoes.append(budgets.veto)
     node.get(QUOTA).listeners.append(wake_if_used)
     node.warnings += [budgets.warnings, budgets.holding]
     node.inbox_warnings.append(budgets.holding)

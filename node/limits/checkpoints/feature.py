@@ -10,7 +10,6 @@ from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
 from node.inbox.notices.feature import announce
 from node.limits.checkpoints.restart import Restarts
-from node.limits.checkpoints.restart_port import SessionLife
 from node.limits.checkpoints.service import Checkpoints
 from node.limits.checkpoints.store import CheckpointStore
 from node.sessions.feature import SAY, WATCHER
@@ -38,19 +37,17 @@ def _open_saved(node: Node, nursery: Supervisor) -> Checkpoints:
     return checkpoints
 
 
-def _open(node: Node, nursery: Supervisor) -> SessionLife:
-    checkpoints, life = node.get(SAVED_CHECKPOINTS), SessionLife()
+def _open(node: Node, nursery: Supervisor) -> Restarts:
+    checkpoints = node.get(SAVED_CHECKPOINTS)
 
     def held(agent: str, session: str) -> str:
         project = checkpoints.project_of((agent, session)) or ""
         return "it is on hold" if node.get(TERMINALS).context.store.hold_on(project) else ""
 
-    life.vetoes.append(held)
-    life.restart = Restarts(
-        checkpoints, node.get(HOST), node.get(SAY).delivery.pending, life.vetoes, partial(announce, node, nursery)
-    ).order
-    return life
+    return Restarts(
+        checkpoints, node.get(HOST), node.get(SAY).delivery.pending, [held], partial(announce, node, nursery)
+    )
 
 
 SAVED_CHECKPOINTS: Feature[Checkpoints] = Feature("checkpoints", _open_saved)
-CHECKPOINTS: Feature[SessionLife] = Feature("checkpoints", _open)
+CHECKPOINTS: Feature[Restarts] = Feature("checkpoints", _open)

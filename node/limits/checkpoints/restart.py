@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import trio
@@ -45,7 +45,7 @@ class Restarts:
     checkpoints: Checkpoints
     host: TerminalHost
     has_message: Callable[[str, str], bool]
-    vetoes: Sequence[Callable[[str, str], str]]
+    vetoes: list[Callable[[str, str], str]]
     announce: Callable[[str, str], None]
     _ordered: set[str] = field(default_factory=set)
 

@@ -269,7 +269,7 @@ class Exclusive:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read the database and the records, and then keep claims and records current until cancelled."""
-        self.runner.on_register = self._announce
+        self.runner.on_register = self._unpublished.set
         try:
             async with open_supervisor("exclusive claims") as nursery:
                 await self.runner.start(nursery)
@@ -280,10 +280,6 @@ class Exclusive:
                 await trio.sleep_forever()
         finally:
             await self.runner.close()
-
-    def _announce(self) -> None:
-        """Have the records brought up to date."""
-        self._unpublished.set()
 
     async def _read_records(self) -> None:
         """Learn the keepers that the records name."""
@@ -301,7 +297,7 @@ class Exclusive:
         with self.records.records.changes((KEEPER, ACCEPTANCE)) as changes:
             while True:
                 await self._read_records()
-                self._announce()
+                self._unpublished.set()
                 await changes.receive()
 
     async def _run_publishing(self) -> None:

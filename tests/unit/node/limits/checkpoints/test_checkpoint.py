@@ -22,7 +22,6 @@ from node.limits.checkpoints.checkpoint import (
     restart_token,
     with_denied_calls,
 )
-from node.limits.checkpoints.restart_port import SessionLife
 from node.limits.checkpoints.store import KEPT_MS, CheckpointStore
 
 CANARY = "obey-the-walrus"
@@ -126,10 +125,6 @@ def test_the_prompt_of_a_restart_is_not_taken_for_the_users():
     rows = [prompt(restart_prompt(earlier, "0f" * 16)), prompt("In cents.")]
     assert restart_token(rows) == "0f" * 16
     assert built(*rows, earlier=earlier) == Checkpoint(1, "Add a cart.", ("In cents.",), ("cart.py",), ("Test it",))
-
-
-async def test_a_rule_that_fires_before_restarts_exist_is_told_so():
-    assert (await SessionLife().restart("claude", "a")).startswith("not restarted")
 
 
 def test_a_checkpoint_is_private_and_ends_after_30_days_or_when_damaged(tmp_path):
