@@ -63,7 +63,6 @@ class ClaimHandlers:
     ) -> None:
         self.claims, self._roles, self._party_of, self._load_mail = claims, roles, party_of, load_mail
         self.guard = Guard(claims, self.tell, nursery)
-        self.free_session = claims.free_session
 
     async def tell(self, session: Party, text: str, wakes: bool = True) -> None:
         """Send a session a note from the node; one that ``wakes`` starts or continues a turn, another waits for a tool

@@ -210,21 +210,6 @@ def tick(message: Message, now_ms: int) -> Message:
     return end(message, "expired", f"{why} in time", now_ms)
 
 
-def report_of(copy: Message) -> Report:
-    """Describe a copy to its home."""
-    return Report(
-        copy.id,
-        copy.state,
-        copy.reason,
-        copy.reader,
-        copy.attempt,
-        copy.result,
-        copy.arrived_ms,
-        copy.shown_ms,
-        copy.ended_ms,
-    )
-
-
 def merge_report(message: Message, report: Report, machine: str) -> Message:
     """Apply the report of a machine at the home. The result of an earlier attempt does not count."""
     is_place = machine in message.places

@@ -12,7 +12,7 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
 from node.base.messages import mail as wire
 from node.coordination.mail.check_draft import ID_PATTERN
 from node.coordination.mail.message import Message
-from node.coordination.mail.state import Report, report_of
+from node.coordination.mail.state import Report
 from node.coordination.roles.proven_caller import Party
 
 T = TypeVar("T")
@@ -34,7 +34,7 @@ def encode_message(message: Message, whole: bytes = b"") -> list[bytes]:
 
 def encode_report(copy: Message) -> bytes:
     """Encode the state of a copy."""
-    return wire.MAIL_MESSAGES.encode(_converted(report_of(copy), wire.Report))
+    return wire.MAIL_MESSAGES.encode(_converted(copy, wire.Report))
 
 
 def order_of(verb: str, ids: list[str], party: Party, result: str = "") -> wire.Order:

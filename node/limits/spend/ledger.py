@@ -193,12 +193,6 @@ class FleetLedger:
         first, end = self.calendar.bounds(period, (trusted_ms := self._period_clock.time_ms(now)) // SLOT_MS)
         return first * SLOT_MS, end * SLOT_MS + now.wall_ms - trusted_ms
 
-    def projects(self, period: Period) -> list[str]:
-        """List the projects with any use in the current period."""
-        with suppress(MeshError):  # Each project's use names the trouble.
-            return sorted({one.key for one in self.sums("project", self._start_ms(period), None) if one.key})
-        return []
-
     def _start_ms(self, period: Period) -> int:
         return 0 if period == "ever" else self.bounds_ms(period)[0]
 

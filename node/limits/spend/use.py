@@ -8,7 +8,6 @@ from typing import Literal, Protocol
 
 import trio
 
-from node.base.messages.spend import FleetUse
 from node.tasks.state.task import Key
 
 Period = Literal["day", "week", "ever"]
@@ -64,15 +63,8 @@ class Ledger(Protocol):
     def since(self, at_ms: int, project: str | None = None) -> Used:
         """Return the use since the start of the quarter of an hour in which a time lies."""
 
-    def take_told(self, project: str, told: FleetUse) -> None:
-        """Count the other machines' use that came with a task."""
-        ...
-
     def bounds_ms(self, period: Literal["day", "week"]) -> tuple[int, int]:
         """Return the start and end of the current period."""
-
-    def projects(self, period: Period) -> list[str]:
-        """List the projects with any use in the current period."""
 
     def changed(self) -> trio.Event:
         """Return an event that is set at the next change of any answer, except by the end of a period."""

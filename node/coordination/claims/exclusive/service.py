@@ -8,6 +8,7 @@ import logging
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import trio
 
@@ -173,7 +174,7 @@ class Exclusive:
         claims = [one for one in self.own(repository) if one.key == key and (not paths or one.overlap(tuple(paths)))]
         for claim in claims:
             await self.runner.handle(bytes.fromhex(claim.repository), Release(claim.id, cause))
-        await self.refresh_all({one.repository for one in claims}, is_urgent=False)
+        await self.refresh_all({one.repository for one in claims})
         return claims
 
     def _cores(self, repository: str) -> list[Core]:
@@ -229,15 +230,11 @@ class Exclusive:
             return core.mirror.fresh_ms >= asked_ms
         return False
 
-    async def refresh_all(self, repositories: Collection[str] | None = None, *, is_urgent: bool = False) -> None:
+    async def refresh_all(self, repositories: Collection[str] | None = None) -> None:
         """Fetch the tables of some repositories, or of all."""
-
-        async def refresh(repository: str) -> None:
-            await self.refresh(repository, is_urgent=is_urgent)
-
         async with trio.open_nursery() as nursery:
             for repository in [key.hex() for key in self.runner.cores] if repositories is None else repositories:
-                nursery.start_soon(refresh, repository)
+                nursery.start_soon(partial(self.refresh, repository, is_urgent=False))
 
     async def appoint(self, repository: str, node: NodeId) -> None:
         """Make a machine the keeper of a repository.

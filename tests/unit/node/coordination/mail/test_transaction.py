@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from mesh.base.errors import Refused
-from node.coordination.mail import state, store, transaction
+from node.coordination.mail import state, store, transaction, wire
 from node.coordination.mail.loop_guard import LoopGuard
 from node.coordination.mail.message import ENDS, TTL_MS, UNREAD, Address
 from node.coordination.mail.state import KEPT_MS, TAKEN_MS
@@ -139,7 +139,8 @@ def test_a_machine_cannot_replace_the_message_of_another(machines):
             lambda one: one.receive_original(replace(sent, home="c", text="forged", version=9), b"", has_reader=True)
         )
         assert target.get(sent).text == "hello"
-    a.write(lambda one: one.receive_report(replace(state.report_of(sent), state="refused"), c.name))
+    report = wire.decode_untrusted(wire.encode_report(sent))
+    a.write(lambda one: one.receive_report(replace(report, state="refused"), c.name))
     assert a.get(sent).state == "arrived"
 
 
