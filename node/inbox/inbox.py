@@ -26,6 +26,7 @@ from node.base.journal.journal import Journal
 from node.base.messages.inbox import Picks
 from node.base.messages.tasks import ANSWER_LIFE_MS_MAX, Answer, AnswerBody, Answered, WaitingBody
 from node.base.operations.call import Call
+from node.base.recent import put_newest
 from node.base.supervisor import run_supervised, unfilled
 from node.inbox.check_answer import ALLOW, DENY, checked_digest
 from node.inbox.history import item_fields, late_answer
@@ -184,9 +185,7 @@ class Inbox:
         # Kept so that an answer to a request which has been answered meanwhile still reaches its machine, which tells
         # by whom.
         for item in items:
-            self._listed.pop(item.text_id, None)
-            self._listed[item.text_id] = item
-        self._listed = dict(list(self._listed.items())[-INBOX_MAX:])
+            put_newest(self._listed, item.text_id, item, INBOX_MAX)
         return items
 
     def item(self, text: str) -> InboxItem:

@@ -10,7 +10,7 @@ import trio
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
-from mesh.base.names import NodeId, base32
+from mesh.base.names import NodeId
 from mesh.replica.replica import Replica
 from node.base.features import Node
 from node.base.messages.keeper import KEEPER_REVISION
@@ -30,6 +30,7 @@ from node.coordination.claims.exclusive.view import ExclusiveClaim
 from node.coordination.claims.feature import CLAIMS
 from node.coordination.roles.feature import ROLES
 from node.hooks.gate import expired_claims
+from node.tasks.feature import TASKS
 
 _log = logging.getLogger(__name__)
 
@@ -44,11 +45,6 @@ def _voters(replica: Replica) -> frozenset[NodeId]:
         if one.mine and one.is_in and "member" in one.roles and not is_too_old(one.node)
     )
     return frozenset({replica.me.node, *others})
-
-
-def _name_of(replica: Replica, node: NodeId) -> str:
-    member = replica.me if node == replica.me.node else replica.member(node)
-    return member.name if member else base32(node)[:8]
 
 
 def _runs(process: ProcessKey) -> bool | None:
@@ -84,7 +80,7 @@ async def open_exclusive(node: Node, nursery: Supervisor) -> ExclusiveHandlers:
         boot_id(),
         f"{node.home.gate_dir}/{expired_claims.FILE}",
         partial(_voters, replica),
-        partial(_name_of, replica),
+        node.get(TASKS).machine_name,
         _runs,
         node.is_restored,
         partial(_report, node, nursery),

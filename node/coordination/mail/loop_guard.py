@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from node.base.recent import put_newest
 from node.coordination.mail.message import ANSWER, Address, Message
 from node.coordination.roles.proven_caller import Party
 
@@ -46,16 +47,12 @@ class LoopGuard:
         if message.kind == ANSWER and message.sender.kind == "person":
             self.person_spoke(session)
             return
-        counts = self._counts[session] = self._counts.pop(session, _Counts())
+        counts = self._counts.get(session, _Counts())
+        put_newest(self._counts, session, counts, SESSIONS_MAX)
         counts.hops = max(counts.hops, message.hops)
         peer, last = message.sender.session, (message.created_ms, message.streak)
         if peer and (peer not in counts.exchanges or counts.exchanges[peer].last < last):
-            counts.exchanges.pop(peer, None)
-            counts.exchanges[peer] = _Exchange(message.sender, last, message.hops, message.streak)
-        if len(counts.exchanges) > PEERS_MAX:
-            del counts.exchanges[next(iter(counts.exchanges))]
-        if len(self._counts) > SESSIONS_MAX:
-            del self._counts[next(iter(self._counts))]
+            put_newest(counts.exchanges, peer, _Exchange(message.sender, last, message.hops, message.streak), PEERS_MAX)
 
     def person_spoke(self, session: str) -> None:
         """Start both counts again."""

@@ -6,7 +6,7 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import trio
 
@@ -20,6 +20,9 @@ from node.hooks.kept_requests import REQUESTS, keep_request, request_name
 from node.hooks.protocol import COUNT, MISSED_COUNT, PERMISSION_REQUEST, UNCOUNTED, WAS_UNCOUNTED, WITHIN_LIMITS
 from node.hooks.server import Responder
 from node.hooks.unsaved import drop_notes, note_names, read_note
+
+if TYPE_CHECKING:
+    from node.hooks.gate.pauses import Count
 
 RECOUNTS_MAX = 8
 """Times that one prompt is judged anew, after pauses that double from a second; then it stays as it is."""
@@ -64,7 +67,7 @@ class Recovery:
             return event
         with trio.CancelScope(shield=True):  # The item is needed even if its hook has given up waiting.
             if not event.sandboxed:
-                decision = await trio.to_thread.run_sync(self._judge, event)
+                decision = await trio.to_thread.run_sync(check_event, self.gate_dir, event, partial(self._count, event))
             elif await self._is_within_limits(event):
                 # Only its hook can apply a sandbox's rules, so that has sent their verdict along.
                 decision = mapping(decision.get(WITHIN_LIMITS)) or decision
@@ -86,24 +89,26 @@ class Recovery:
         reply = await self.respond(replace(event, name=COUNT, tool_input=missed))
         return reply.verdict == "allow" and (reply.tool_input or {}).get("lines") == missed.get("lines")
 
-    def _judge(self, event: HookEvent) -> dict[str, Any]:
-        from node.hooks.gate.check import check_call
-        from node.hooks.gate.compiled import read_compiled
-
-        return check_call(
-            self.gate_dir,
-            read_compiled(self.gate_dir),
-            agent=event.agent,
-            session=event.session,
-            cwd=event.cwd,
-            tool=event.tool,
-            tool_input=dict(event.tool_input),
-            remember=False,
-            count=partial(self._count, event),
-        )
-
     def _count(self, event: HookEvent, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
         texts = [line["text"] for line in lines]
         question = replace(event, name=COUNT, tool_input={"lines": texts, "project": project})
         count = trio.from_thread.run(self.respond, question).tool_input or {}
         return with_uncounted(count.get("reached", []), texts, count.get("lines", ()))
+
+
+def check_event(gate_dir: str, event: HookEvent, count: Count | None = None) -> dict[str, Any]:
+    """Have the gate decide about the call of an event, without remembering anything; blocks."""
+    from node.hooks.gate.check import check_call
+    from node.hooks.gate.compiled import read_compiled
+
+    return check_call(
+        gate_dir,
+        read_compiled(gate_dir),
+        agent=event.agent,
+        session=event.session,
+        cwd=event.cwd,
+        tool=event.tool,
+        tool_input=dict(event.tool_input),
+        remember=False,
+        count=count,
+    )

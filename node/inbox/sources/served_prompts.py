@@ -27,6 +27,7 @@ from node.hooks.protocol import BY_OWN_RULES, PERMISSION_REQUEST
 from node.inbox.items.call_text import PATCH_TOOL, call_text_untrusted
 from node.inbox.items.item import shown_reason
 from node.inbox.items.open_items import OpenItem, OpenItems
+from node.inbox.sources.recovery import check_event
 from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
 
@@ -205,19 +206,7 @@ def _edits(cwd: str, given: dict[str, Any]) -> tuple[set[str], set[tuple[int, st
 
 def _caution(gate_dir: str, event: HookEvent) -> dict[str, Any] | None:
     """Ask the gate about a call that no hook has brought, so that a dangerous one is marked all the same; blocks."""
-    from node.hooks.gate.check import check_call
-    from node.hooks.gate.compiled import read_compiled
-
-    decision = check_call(
-        gate_dir,
-        read_compiled(gate_dir),
-        agent=event.agent,
-        session=event.session,
-        cwd=event.cwd,
-        tool=event.tool,
-        tool_input=dict(event.tool_input),
-        remember=False,
-    )
+    decision = check_event(gate_dir, event)
     if decision["verdict"] not in ("ask", "deny"):
         return None
     return {"verdict": "ask", "reason": decision["reason"], BY_OWN_RULES: BY_OWN_RULES in decision}

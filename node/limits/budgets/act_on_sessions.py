@@ -189,10 +189,8 @@ class Acts:
         return f"to compact it, type there: {_COMPACT}"
 
     def _body(self, subject: Subject, status: str) -> SessionBody | None:
-        bodies = (state.body for state in self.watcher.listed())
-        return next(
-            (body for body in bodies if (body.agent, body.session, body.turn_status) == (*subject[:2], status)), None
-        )
+        state = self.watcher.state_of((subject.agent, subject.session))
+        return state.body if state and state.body.turn_status == status else None
 
     def _is_idle(self, subject: Subject) -> bool:
         return (body := self._body(subject, "your_turn")) is not None and not body.typing

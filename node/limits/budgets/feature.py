@@ -131,10 +131,8 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         if not left:
             return None
         cents, key = min(left)
-        return cents, next(
-            (state.started_ms for state in node.get(WATCHER).listed() if (state.body.agent, state.body.session) == key),
-            0,
-        )
+        state = node.get(WATCHER).state_of(key)
+        return cents, state.started_ms if state else 0
 
     def gaps() -> list[Gap]:
         outdated = [id_[:12] for id_ in sandboxes.outdated]

@@ -7,7 +7,6 @@ old conversation.
 
 from __future__ import annotations
 
-import secrets
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -110,15 +109,12 @@ class Restarts:
             )
 
     async def _first_prompt(self, key: Key) -> str:
-        checkpoint, token = await self.checkpoints.save(key, "restart"), secrets.token_hex(16)
+        checkpoint = await self.checkpoints.save(key, "restart")
         if checkpoint is None or not checkpoint.goal:
             raise Refused(
                 "no prompt of its user is known, so a new session would not know its goal", reason="no_checkpoint"
             )
-        try:
-            await trio.to_thread.run_sync(self.checkpoints.store.write, key[0], token, checkpoint)
-        except OSError as error:
-            raise OurFault(f"the checkpoint cannot be written: {error.strerror}") from None
+        token = await self.checkpoints.pass_on(key[0], checkpoint)
         return prompt_for(key[0], restart_prompt(checkpoint, token), Author.OTHER)
 
     async def _suggest(self, key: Key) -> str:

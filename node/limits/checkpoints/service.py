@@ -6,6 +6,7 @@ A hook waits only briefly. If the node was too busy at the start, the checkpoint
 from __future__ import annotations
 
 import logging
+import secrets
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -19,6 +20,7 @@ from node.base.agents.formats import sessions_of
 from node.base.agents.registry import names_with
 from node.base.agents.transcript import BadLine, Kind, Row
 from node.base.journal.journal import Journal
+from node.base.recent import put_newest
 from node.base.supervisor import Supervisor
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import SESSION_START, USER_PROMPT
@@ -118,6 +120,15 @@ class Checkpoints:
             )
         return checkpoint
 
+    async def pass_on(self, agent: str, checkpoint: Checkpoint) -> str:
+        """Store a checkpoint from which a successor's own take the goal; returns its token, or raises OurFault."""
+        token = secrets.token_hex(16)
+        try:
+            await trio.to_thread.run_sync(self.store.write, agent, token, checkpoint)
+        except OSError as error:
+            raise OurFault(f"the checkpoint cannot be written: {error.strerror}") from None
+        return token
+
     def _sandbox_path(self, key: Key) -> str:
         sessions = (session for find in self.watcher.in_sandboxes for session in find(key[1]))
         positions = (position for session in sessions for position in session.positions if not position.helper)
@@ -160,9 +171,8 @@ class Checkpoints:
         if not event.transcript:  # As in a sandbox, whose files are not to be followed.
             self._hook_rows.observe(event)
             if event.name == USER_PROMPT:
-                self._first_prompts[key] = self._first_prompts.pop(key, Row(Kind.PROMPT, text=event.text))
-            if len(self._first_prompts) > WAITING_MAX:
-                del self._first_prompts[next(iter(self._first_prompts))]
+                first = self._first_prompts.get(key, Row(Kind.PROMPT, text=event.text))
+                put_newest(self._first_prompts, key, first, WAITING_MAX)
         if event.name == "PreCompact":
             self._save_soon(key, "compaction")
         elif event.name == "SessionEnd" and self.store.read(*key, self.now_ms()):
@@ -175,9 +185,7 @@ class Checkpoints:
         if source == "clear":
             self.store.delete(*key)
         elif source in ("compact", "resume"):
-            self._tries[key] = TRIES_MAX
-            if len(self._tries) > WAITING_MAX:
-                del self._tries[next(iter(self._tries))]
+            put_newest(self._tries, key, TRIES_MAX, WAITING_MAX)
             if source == "compact" and not self.store.read(*key, self.now_ms()):
                 self._save_soon(key, "compaction")
 

@@ -77,11 +77,8 @@ class CommandEnder:
 
     def _doing(self, agent: str, session: str) -> list[str]:
         """Name the call that a session is in, as a list of at most one."""
-        for state in self.watcher.listed():
-            body = state.body
-            if (body.agent, body.session) == (agent, session) and body.doing and not body.background:
-                return [body.doing]
-        return []
+        state = self.watcher.state_of((agent, session))
+        return [state.body.doing] if state and state.body.doing and not state.body.background else []
 
 
 async def _end_all(commands: Sequence[Command]) -> list[Command]:

@@ -121,9 +121,7 @@ async def _run_sessions(node: Node, meter: SessionMeter, resumer: Resumer, due: 
     """Read the sessions' quota and let them go on, after each change of the sessions, the brakes or the settings."""
 
     async def follow_sessions() -> None:
-        with node.get(WATCHER).changes() as changes:
-            async for _ in changes:
-                due.set()
+        await due.follow(node.get(WATCHER).changes())
 
     async def follow_brakes() -> None:
         while True:

@@ -7,14 +7,13 @@ a new terminal, and the old session is paused: Claude Code goes on by itself at 
 from __future__ import annotations
 
 import os
-import secrets
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import MeshError, OurFault, Refused
+from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.agents.prompt_text import Author, prompt_for
@@ -154,12 +153,8 @@ class HandOver:
         return checkpoint
 
     async def _prompt(self, state: SessionState, agent: str) -> str:
-        checkpoint, token = await self._checkpoint(state), secrets.token_hex(16)
-        try:
-            # From there the successor's own checkpoints take the goal.
-            await trio.to_thread.run_sync(self.checkpoints.store.write, agent, token, checkpoint)
-        except OSError as error:
-            raise OurFault(f"the checkpoint cannot be written: {error.strerror}") from None
+        checkpoint = await self._checkpoint(state)
+        token = await self.checkpoints.pass_on(agent, checkpoint)
         return prompt_for(agent, hand_over_prompt(checkpoint, token, title_of(state.body.agent)), Author.OTHER)
 
     async def _replace_agent(self, terminal: Terminal, agent: str, prompt: str) -> None:
