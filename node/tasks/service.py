@@ -358,12 +358,10 @@ class Tasks:
         Yields:
             Frames of output, and gaps where output is missing.
         """
-        with self._context.opened(self._context.store.get(key)) as at:
-            async for piece in self._pieces(key, LogReader(at, offset, piece_bytes_max=READ_BYTES), wait=wait):
-                yield piece
-
-    async def _pieces(self, key: Key, reader: LogReader, *, wait: bool) -> AsyncIterator[Piece]:
-        try:
+        with (
+            self._context.opened(self._context.store.get(key)) as at,
+            closing(LogReader(at, offset, piece_bytes_max=READ_BYTES)) as reader,
+        ):
             while True:
                 news = self._context.signals.next_output(key)
                 pieces = reader.read()
@@ -379,8 +377,6 @@ class Tasks:
                 if not pieces:
                     await news.wait()
                 await trio.lowlevel.checkpoint()
-        finally:
-            reader.close()
 
     async def watch(self, key: Key) -> AsyncGenerator[Task, None]:
         """Follow a task's state.

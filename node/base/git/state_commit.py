@@ -178,11 +178,9 @@ async def _read_bounded(git: Git, repository: Path, args: list[str], feed: bytes
     """Run git and end it at the limit, since a few received objects can give any amount of output."""
     output = bytearray()
     async with git.open(args, git_dir=repository, stdout=subprocess.PIPE) as process:
-        assert process.stdin is not None
         assert process.stdout is not None
         async with process.stdout:
             await feed_all(process, feed)
-            await process.stdin.aclose()
             async for data in process.stdout:
                 output += data
                 if len(output) > _OUTPUT_BYTES_MAX:

@@ -293,11 +293,8 @@ async def report_so_far(context: TaskContext, task: Task) -> AgentReport:
     with context.opened(task) as at:
         if at < 0:
             return EMPTY_REPORT
-        monitor = AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task), high=True)
-        try:
+        with closing(AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task), high=True)) as monitor:
             account = await trio.to_thread.run_sync(monitor.read_all)
-        finally:
-            monitor.close()
     micro = min(COST_MICRO_MAX, max(account.spent_micro, account.report.cost_micro or 0))
     report = AgentReport(cost_micro=micro)
     return await context.brakes.with_counted(task, report) if context.brakes.with_counted else report

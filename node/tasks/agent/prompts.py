@@ -26,7 +26,7 @@ from node.base.journal.journal import Journal
 from node.base.messages.inbox import ItemAdvice, Picks
 from node.base.messages.tasks import RECORD_BYTES_MAX, AnswerBody, Answered, AnswerRecord, WaitingBody
 from node.base.system.files import opened_inner
-from node.base.system.open_at import open_file, open_inner, read_file
+from node.base.system.open_at import open_file, read_file
 from node.hooks.decisions import record_decision
 from node.hooks.event import parse_report_untrusted
 from node.hooks.protocol import DECIDED
@@ -231,13 +231,8 @@ class AgentPrompts:
         Raises:
             OSError: The directory is missing or was replaced.
         """
-        with self._context.opened(task) as at:
-            with opened_inner(at, "home") as home:
-                inner = open_inner(home, QUESTIONS)
-            try:
-                yield inner
-            finally:
-                os.close(inner)
+        with self._context.opened(task) as at, opened_inner(at, "home") as home, opened_inner(home, QUESTIONS) as inner:
+            yield inner
 
     async def listen(self, task: Task) -> None:
         """Publish the prompts of a running task's agent until cancelled.

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from mesh.base.disk import sync_to_disk
+from node.base.system.disk import Descriptor
 from node.base.system.open_at import open_file
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -100,15 +101,13 @@ class WorkTree:
         """List the files and links below a directory."""
         with self._parent_of(path) as (at, name):
             fd = os.open(name, _FOLDER, dir_fd=at)
-        try:
+        with Descriptor(fd):
             for place, folders, names, at in os.fwalk(".", dir_fd=fd):
                 links = [one for one in folders if stat.S_ISLNK(os.stat(one, dir_fd=at, follow_symlinks=False).st_mode)]
                 yield from (
                     os.path.normpath(os.path.join(path, os.fsencode(place), os.fsencode(one)))
                     for one in [*names, *links]
                 )
-        finally:
-            os.close(fd)
 
     def open(self, path: bytes) -> BinaryIO:
         """Open a regular file for reading.

@@ -21,6 +21,8 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, OurFault
+from node.base.system.disk import Descriptor
+from node.base.system.files import opened_folder
 from node.base.system.open_at import open_fifo, open_file, open_folder, read_file
 from node.base.system.optional_calls import spawn_detached
 from node.tasks.executor.job import JobSpec, packed
@@ -158,16 +160,8 @@ def _reap(pid: int) -> None:
 
 def _send_order(at: int, word: bytes) -> None:
     """Write to ``orders`` if the executor reads it."""
-    try:
-        fd = open_fifo(at, "orders", os.O_WRONLY)
-    except OSError:
-        return
-    try:
+    with suppress(OSError), Descriptor(open_fifo(at, "orders", os.O_WRONLY)) as fd:
         os.write(fd, word)
-    except OSError:
-        return
-    finally:
-        os.close(fd)
 
 
 def prepare_folder(folder: Path) -> None:
@@ -196,14 +190,9 @@ def has_started(folder: Path, inode: int = 0) -> bool:
 
 def _read(folder: Path, inode: int, name: str, bytes_max: int) -> bytes:
     """Read a file in a task's folder; empty if the file or the folder is missing or was replaced."""
-    try:
-        at = open_folder(folder, inode)
-    except OSError:
-        return b""
-    try:
+    with suppress(OSError), opened_folder(folder, inode) as at:
         return read_file(at, name, bytes_max)
-    finally:
-        os.close(at)
+    return b""
 
 
 def _lock(at: int, flags: int) -> int | None:
@@ -224,15 +213,10 @@ def _lock(at: int, flags: int) -> int | None:
 def has_executor(folder: Path, inode: int = 0) -> bool:
     """Check whether an executor runs for this folder; a file that a task put in place of the lock does not count."""
     try:
-        at = open_folder(folder, inode)
+        with opened_folder(folder, inode) as at:
+            fd = _lock(at, 0)
     except OSError:
         return False
-    try:
-        fd = _lock(at, 0)
-    except OSError:
-        return False
-    finally:
-        os.close(at)
     if fd is None:
         return True
     os.close(fd)

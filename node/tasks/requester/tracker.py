@@ -10,11 +10,9 @@ from __future__ import annotations
 import dataclasses
 import errno
 import logging
-import os
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
-from contextlib import ExitStack, asynccontextmanager, suppress
-from pathlib import Path
+from contextlib import asynccontextmanager, suppress
 
 import trio
 
@@ -49,7 +47,7 @@ from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.on_demand import LOOK_S
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.base.supervisor import contained
-from node.base.system.open_at import open_folder
+from node.base.system.files import opened_folder
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.auto_setup import too_old
@@ -290,8 +288,7 @@ class TaskTracker:
         context = self._context
         task = context.store.get(key)
         assert task is not None
-        folder = context.folder_of(key)
-        with await self._open_log(key, folder, task.inode):
+        async with self._open_log(task):
             pause_s = PAUSE_S_MIN
             while (task := context.store.get(key)) is not None and not task.final:
                 self._wake_events[key] = trio.Event()
@@ -308,24 +305,20 @@ class TaskTracker:
                 self._ended(task)
             await self._pack_sender.reattach_tree(task)
 
-    async def _open_log(self, key: Key, folder: Path, inode: int) -> ExitStack:
-        """Open the output log and the result file of a task; wait while the disk is full.
-
-        Returns:
-            Exit stack that closes both.
+    @asynccontextmanager
+    async def _open_log(self, task: Task) -> AsyncIterator[None]:
+        """Open the output log and the result file of a task for a block; wait while the disk is full.
 
         Raises:
             OSError: The directory is not the one that was made for the task, or holds no valid log.
         """
-        with ExitStack() as stack:
-            at = open_folder(folder, inode)
-            stack.callback(os.close, at)
-            log = await self._wait_for_log(lambda: LogWriter(at, self._context.settings.output_bytes_max))
-            self._logs[key] = log
-            stack.callback(self._release, key)
-            self._downloads[key] = ResultDownload(at)
-            return stack.pop_all()
-        raise AssertionError("an exit stack does not suppress exceptions")
+        with opened_folder(self._context.folder_of(task.key), task.inode) as at:
+            self._logs[task.key] = await self._wait_for_log(at)
+            try:
+                self._downloads[task.key] = ResultDownload(at)
+                yield
+            finally:
+                self._release(task.key)
 
     def _release(self, key: Key) -> None:
         self._unsent.discard(key)
@@ -345,10 +338,10 @@ class TaskTracker:
             download.close()
         self._wake_events.pop(key, None)
 
-    async def _wait_for_log(self, open_log: Callable[[], LogWriter]) -> LogWriter:
+    async def _wait_for_log(self, at: int) -> LogWriter:
         while True:
             try:
-                return open_log()
+                return LogWriter(at, self._context.settings.output_bytes_max)
             except OSError as error:
                 if error.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE):
                     raise

@@ -8,7 +8,7 @@ import logging
 import os
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from weakref import WeakValueDictionary
@@ -363,10 +363,8 @@ class TaskContext:
         """Open a task's directory for a block. Yields its descriptor, or -1 if it is missing or was replaced."""
         at = -1
         if task is not None:
-            try:
+            with suppress(OSError):
                 at = open_folder(self.folder_of(task.key), task.inode)
-            except OSError:
-                at = -1
         try:
             yield at
         finally:

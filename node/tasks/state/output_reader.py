@@ -10,6 +10,7 @@ import os
 from contextlib import closing
 from dataclasses import dataclass
 
+from node.base.system.disk import Descriptor
 from node.base.system.open_at import open_file, open_inner
 from node.tasks.executor.output_log import (
     HEAD_BYTES,
@@ -117,7 +118,7 @@ class LogReader:
         folder = _open_log(self._at)
         if folder < 0:
             return False
-        try:
+        with Descriptor(folder):
             starts = segment_starts(folder)
             before = [start for start in starts if start <= self.offset and start > self._start]
             behind = [start for start in starts if start > self.offset]
@@ -128,8 +129,6 @@ class LogReader:
             pieces.append(Gap(self.offset, behind[0]))
             self.offset = behind[0]
             return self._open(folder, behind[0])
-        finally:
-            os.close(folder)
 
     def _open(self, folder: int, start: int) -> bool:
         try:
@@ -196,10 +195,8 @@ def _starts(at: int) -> list[int]:
     folder = _open_log(at)
     if folder < 0:
         return []
-    try:
+    with Descriptor(folder):
         return segment_starts(folder)
-    finally:
-        os.close(folder)
 
 
 def read_tail(at: int, end: int, count_bytes: int) -> bytes:

@@ -6,11 +6,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 
-from node.base.system.files import opened_folder
-from node.base.system.open_at import open_inner, read_file
+from node.base.system.files import opened_folder, opened_inner
+from node.base.system.open_at import read_file
 from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
@@ -24,14 +24,10 @@ def has_files(folder: Path, name: str, inode: int = 0) -> bool:
     """Return whether a directory in a task's directory has something in it; no link is followed."""
     with suppress(OSError), opened_folder(folder, inode) as at:
         try:
-            inner = open_inner(at, name)
+            with opened_inner(at, name) as inner, os.scandir(inner) as entries:
+                return any(entries)
         except PermissionError:
             return True
-        try:
-            with closing(os.scandir(inner)) as entries:
-                return any(entries)
-        finally:
-            os.close(inner)
     return False
 
 

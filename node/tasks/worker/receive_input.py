@@ -17,6 +17,7 @@ from mesh.base.ports import Channel, Incoming
 from node.base.messages.tasks import INPUT_KINDS, KIND_TTY, TASK_MESSAGES, Input, InputChunk, InputTaken, TtyState
 from node.base.peers.channels import receive_message
 from node.base.peers.serving import request_of
+from node.base.system.disk import Descriptor
 from node.base.system.late_keys import BEAT_S, steady_ms
 from node.base.system.open_at import open_fifo
 from node.base.system.tty_frames import split_frames_untrusted
@@ -68,8 +69,7 @@ class InputReceiver:
         with self._context.opened(self._context.store.get(key)) as at:
             offset, over = await self._wait_for_executor(key, at)
             await channel.send(TASK_MESSAGES.encode(InputTaken(offset, over)))
-            fifo = open_fifo(at, "input", os.O_RDWR)
-            try:
+            with Descriptor(open_fifo(at, "input", os.O_RDWR)) as fifo:
                 while not over and (message := await receive_message(channel)) is not None:
                     if not isinstance(message, InputChunk):
                         raise PeerFault("the other machine sent something else than input")
@@ -78,8 +78,6 @@ class InputReceiver:
                     taken = read_taken(at)
                     over = not message.data or (taken is not None and taken[1])
                     await channel.send(TASK_MESSAGES.encode(InputTaken(message.offset + len(message.data), over)))
-            finally:
-                os.close(fifo)
         scope.cancel()
 
     async def _receive_for_cluster(self, channel: Channel, key: Key, scope: trio.CancelScope) -> None:
@@ -112,8 +110,7 @@ class InputReceiver:
         with self._context.opened(self._context.store.get(key)) as at:
             while read_losses(at) is None:
                 await self._context.signals.next(key).wait()
-            fifo = open_fifo(at, "input", os.O_RDWR)
-            try:
+            with Descriptor(open_fifo(at, "input", os.O_RDWR)) as fifo:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_report_losses, channel, at)
                     while (message := await receive_message(channel)) is not None:
@@ -124,8 +121,6 @@ class InputReceiver:
                                 channel.note_typing()
                             await _write(fifo, frame.encode())
                     scope.cancel()
-            finally:
-                os.close(fifo)
 
     async def _wait_for_executor(self, key: Key, at: int) -> tuple[int, bool]:
         """Wait until the task's executor takes input; returns how much it has, and whether that is all."""

@@ -13,6 +13,7 @@ from mesh.base.ports import Channel
 from node.base.messages.tasks import TASK_MESSAGES, TaskReport
 from node.base.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
 from node.base.peers.channels import receive_message
+from node.base.system.disk import Descriptor
 from node.base.system.open_at import open_file
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
@@ -21,15 +22,9 @@ from node.tasks.worker.left_work import FETCHED
 
 def result_bytes(context: TaskContext, task: Task) -> int:
     """Return the size of the result that an executor collected; 0 if there is none."""
-    with context.opened(task) as at:
-        try:
-            result = open_file(at, "result")
-        except OSError:
-            return 0
-    try:
+    with suppress(OSError), context.opened(task) as at, Descriptor(open_file(at, "result")) as result:
         return os.fstat(result).st_size
-    finally:
-        os.close(result)
+    return 0
 
 
 async def send_result(context: TaskContext, channel: Channel, at: int, offset: int, report: TaskReport) -> None:
@@ -68,7 +63,7 @@ async def _send_file(channel: Channel, at: int, offset: int, size: int) -> bool:
         result = open_file(at, "result")
     except OSError:
         return False
-    try:
+    with Descriptor(result):
         while offset < size:
             chunk = await trio.to_thread.run_sync(os.pread, result, min(RESULT_CHUNK_BYTES_MAX, size - offset), offset)
             if not chunk:
@@ -76,6 +71,4 @@ async def _send_file(channel: Channel, at: int, offset: int, size: int) -> bool:
             await channel.send(TASK_MESSAGES.encode(ResultChunk(offset, chunk)))
             offset += len(chunk)
 
-    finally:
-        os.close(result)
     return True

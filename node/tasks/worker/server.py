@@ -7,7 +7,7 @@ before it is checked out. The policy in this machine's own settings decides whic
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 import trio
@@ -443,43 +443,40 @@ class TaskServer:
             from node.tasks.cluster.follower import wait_for_folder
 
             await wait_for_folder(context, task, cluster, lambda why: None)
-        with context.opened(context.store.get(key)) as at:
-            await self._send_pieces(channel, follow, key, LogReader(at, follow.offset), at)
+        with context.opened(context.store.get(key)) as at, closing(LogReader(at, follow.offset)) as reader:
+            await self._send_pieces(channel, follow, key, reader, at)
 
     async def _send_pieces(self, channel: Channel, follow: Follow, key: Key, reader: LogReader, at: int) -> None:
         context = self._context
         last_report: TaskReport | None = None
         install_end = OFFSET_MAX
-        try:
-            while True:
-                changed, state_changed = context.signals.next_output(key), context.signals.next(key)
-                task = context.store.get(key)
-                if task is None:
-                    await channel.send(TASK_MESSAGES.encode(TaskUnknown(follow.task, follow.attempt)))
-                    return
-                pieces = reader.read_to(task.output_bytes) if task.final else reader.read()
-                if pieces and install_end == OFFSET_MAX:
-                    install_end = find_install_end(at, task.spec)
-                for piece in pieces:
-                    await channel.send(TASK_MESSAGES.encode(_as_message(piece, install_end, context.folder_of(key))))
-                if not task.final and any(isinstance(piece, Gap) for piece in pieces):
-                    with trio.move_on_after(GAP_PAUSE_S):
-                        await state_changed.wait()
-                report = self._queue.report(task)
-                if task.final and not pieces:
-                    if task.spec.step is not None:
-                        await step_files.send(channel, step_files.load(context, task, step_files.REPORT))
-                    await send_result(context, channel, at, follow.result_offset, report)
-                    return
-                if report != last_report and not task.final:
-                    await channel.send(TASK_MESSAGES.encode(report))
-                    last_report = report
-                if task.terminal is not None and task.state == "running":
-                    return
-                if not pieces:
-                    await changed.wait()
-        finally:
-            reader.close()
+        while True:
+            changed, state_changed = context.signals.next_output(key), context.signals.next(key)
+            task = context.store.get(key)
+            if task is None:
+                await channel.send(TASK_MESSAGES.encode(TaskUnknown(follow.task, follow.attempt)))
+                return
+            pieces = reader.read_to(task.output_bytes) if task.final else reader.read()
+            if pieces and install_end == OFFSET_MAX:
+                install_end = find_install_end(at, task.spec)
+            for piece in pieces:
+                await channel.send(TASK_MESSAGES.encode(_as_message(piece, install_end, context.folder_of(key))))
+            if not task.final and any(isinstance(piece, Gap) for piece in pieces):
+                with trio.move_on_after(GAP_PAUSE_S):
+                    await state_changed.wait()
+            report = self._queue.report(task)
+            if task.final and not pieces:
+                if task.spec.step is not None:
+                    await step_files.send(channel, step_files.load(context, task, step_files.REPORT))
+                await send_result(context, channel, at, follow.result_offset, report)
+                return
+            if report != last_report and not task.final:
+                await channel.send(TASK_MESSAGES.encode(report))
+                last_report = report
+            if task.terminal is not None and task.state == "running":
+                return
+            if not pieces:
+                await changed.wait()
 
 
 def _as_message(piece: Piece, install_end: int, folder: Path) -> Output | OutputGap:
