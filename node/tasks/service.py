@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import sys
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import replace
 from functools import partial, reduce
@@ -28,9 +28,8 @@ from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirrors
 from node.base.journal.journal import Journal
-from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.inbox import PERMISSION, QUESTION
-from node.base.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, AnswerRecord, TaskSpec
+from node.base.messages.tasks import AnswerRecord, TaskSpec
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent
 from node.base.operations.checks import Check
@@ -63,13 +62,12 @@ from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.import_result import list_files
-from node.tasks.requester.placement import Choice, Placement, Requirement, read_requirements
+from node.tasks.requester.placement import Placement
 from node.tasks.requester.resume import FollowUp, continue_conversation, newest_task
 from node.tasks.requester.retry import retry_task
 from node.tasks.requester.send_input import InputSender
-from node.tasks.requester.submit import RunRequest, SubmittedTask, TaskSubmitter, make_folder
+from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
-from node.tasks.requester.validate import checked_seconds
 from node.tasks.space.keeper import SpaceKeeper
 from node.tasks.space.notices import why_task_is_gone
 from node.tasks.state.clusters import ClusterTable
@@ -130,93 +128,31 @@ class Tasks:
     ) -> None:
         self.space = space
         self.capacity = capacity
+        self.start = submitter.start
+        self.pick = Placement(context).pick
         self.send_input = input_sender.send
-        self._context = context
-        self._placement = Placement(context)
-        self._submitter = submitter
-        self._tracker = tracker
-        self._queue = queue
+        self.context = context
+        self.submitter = submitter
+        self.tracker = tracker
+        self.queue = queue
         self.inbox = inbox
         self._prompts = prompts
         self.results = Results(context)
         self.session_extensions: list[Callable[[SessionState], SessionState]] = []
         inbox.may_read_task = self._may_read
 
-    @property
-    def context(self) -> TaskContext:
-        """Shared dependencies of the task code, for terminals, which are tasks too."""
-        return self._context
-
-    @property
-    def queue(self) -> TaskQueue:
-        """Queue of the tasks that this machine runs."""
-        return self._queue
-
-    @property
-    def tracker(self) -> TaskTracker:
-        """Tracker of the tasks that this machine requested, for jobs, which record their tasks themselves."""
-        return self._tracker
-
-    @property
-    def submitter(self) -> TaskSubmitter:
-        """Creates tasks from users' requests."""
-        return self._submitter
-
-    async def pick(
-        self,
-        cwd: Path | None,
-        timeout_s: int | None,
-        where: Sequence[str],
-        agent: str = "",
-        *,
-        takes_input: bool = False,
-        by_agent: bool = False,
-        login: str = "",
-        access: Access = DEFAULT_ACCESS,
-        new_option: str = "",
-        asks_all: bool = False,
-    ) -> Choice:
-        """Choose one of the user's machines for a command or an agent; see
-        :meth:`node.tasks.requester.placement.Placement.pick`.
-
-        Raises:
-            Usage: ``where`` is invalid.
-            Refused: No machine fits.
-        """
-        seconds = checked_seconds(timeout_s, self._context.settings.timeout_s)
-        requirements = read_requirements([*where, f"agent={agent}"] if agent else where)
-        if access.gpu and Requirement("gpu") not in requirements:
-            requirements += (Requirement("gpu"),)
-        kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
-        return await self._placement.pick(
-            kind,
-            agent,
-            cwd,
-            seconds,
-            requirements,
-            by_agent=by_agent,
-            login=login,
-            access=access,
-            new_option=new_option,
-            asks_all=asks_all,
-        )
-
     async def retry(
         self, key: Key, env: Mapping[str, bytes] | None = None, calling_agent: CallingAgent | None = None
     ) -> Task:
         """Start another attempt at a task; see :func:`node.tasks.requester.retry.retry_task`."""
-        return await retry_task(self._context, self._submitter, self._tracker, key, env or {}, calling_agent)
+        return await retry_task(self.context, self.submitter, self.tracker, key, env or {}, calling_agent)
 
     async def say(self, before: Task, follow_up: FollowUp) -> Task:
         """Continue an agent's conversation; see :func:`node.tasks.requester.resume.continue_conversation`."""
-        changed = self.results.last_change(newest_task(self._context, before))
+        changed = self.results.last_change(newest_task(self.context, before))
         if changed is not None and (top := self.results.applied_in(changed)):
             follow_up = replace(follow_up, applied_in=Path(top))
-        return await continue_conversation(self._context, self._submitter, self._tracker, before, follow_up)
-
-    async def start(self, run_request: RunRequest) -> SubmittedTask:
-        """Submit a task to another machine; see :meth:`node.tasks.requester.submit.TaskSubmitter.start`."""
-        return await self._submitter.start(run_request)
+        return await continue_conversation(self.context, self.submitter, self.tracker, before, follow_up)
 
     def task(self, text: str, *, with_expired: bool = False) -> Task:
         """Find a task by the start of its id.
@@ -232,10 +168,10 @@ class Tasks:
             Usage: No task or several tasks match.
         """
         start = text.lower().replace("-", "").replace(" ", "")
-        found = find_by_id("tasks", start, self._context.store.find(start), lambda task: task.text_id)
+        found = find_by_id("tasks", start, self.context.store.find(start), lambda task: task.text_id)
         if not found:
             raise Usage(
-                f"no task {text[:40]!r} on this machine{why_task_is_gone(self._context, start)}",
+                f"no task {text[:40]!r} on this machine{why_task_is_gone(self.context, start)}",
                 reason=NOT_FOUND,
                 hint=(
                     "see hivemesh task list --all; only the submitter machine and the worker know a task. "
@@ -255,30 +191,30 @@ class Tasks:
         day, or all. With ``with_kept``, older ones follow whose kept result waits. ``with_left`` adds the expired ones
         that have named output.
         """
-        since_ms = self._context.now_ms() - (ALL_MS if all_ else LISTED_MS)
+        since_ms = self.context.now_ms() - (ALL_MS if all_ else LISTED_MS)
         tasks = [
             self._counted(task)
-            for task in self._context.store.recent(since_ms)
+            for task in self.context.store.recent(since_ms)
             if task.spec.terminal is None
             and not task.is_echo
             and (task.reason != OUTPUT_ONLY or (with_left and task.left))
         ]
         if with_kept:
             keys = {task.key for task in tasks}
-            kept = reversed(self._context.store.with_kept_result())
+            kept = reversed(self.context.store.with_kept_result())
             tasks += [task for task in kept if task.key not in keys and self.results.must_stay(task)]
         return tasks
 
     def _counted(self, task: Task) -> Task:
         if task.final:
             return task
-        with self._context.opened(task) as at:
+        with self.context.opened(task) as at:
             stored = log_end(at)
         return dataclasses.replace(task, output_bytes=max(task.output_bytes, stored))
 
     def with_wait(self, task: Task) -> Task:
         """Return a task with the reason and detail for which a brake of this machine keeps it waiting."""
-        return (self._tracker if task.key.side == REQUESTED else self._queue).with_wait(task)
+        return (self.tracker if task.key.side == REQUESTED else self.queue).with_wait(task)
 
     def json(self, task: Task) -> replies.Task:
         """Convert a task to the JSON object that scripts rely on, including values that are not stored, such as its
@@ -286,22 +222,22 @@ class Tasks:
         """
         ours = task.key.side == REQUESTED
         waits = task.state == "accepted"
-        artifacts = self._context.folder_of(task.key) / "artifacts"
+        artifacts = self.context.folder_of(task.key) / "artifacts"
         found = list_files(artifacts) if task.result and task.result.artifacts else []
-        expires_ms = (task.ended_ms or 0) + self._context.settings.keep_d * DAY_MS
+        expires_ms = (task.ended_ms or 0) + self.context.settings.keep_d * DAY_MS
         if task.left:
-            copies = tuple(with_live_task(self._context, copy) for copy in task.left.set_aside)
+            copies = tuple(with_live_task(self.context, copy) for copy in task.left.set_aside)
             task = dataclasses.replace(task, left=dataclasses.replace(task.left, set_aside=copies))
         return task_json(self.with_wait(task), self.machine_name) | {
             "result": result_json(task.result, found),
-            "ahead": (self._tracker if ours else self._queue).ahead(task.key) if waits else None,
+            "ahead": (self.tracker if ours else self.queue).ahead(task.key) if waits else None,
             "artifacts_in": str(artifacts) if found else None,
             "artifacts_until": rfc3339(expires_ms) if found else None,
             "hint": None,
             **self._cancelled_there(task),
             "applied_in": self.results.applied_in(task),
             "asks": next((item["id"] for item in self.questions(task.key)), None) if task.state == "running" else None,
-            "unheard_s": int(self._tracker.unreachable_s(task.key))
+            "unheard_s": int(self.tracker.unreachable_s(task.key))
             if ours and not task.final and task.state != "queued"
             else None,
         }
@@ -310,7 +246,7 @@ class Tasks:
         """Return the ``detail`` that tells a requester whose machine has cancelled its task; else nothing."""
         if task.key.side != REQUESTED or task.reason != "cancelled" or task.cancel_asked or task.started_ms is None:
             return {}
-        worker = self._context.directory.member(task.worker)
+        worker = self.context.directory.member(task.worker)
         if worker is None or worker.mine:
             return {}
         return {"detail": f"it was stopped on {worker.label}, a machine of {worker.owner_name}; {task.detail}"}
@@ -320,31 +256,31 @@ class Tasks:
         """Track an agent's work during a block. Yields a function that returns its steps and cost so far as JSON
         values; nothing for a command.
         """
-        task = self._context.store.get(key)
+        task = self.context.store.get(key)
         if task is None or task.spec.agent is None:
             yield dict
             return
-        with self._context.opened(task) as at, closing(AgentMonitor(at, task.spec.agent.agent)) as monitor:
+        with self.context.opened(task) as at, closing(AgentMonitor(at, task.spec.agent.agent)) as monitor:
             yield monitor.progress_json
 
     def progress(self, key: Key) -> dict[str, object]:
         """Return the progress of a task as JSON values; unknown ones are None."""
-        task = self._context.store.get(key)
+        task = self.context.store.get(key)
         assert task is not None, "only recorded tasks are followed"
         shown, ours = self.json(task), key.side == REQUESTED
         since_ms = task.started_ms or task.created_ms
-        sent_bytes, pack_bytes = self._tracker.sent_bytes(key)
+        sent_bytes, pack_bytes = self.tracker.sent_bytes(key)
         return {
             **{name: shown[name] for name in ("state", "reason", "cost_usd", "ahead", "unheard_s", "asks")},
-            "elapsed_s": max(0, (task.ended_ms or self._context.now_ms()) - since_ms) // 1000,
+            "elapsed_s": max(0, (task.ended_ms or self.context.now_ms()) - since_ms) // 1000,
             "sent_bytes": sent_bytes,
             "pack_bytes": pack_bytes,
-            "output_bytes": max(task.output_bytes, self._tracker.stored_bytes(key)) if ours else task.output_bytes,
+            "output_bytes": max(task.output_bytes, self.tracker.stored_bytes(key)) if ours else task.output_bytes,
         }
 
     def machine_name(self, node: NodeId) -> str:
         """Return the name of a machine, or the start of its id if it is unknown."""
-        member = self._context.directory.me if node == self._context.me else self._context.directory.member(node)
+        member = self.context.directory.me if node == self.context.me else self.context.directory.member(node)
         return member.name if member else base32(node)[:8]
 
     async def follow(self, key: Key, offset: int = 0, *, wait: bool = True) -> AsyncIterator[Piece]:
@@ -359,14 +295,14 @@ class Tasks:
             Frames of output, and gaps where output is missing.
         """
         with (
-            self._context.opened(self._context.store.get(key)) as at,
+            self.context.opened(self.context.store.get(key)) as at,
             closing(LogReader(at, offset, piece_bytes_max=READ_BYTES)) as reader,
         ):
             while True:
-                news = self._context.signals.next_output(key)
+                news = self.context.signals.next_output(key)
                 pieces = reader.read()
                 if not pieces:
-                    task = self._context.store.get(key)
+                    task = self.context.store.get(key)
                     over = task is None or task.final
                     if task is not None and over:
                         pieces = reader.read_to(task.output_bytes)
@@ -386,11 +322,11 @@ class Tasks:
         """
         last: tuple[str, int, str] = ("", 0, "")
         while last[0] not in FINAL:
-            news = self._context.signals.next(key)
-            task = self._context.store.get(key)
+            news = self.context.signals.next(key)
+            task = self.context.store.get(key)
             assert task is not None, "only recorded tasks are followed"
             task = self.with_wait(task)
-            now = (task.state, self._tracker.ahead(key) if task.state == "accepted" else 0, task.detail)
+            now = (task.state, self.tracker.ahead(key) if task.state == "accepted" else 0, task.detail)
             if now != last:
                 last = now
                 yield task
@@ -400,13 +336,13 @@ class Tasks:
     async def changes(self, key: Key) -> AsyncGenerator[None, None]:
         """Yield now and after each change of a task; for a task that does not end, until cancelled."""
         while True:
-            news = self._context.signals.next(key)
+            news = self.context.signals.next(key)
             yield
             await news.wait()
 
     def answers(self, key: Key) -> tuple[AnswerRecord, ...]:
         """Return the latest answers to requests of a task, oldest first."""
-        task = self._context.store.get(key)
+        task = self.context.store.get(key)
         return task.answers if task else ()
 
     def waiting_on(self, worker: NodeId) -> int:
@@ -426,8 +362,8 @@ class Tasks:
             The task.
         """
         while True:
-            news = self._context.signals.next(key)
-            task = self._context.store.get(key)
+            news = self.context.signals.next(key)
+            task = self.context.store.get(key)
             assert task is not None, "only recorded tasks are waited for"
             if task.final:
                 return task
@@ -440,10 +376,10 @@ class Tasks:
             The task as it is now; it is still running until its worker reports the end.
         """
         if key.side == REQUESTED:
-            await self._tracker.cancel(key)
+            await self.tracker.cancel(key)
         else:
-            await self._queue.advance(key, CancelAsked())
-        task = self._context.store.get(key)
+            await self.queue.advance(key, CancelAsked())
+        task = self.context.store.get(key)
         assert task is not None
         return task
 
@@ -451,7 +387,7 @@ class Tasks:
         """Return how tasks run on this machine, for ``status``: sandbox, reasons for its absence or for a sleeping
         machine, and installed agents.
         """
-        context = self._context
+        context = self.context
         word, found = context.sandbox, context.probe.found
         off = "the setting tasks.sandbox is off" if found.works and context.settings.sandbox == "off" else ""
         return {
@@ -463,15 +399,15 @@ class Tasks:
 
     async def refresh_sandbox(self) -> Sandbox:
         """Detect again which sandbox this machine supports; later tasks use the new answer."""
-        return await self._context.probe.look()
+        return await self.context.probe.look()
 
     def agent_sessions(self) -> list[SessionState]:
         """List the agents that run tasks here as sessions."""
-        if self._queue.is_idle:
+        if self.queue.runner.is_idle:  # This saves a query of the database.
             return []
         asked = {body.task: body for body in reversed(self._prompts.waiting(full=False))}
         running = [
-            task for task in self._context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None
+            task for task in self.context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None
         ]
         return [
             reduce(
@@ -488,17 +424,17 @@ class Tasks:
         """Give lessons to the delegated agents that start here, and to those that start on a worker which
         reads none.
         """
-        self._queue.runner.lessons, self._submitter.lessons = lessons, to_send
+        self.queue.runner.lessons, self.submitter.lessons = lessons, to_send
 
     def submitted_by(self, task: Task, agent: CallingAgent) -> bool:
         """Return whether an agent submitted a task itself."""
-        return task.agent_caller == caller_id(self._context, agent)
+        return task.agent_caller == caller_id(self.context, agent)
 
     def questions(self, key: Key) -> list[replies.InboxItem]:
         """List the open requests of a task's agent, as the inbox shows them but without advice, since an agent may
         follow the task.
         """
-        task = self._context.store.get(key)
+        task = self.context.store.get(key)
         if task is None or task.spec.agent is None:
             return []
         items = (
@@ -516,7 +452,7 @@ class Tasks:
             task = self.task(text)
         except Usage:
             return None
-        if task.final or task.worker != self._context.me or not self._context.is_mine(task.key.requester):
+        if task.final or task.worker != self.context.me or not self.context.is_mine(task.key.requester):
             return None
         return task.spec.project or None
 

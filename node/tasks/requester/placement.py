@@ -18,11 +18,12 @@ from node.base.agents.catalog import TASK_AGENTS
 from node.base.git.repository import find_repository
 from node.base.messages.access import ACCESS_REVISION, DEFAULT_ACCESS, Access
 from node.base.messages.agents import LOGIN_REVISION, AgentSpec
-from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
+from node.base.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S
 from node.base.peers.purposes import PURPOSE_CAPACITY
+from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -259,12 +260,12 @@ class Placement:
 
     async def pick(
         self,
-        kind: int,
-        agent: str,
         cwd: Path | None,
-        timeout_s: int,
-        requirements: Sequence[Requirement],
+        timeout_s: int | None,
+        where: Sequence[str],
+        agent: str = "",
         *,
+        takes_input: bool = False,
         by_agent: bool = False,
         login: str = "",
         access: Access = DEFAULT_ACCESS,
@@ -275,12 +276,12 @@ class Placement:
         one.
 
         Args:
-            kind: Kind of the task.
-            agent: Name of the agent; empty for a command.
             cwd: User's current directory. Its repository is sent along, since a policy may name it; None sends
                 none.
-            timeout_s: Time limit of the task.
-            requirements: Properties that the machine must have.
+            timeout_s: Time limit of the task, or None for this machine's default.
+            where: Properties that the machine must have, as `--where` takes them.
+            agent: Name of the agent; empty for a command.
+            takes_input: The command's standard input is sent while it runs.
             by_agent: An agent submits the task.
             login: Name of a login that the machine must have, or empty.
             access: The access that it must give.
@@ -291,9 +292,15 @@ class Placement:
             The choice.
 
         Raises:
+            Usage: ``where`` or the time limit is invalid.
             Refused: No machine fits; the message gives the reason for each.
         """
         context = self._context
+        timeout_s = checked_seconds(timeout_s, context.settings.timeout_s)
+        requirements = read_requirements([*where, f"agent={agent}"] if agent else where)
+        if access.gpu and Requirement("gpu") not in requirements:
+            requirements += (Requirement("gpu"),)
+        kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
         repository = await find_repository(context.own_git, cwd) if cwd is not None else None
         known = (repository.repository_id, repository.project) if repository else (None, "")
         request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent, login=login, access=access)

@@ -17,7 +17,7 @@ from node.tasks.state.approval_request import ask_digest, check_answer, journal_
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task
 from node.tasks.state.who_may_approve import task_refusal
-from node.tasks.worker.carry_out_answer import Advance, TaskAnswer, carry_out
+from node.tasks.worker.carry_out_answer import Advance, carry_out
 
 
 class Approvals:
@@ -99,9 +99,8 @@ class Approvals:
             if refusal := (answerer.mine and self._answered_before(answer.request)) or refusal:
                 raise refusal
             return None
-        checked = TaskAnswer(task.key, answer.decision == ALLOW, answer.always, answer.reason, answerer.name)
         async with self._publisher.answering(answer, answerer, task.key.task):
-            return Answered(True, "", await carry_out(self._context, self._advance, checked))
+            return Answered(True, "", await carry_out(self._context, self._advance, task.key, answer, answerer.name))
 
     def _refusal(self, task: Task, answer: AnswerBody, answerer: Member) -> Refused | None:
         context, me = self._context, self._context.directory.me

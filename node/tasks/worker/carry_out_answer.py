@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 
+from node.base.messages.tasks import AnswerBody
+from node.inbox.check_answer import ALLOW
 from node.tasks.policy import deciding_line
 from node.tasks.state.approval_request import policy_line
 from node.tasks.state.context import TaskContext
@@ -15,22 +16,7 @@ Advance = Callable[[Key, WorkerEvent], Awaitable[object]]
 """Records an event of a task, and carries out the actions that follow."""
 
 
-@dataclass(frozen=True, slots=True)
-class TaskAnswer:
-    """A valid answer to the approval request of a task on this machine.
-
-    Attributes:
-        machine: Name of the machine on which the person answered.
-    """
-
-    key: Key
-    allowed: bool
-    always: bool
-    reason: str
-    machine: str
-
-
-async def carry_out(context: TaskContext, advance: Advance, answer: TaskAnswer) -> str:
+async def carry_out(context: TaskContext, advance: Advance, key: Key, answer: AnswerBody, machine: str) -> str:
     """Apply a person's answer.
 
     An answer for the future too is first written as a line of this machine's policy, before the line that caused the
@@ -39,7 +25,9 @@ async def carry_out(context: TaskContext, advance: Advance, answer: TaskAnswer) 
     Args:
         context: Shared dependencies of the task code.
         advance: Advances the task.
+        key: The task, which waits for approval on this machine.
         answer: The checked answer.
+        machine: Name of the machine on which the person answered.
 
     Returns:
         The policy line that was written, or an empty string.
@@ -48,8 +36,9 @@ async def carry_out(context: TaskContext, advance: Advance, answer: TaskAnswer) 
         Usage, OurFault: The line could not be written; then the answer is not applied.
     """
     line = ""
-    task = context.store.get(answer.key)
-    requester = context.directory.member(answer.key.requester)
+    allowed = answer.decision == ALLOW
+    task = context.store.get(key)
+    requester = context.directory.member(key.requester)
     if answer.always and task is not None and requester is not None:
         policy = context.settings.policy
         deciding = deciding_line(context.settings, requester, task.spec)
@@ -59,10 +48,10 @@ async def carry_out(context: TaskContext, advance: Advance, answer: TaskAnswer) 
             line = policy_line(
                 task,
                 requester,
-                answer.allowed,
+                allowed,
                 sandboxed=context.in_cluster(task.spec.cluster).sandbox_of(task.caps) != "none",
                 network=network,
             )
             await context.add_line(line, place)
-    await advance(answer.key, PersonDecided(answer.allowed, answer.reason, answer.machine))
+    await advance(key, PersonDecided(allowed, answer.reason, machine))
     return line

@@ -162,11 +162,6 @@ class TaskQueue:
             if not older.cancel_asked and any(has_older(task.key, [older]) for task in live):
                 await self.advance(older.key, CancelAsked())
 
-    @property
-    def is_idle(self) -> bool:
-        """True if no task's command runs here; known without a query of the database."""
-        return self.runner.is_idle
-
     def ahead(self, key: Key) -> int:
         """Return how many other tasks run or wait before a waiting task."""
         return self._ahead.get(key, 0)

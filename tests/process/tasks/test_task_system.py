@@ -553,7 +553,7 @@ async def test_a_repeated_offer_changes_nothing_and_another_command_is_refused(t
         from mesh.base.codec import decode_untrusted
         from node.base.messages.tasks import TASK_MESSAGES, Offer, TaskReport
 
-        stored = two.asks._context.store.get(task.key)
+        stored = two.asks.context.store.get(task.key)
         assert stored is not None
         offer = decode_untrusted(Offer, stored.offer, bytes_max=60_000)
         channels = two.fleet.network.ends[two.laptop.node]

@@ -31,7 +31,7 @@ def task(number: int, state: str, ended_ms: int | None) -> Task:
 async def test_old_tasks_are_deleted_and_young_and_unfinished_ones_kept(tmp_path: Path):
     mini = Fleet(tmp_path).machine("mini", settings=RunSettings(runs="mine", keep_d=7))
     async with mini.up() as works:
-        context = works._context
+        context = works.context
         now_ms = context.now_ms()
         old, young, live = (
             task(1, "done", now_ms - 8 * DAY_MS),
@@ -49,7 +49,7 @@ async def test_old_tasks_are_deleted_and_young_and_unfinished_ones_kept(tmp_path
 async def test_the_oldest_tasks_are_deleted_early_if_the_output_of_all_is_too_large(tmp_path: Path):
     mini = Fleet(tmp_path).machine("mini", settings=RunSettings(runs="mine", keep_d=365, output_bytes_max=2 << 20))
     async with mini.up() as works:
-        context = works._context
+        context = works.context
         now_ms, me = context.now_ms(), context.me
 
         def large(number: int, side: str = WORKED, requester: NodeId = me, **changes: object) -> Task:
@@ -96,7 +96,7 @@ async def test_a_directory_with_a_running_executor_is_never_deleted(tmp_path: Pa
     """The lock of the task's executor decides, not its age and not the database."""
     mini = Fleet(tmp_path).machine("mini", settings=RunSettings(runs="mine", keep_d=1))
     async with mini.up() as works:
-        context = works._context
+        context = works.context
         known, unknown = task(1, "done", 1), task(2, "done", 1)
         await context.store.put(known)
         executors = []
@@ -129,7 +129,7 @@ async def test_orphaned_directories_are_deleted_at_the_start(tmp_path: Path):
     mini = Fleet(tmp_path).machine("mini")
     over, live = task(1, "done", 1 << 45), task(2, "asking", None)
     async with mini.up() as works:
-        await works._context.store.put(over, dataclasses.replace(live, until_ms=1 << 46, request=b"r" * 16))
+        await works.context.store.put(over, dataclasses.replace(live, until_ms=1 << 46, request=b"r" * 16))
     folder = mini.folder / "tasks"
     for name in (folder_name(over.key), folder_name(live.key), "n" * 16, "of-the-user"):
         for part in ("tree", "repo", "home", "log"):
@@ -137,7 +137,7 @@ async def test_orphaned_directories_are_deleted_at_the_start(tmp_path: Path):
     (folder / "a-file").touch()
     async with mini.up() as works:
         with trio.fail_after(60):
-            while works._context.orphans:  # noqa: ASYNC110
+            while works.context.orphans:  # noqa: ASYNC110
                 await trio.sleep(0.01)
         assert len(list(folder.iterdir())) == 4
         assert {path.name for path in (folder / folder_name(over.key)).iterdir()} == {"log"}
@@ -154,7 +154,7 @@ async def test_caches_stay_within_their_limit_and_used_ones_are_kept(tmp_path: P
     monkeypatch.setattr("node.tasks.service.SpaceKeeper.run", lambda _: trio.sleep_forever())  # noqa: ASYNC105
     mini = Fleet(tmp_path).machine("mini", settings=RunSettings(runs="mine", kept_bytes_max=250_000))
     async with mini.up() as works:
-        context, now_s = works._context, time.time()
+        context, now_s = works.context, time.time()
         live = dataclasses.replace(task(1, "asking", None), spec=TaskSpec(1, (b"true",), "live", None, "ab" * 20, 60))
         live = dataclasses.replace(live, key=dataclasses.replace(live.key, requester=mini.node))
         await context.store.put(live)

@@ -25,7 +25,7 @@ async def continued(p: Pair, before: Task | None, script: str) -> Task:
         over.spec, agent=AgentSpec("claude", "go on", continues=before.key.task if before else None)
     )
     turn = dataclasses.replace(over, spec=spec)
-    store = p.asks._context.store
+    store = p.asks.context.store
     await store.forget([turn.key])
     await store.put(turn)
     return turn
@@ -92,7 +92,7 @@ async def test_a_conflict_comes_with_the_command_that_resolves_it(tmp_path: Path
 async def test_the_reason_for_a_missing_result_is_given_once(tmp_path: Path):
     async with pair(tmp_path) as p:
         over = await p.run("echo theirs > a.txt")
-        context = p.asks._context
+        context = p.asks.context
         await context.store.put(dataclasses.replace(over, result=None, detail="it ran"))
         (context.folder_of(over.key) / "result").unlink(missing_ok=True)
         for _ in range(3):

@@ -35,7 +35,7 @@ async def asking(machine: Machine, works: Tasks, requester: Machine, number: int
     from node.tasks.state.state_machine import apply_worker_event
 
     task = apply_worker_event(task, PolicyDecided(Ask(), bytes([number]) * 16, 1 << 46), 7 + number).task
-    await works._context.store.put(task)
+    await works.context.store.put(task)
     await works.queue.approvals.ask(task)
     return task
 
@@ -102,7 +102,7 @@ async def test_invalid_answers_are_rejected(tmp_path: Path, fault: str, decision
     async with mini.up() as works:
         task = await asking(mini, works, laptop)
         (item,) = works.inbox.items()
-        body = AnswerBody(mini.node, task.request, item.body.digest, 1, works._context.now_ms() + 60_000)
+        body = AnswerBody(mini.node, task.request, item.body.digest, 1, works.context.now_ms() + 60_000)
 
         async def send(
             change: dict[str, object], *, context: Context = Context.ANSWER, mesh: bytes = MESH, break_: bool = False
@@ -147,7 +147,7 @@ async def test_stale_requests_are_withdrawn_at_the_start(tmp_path: Path):
         async with mini.up() as works:
             kept = await asking(mini, works, laptop)
             gone = await asking(mini, works, laptop, 2)
-            works._context.store._database.write_now(
+            works.context.store._database.write_now(
                 lambda c: c.execute("UPDATE task SET state = 'refused', final = 1 WHERE task = ?", (gone.key.task,))
             )
         assert len(seen.inbox.items()) == 2

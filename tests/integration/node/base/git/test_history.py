@@ -94,7 +94,7 @@ async def test_too_much_is_refused_before_a_pack_is_written(tmp_path: Path):
         add_and_delete_large_file(p.shop)
         task, _ = await run(p, "all")
         assert (task.state, task.reason, "--history none" in task.detail) == ("refused", "limit", True)
-        sent = p.asks._context.folder_of(task.key) / "sent"
+        sent = p.asks.context.folder_of(task.key) / "sent"
         with (tmp_path / "pack").open("wb") as pack:
             with pytest.raises(Refused, match="the limit is"):
                 await write_pack(GIT, sent, task.spec.tree, pack.fileno())
@@ -127,7 +127,7 @@ async def test_each_depth_arrives_exactly_whatever_the_worker_had_before(
         write(p.shop, {"a.txt": "edited\n"})
         task, _ = await run(p, 2, "warm")
         assert seen(p, task) == {"merge", "side", "three"}
-        assert not p.works._context.mirror_of(task).damaged
+        assert not p.works.context.mirror_of(task).damaged
         monkeypatch.setattr(history, "BOUNDARY_MAX", 1)
         with pytest.raises(Refused, match="cuts through 2 merged branches"):
             await run(p, 2)
@@ -137,8 +137,8 @@ async def test_each_depth_arrives_exactly_whatever_the_worker_had_before(
 async def test_what_was_left_out_stays_out_of_retries_later_turns_and_results(tmp_path: Path, wanted: History):
     async with pair(tmp_path) as p:
         add_and_delete_large_file(p.shop)
-        context, (task, _) = p.asks._context, await run(p, wanted)
-        p.works._context.mirror_of(task).mark_damaged()
+        context, (task, _) = p.asks.context, await run(p, wanted)
+        p.works.context.mirror_of(task).mark_damaged()
         assert seen(p, await p.asks.wait_final((await p.asks.retry(task.key)).key)) == seen(p, task)
 
         tip = await _prepare_tree(context, task, tmp_path / "next")

@@ -55,9 +55,9 @@ async def test_the_next_turn_of_a_conversation_has_them_too(tmp_path: Path):
         git(p.shop, "tag", "v1")
         git(p.shop, "config", "user.name", "Ana")
         first = await p.run("true")
-        await _prepare_tree(p.asks._context, first, tmp_path / "next")
+        await _prepare_tree(p.asks.context, first, tmp_path / "next")
         sent = stored_tree_refs(tmp_path / "next" / "sent")
-        assert sent == stored_tree_refs(p.asks._context.folder_of(first.key) / "sent")
+        assert sent == stored_tree_refs(p.asks.context.folder_of(first.key) / "sent")
         assert [ref.name for ref in sent.refs] == ["refs/tags/v1"]
 
 

@@ -156,7 +156,7 @@ async def test_the_ref_of_an_applied_result_is_deleted_with_its_task(tmp_path: P
     async with pair(tmp_path) as p:
         applied, other = [await p.run(f"echo {name} > {name}") for name in ("applied", "other")]
         await apply(p, applied)
-        context = p.asks._context
+        context = p.asks.context
         for over in (applied, other):
             await context.store.put(dataclasses.replace(over, ended_ms=1))
         await sweep_old(context)
@@ -171,7 +171,7 @@ async def test_an_applied_task_is_deleted_although_its_repository_cannot_be_ente
         await apply(p, applied)
         p.shop.rename(tmp_path / "moved")
         p.shop.touch()
-        context = p.asks._context
+        context = p.asks.context
         await context.store.put(dataclasses.replace(applied, ended_ms=1))
         await sweep_old(context)
         assert context.store.get(applied.key) is None

@@ -60,7 +60,7 @@ async def test_a_chain_of_agents_ends_at_the_sum_and_depth_of_the_first(tmp_path
     fleet = Fleet(tmp_path)
     laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
     async with laptop.up() as asks:
-        context = asks._context
+        context = asks.context
         own = Task(
             Key(WORKED, mini.node, TaskId(os.urandom(16)), 1),
             laptop.node,
@@ -110,4 +110,4 @@ async def test_a_model_without_a_price_lowers_the_budget_that_can_be_passed_on(t
     """A million input tokens count at the highest known price, $10."""
     async with pair(tmp_path, f"echo '{reply('a').replace('claude-opus-5-5', 'new-model')}'") as (asks, mini):
         task = await delegate(asks, mini, budget_cents=1400)
-        assert await _budget_left_cents(asks._context, task) == (1400 - 1000) // 2
+        assert await _budget_left_cents(asks.context, task) == (1400 - 1000) // 2

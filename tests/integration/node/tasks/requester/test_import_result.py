@@ -166,7 +166,7 @@ async def test_a_stash_is_measured_before_git_expands_it(tmp_path: Path, stash: 
     async with pair(tmp_path) as p:
         over = await p.run(script)
         assert (over.result, "the limit is 200000" in over.detail) == (None, True), over.detail
-        assert not (p.asks._context.folder_of(over.key) / "back" / "stash").exists()
+        assert not (p.asks.context.folder_of(over.key) / "back" / "stash").exists()
 
 
 async def test_a_task_without_changes_creates_no_commit(tmp_path: Path):
@@ -204,7 +204,7 @@ async def test_a_result_is_kept_while_its_repository_is_missing(tmp_path: Path):
         assert (over.state, over.result) == ("done", None)
         assert "its result waits in" in over.detail
         gone.rename(p.shop)
-        brought = await import_result(p.asks._context, over)
+        brought = await import_result(p.asks.context, over)
         assert brought.result is not None
         assert git(p.shop, "show", f"{brought.result.ref}:x") == "x"
 
@@ -281,7 +281,7 @@ async def test_hostile_results_change_nothing(tmp_path: Path):
     async with pair(tmp_path) as p:
         write(p.shop, {"a.txt": "changed\n"})
         over = await p.run("true")
-        sent, folder = over.spec.tree, p.asks._context.folder_of(over.key)
+        sent, folder = over.spec.tree, p.asks.context.folder_of(over.key)
         assert sent is not None
         before = (p.state(), git(p.shop, "count-objects", "-v"))
 
@@ -290,7 +290,7 @@ async def test_hostile_results_change_nothing(tmp_path: Path):
         ) -> str:
             head = b"hivemesh-result 1\n%s %s\n\n" % (word, object_id(kind, tip).hex().encode())
             (folder / "result").write_bytes(head + (pack_of((kind, tip), *objects) if pack is None else pack))
-            brought = await import_result(p.asks._context, over)
+            brought = await import_result(p.asks.context, over)
             assert brought.result is None
             assert (p.state(), git(p.shop, "count-objects", "-v")) == before
             return brought.note
@@ -328,7 +328,7 @@ async def test_files_left_by_a_task_are_never_run_outside_its_sandbox(tmp_path: 
         assert again.result.files_changed == 1
         assert not remove(tmp_path, "canary*")
         for task in (over, again):
-            folder = str(p.works._context.folder_of(task.key))
+            folder = str(p.works.context.folder_of(task.key))
             ran = [line for line in (tmp_path / "git.log").read_text().splitlines() if folder in line]
             assert "read-tree" in ran[-1], "what lays the tree out is the last git that the node runs there"
 
@@ -389,7 +389,7 @@ async def test_garbage_collection_keeps_unfetched_results(tmp_path: Path):
             there = dataclasses.replace(task.key, side=WORKED)
             assert (await works.wait_final(there)).result_bytes > 0
             days = 30
-            await sweep_old(works._context)
+            await sweep_old(works.context)
             async with laptop.up() as asks:
                 over = await asks.wait_final(task.key)
                 assert (
@@ -397,11 +397,11 @@ async def test_garbage_collection_keeps_unfetched_results(tmp_path: Path):
                     git(shop, "show", f"refs/hivemesh/{over.text_id}:left"),
                 ) == (3, "left")
                 await until(lambda: works.task(task.text_id).fetched_ms > 0)
-            await sweep_old(works._context)
-            assert works._context.folder_of(there).exists()
+            await sweep_old(works.context)
+            assert works.context.folder_of(there).exists()
             days = 60
-            await sweep_old(works._context)
-            assert not works._context.folder_of(there).exists()
+            await sweep_old(works.context)
+            assert not works.context.folder_of(there).exists()
 
 
 def copy_of(base: bytes, size: int) -> bytes:
@@ -436,7 +436,7 @@ async def test_a_result_cannot_refer_to_private_objects_by_id(tmp_path: Path):
         }
         for tip, pack in packs.items():
             result = b"hivemesh-result 1\ntip %s\n\n" % object_id(COMMIT, tip).hex().encode() + pack
-            (p.asks._context.folder_of(over.key) / "result").write_bytes(result)
-            brought = await import_result(p.asks._context, over)
+            (p.asks.context.folder_of(over.key) / "result").write_bytes(result)
+            brought = await import_result(p.asks.context, over)
             assert (brought.result, "were not sent to the worker" in brought.note) == (None, True), brought.note
         assert git(p.shop, "for-each-ref", "refs/hivemesh") == ""

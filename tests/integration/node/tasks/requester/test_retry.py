@@ -37,7 +37,7 @@ async def said(runs: Tasks, key: Key) -> bytes:
 
 
 def states(runs: Tasks, task: Task) -> list[tuple[int, str, str]]:
-    return [(one.key.attempt, one.state, one.reason) for one in runs._context.store.attempts(task.key)]
+    return [(one.key.attempt, one.state, one.reason) for one in runs.context.store.attempts(task.key)]
 
 
 async def test_a_failed_task_is_retried_with_the_same_tree(tmp_path: Path):
@@ -56,7 +56,7 @@ async def test_a_failed_task_is_retried_with_the_same_tree(tmp_path: Path):
             assert await said(asks, second.key) == await said(asks, first.key) == b"sent\n"
             assert asks.task(first.text_id).key == second.key, "people mean the newest attempt"
             assert states(asks, first) == [(1, "failed", "exit"), (2, "done", "")]
-            assert [one.state for one in works._context.store.attempts(works.task(first.text_id).key)] == [
+            assert [one.state for one in works.context.store.attempts(works.task(first.text_id).key)] == [
                 "failed",
                 "done",
             ]
@@ -89,7 +89,7 @@ async def test_a_task_that_may_still_run_is_not_retried(tmp_path: Path):
             await until(
                 lambda: (
                     asks.json(asks.task(task.text_id))["unheard_s"] is not None
-                    and task.key not in asks._tracker._open_channels
+                    and task.key not in asks.tracker._open_channels
                 )
             )
             with pytest.raises(Refused, match="run twice"):
@@ -120,14 +120,14 @@ async def test_after_the_lease_a_retry_supersedes_the_task_and_its_late_success_
             first = (await asks.start(RunRequest(mini.node, ["sh", "-c", script]))).task
             await until(lambda: asks.task(first.text_id).state == "running")
             fleet.network.cut(laptop.node, mini.node)
-            await until(lambda: first.key not in asks._tracker._open_channels)
+            await until(lambda: first.key not in asks.tracker._open_channels)
             later(laptop, LEASE_S + LEASE_SLACK_S + 1)
             assert asks.json(asks.task(first.text_id))["unheard_s"] > LEASE_S
             second = await asks.retry(first.key)
             assert states(asks, first) == [(1, "lost", "superseded"), (2, "queued", "")]
             fleet.network.mend(laptop.node, mini.node)
             await until(lambda: asks.task(first.text_id).state == "running")
-            assert [one.state for one in works._context.store.attempts(works.task(first.text_id).key)] == [
+            assert [one.state for one in works.context.store.attempts(works.task(first.text_id).key)] == [
                 "cancelled",
                 "running",
             ]
@@ -150,11 +150,11 @@ async def test_the_offer_of_an_older_attempt_is_refused(tmp_path: Path):
             await asks.wait_final(first.key)
             second = await asks.retry(first.key)
             await asks.wait_final(second.key)
-            await works._context.store.forget([works._context.store.attempts(works.task(first.text_id).key)[0].key])
-            stored = asks._context.store.get(first.key)
+            await works.context.store.forget([works.context.store.attempts(works.task(first.text_id).key)[0].key])
+            stored = asks.context.store.get(first.key)
             assert stored is not None
-            await asks._context.store.put(dataclasses.replace(stored, state="offered"))
-            await asks._tracker.track(first.key)
+            await asks.context.store.put(dataclasses.replace(stored, state="offered"))
+            await asks.tracker.track(first.key)
             await until(lambda: states(asks, first)[0][1] == "refused")
             assert states(asks, first)[0] == (1, "refused", "superseded")
 
@@ -171,7 +171,7 @@ async def test_with_partition_kill_an_unreachable_worker_has_ended_the_task(tmp_
                 await until(lambda: asks.task(task.text_id).state == "running")
             fleet.network.cut(laptop.node, mini.node)
             async with laptop.up() as asks:
-                await until(lambda: asks._tracker.unreachable_s(task.key) > 0.2)
+                await until(lambda: asks.tracker.unreachable_s(task.key) > 0.2)
                 assert asks.task(task.text_id).state == "running"
                 later(laptop, 60 + LEASE_SLACK_S + 1)
                 over = await asks.wait_final(task.key)

@@ -59,7 +59,7 @@ async def test_a_value_reaches_the_command_and_is_stored_nowhere(tmp_path: Path)
             assert b"TOKEN" not in await said(asks, after)
             assert works.task(task.text_id).spec.env == task.spec.env == ("TOKEN",)
             for runs in (asks, works):
-                assert runs._context.env_values._values == {}
+                assert runs.context.env_values._values == {}
             assert SECRET not in at_rest(tmp_path)
             with pytest.raises(Refused) as refused:
                 await asks.retry(task.key)
@@ -90,7 +90,7 @@ async def test_a_queued_task_ends_if_the_workers_restart_lost_its_values(tmp_pat
                 task = await begin(asks, mini, f"touch {canary}")
                 await until(lambda: asks.task(task.text_id).state == "asking")
                 assert "with its own TOKEN" in works.inbox.items()[0].body.what
-                assert works._context.env_values.get(works.listed()[0].key, ("TOKEN",)) == {"TOKEN": SECRET}
+                assert works.context.env_values.get(works.listed()[0].key, ("TOKEN",)) == {"TOKEN": SECRET}
                 assert SECRET not in at_rest(tmp_path)
             async with mini.up() as works:
                 over = await asks.wait_final(task.key)
@@ -123,7 +123,7 @@ async def test_values_without_a_task_are_deleted_and_a_task_without_values_is_re
             rogue = Rogue(laptop, mini, works)
             spec = dataclasses.replace(rogue.body().spec, env=("TOKEN",))
             assert await rogue.offer(spec=spec) == ("refused", "env_lost")
-            held = works._context.env_values
+            held = works.context.env_values
 
             async def send_env(*names: str, values: tuple[bytes, ...] = (SECRET,)) -> tuple[object, object]:
                 channel = await rogue.open(PURPOSE_LEND.number, TASK_MESSAGES.encode(Lend(b"t" * 16, 1, names)))

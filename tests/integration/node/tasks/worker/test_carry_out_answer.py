@@ -142,7 +142,7 @@ async def test_an_answer_whose_line_cannot_be_written_is_not_applied(tmp_path: P
         def full(line: str, place: int) -> None:
             raise OurFault("config.toml cannot be written: No space left on device")
 
-        object.__setattr__(s.works._context, "add_line", full)
+        object.__setattr__(s.works.context, "add_line", full)
         reply = await s.say(phone, task, always=True)
         assert (reply.taken, reply.reason) == (False, "our_fault")
         assert s.works.task(task.text_id).state == "asking"

@@ -28,7 +28,7 @@ async def prepared(
     mini.sandbox = found
     mini.environment = {"PATH": f"{folder}/tools/bin:/usr/bin:/bin:{folder}/elsewhere"}
     async with mini.up() as works:
-        context = works._context
+        context = works.context
         task = Task(
             Key(WORKED, other.node, TaskId(b"t" * 16), 1),
             mini.node,

@@ -63,7 +63,7 @@ async def test_a_tree_that_no_record_accounts_for_is_set_aside_and_stays_once_it
     tmp_path: Path, record, caplog
 ):
     async with Fleet(tmp_path).machine("mini").up() as works:
-        context, one = works._context, task(1, "lost", 1 << 45)
+        context, one = works.context, task(1, "lost", 1 << 45)
         if record:
             await context.store.put(dataclasses.replace(one, **record))
         hostile_tree(folder := context.folder_of(one.key), tmp_path / "trap")
@@ -92,7 +92,7 @@ async def test_a_tree_that_no_record_accounts_for_is_set_aside_and_stays_once_it
 
 async def test_a_tree_that_cannot_be_set_aside_stays_and_is_named(tmp_path: Path):
     async with Fleet(tmp_path).machine("mini").up() as works:
-        context = works._context
+        context = works.context
         write(folder := context.folder / ("n" * 16), {"tree/a.txt": "work\n"})
         context.undo_dir.touch()
         for _ in range(2):
@@ -103,22 +103,22 @@ async def test_a_tree_that_cannot_be_set_aside_stays_and_is_named(tmp_path: Path
 
 async def test_of_an_unchanged_tree_the_ignored_files_and_the_work_in_its_home_are_set_aside(tmp_path: Path):
     async with Fleet(tmp_path).machine("mini").up() as works:
-        hostile_tree(folder := works._context.folder / ("n" * 16), tmp_path / "trap")
+        hostile_tree(folder := works.context.folder / ("n" * 16), tmp_path / "trap")
         work = ["home/.claude/plans/a.md", "home/.claude/projects/x/1.jsonl", "home/notes.txt", "tmp/try.py"]
         write(folder, dict.fromkeys([*work, "home/.claude/.credentials.json", "home/.cache/pip/a"], "x"))
-        copy = await set_work_aside(works._context, folder, "hivemesh terminal remove", only_ignored=True)
+        copy = await set_work_aside(works.context, folder, "hivemesh terminal remove", only_ignored=True)
         assert copy is not None
         assert sorted(copy.files) == [*work, "tree/.env", "tree/dist/out.js"]
         for name in ("home", "tmp"):
             shutil.rmtree(folder / name)
-        undo(works._context.undo_dir)
+        undo(works.context.undo_dir)
         assert (folder / MARK).exists()
 
 
 @pytest.mark.parametrize("name", ["home/a.txt", "tmp/a.txt", "left.other/home/a.txt", "left.ignored/a.txt"])
 async def test_an_edit_to_a_restored_file_outlasts_a_restart_and_is_saved_when_its_task_expires(tmp_path: Path, name):
     async with Fleet(tmp_path).machine("mini").up() as works:
-        context, one = works._context, task(1, "done", 1)
+        context, one = works.context, task(1, "done", 1)
         write(folder := context.folder_of(one.key), {name: "first"})
         if not name.startswith("left."):
             await set_work_aside(context, folder, "hivemesh terminal remove")
@@ -140,7 +140,7 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     async with pair(tmp_path) as p:
-        over, context = await p.run("echo result > a.txt"), p.works._context
+        over, context = await p.run("echo result > a.txt"), p.works.context
         folder = context.folder_of(key := Key(WORKED, p.laptop.node, over.key.task, 1))
         await until((folder / FETCHED).exists)
         await until(lambda: not (folder / "tree").exists())
@@ -163,7 +163,7 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
             raise OurFault("the repository is read-only")
 
         monkeypatch.setattr("node.tasks.requester.import_result.copy_missing", refuse)
-        stuck, context = await p.run("echo stuck > a.txt"), p.asks._context
+        stuck, context = await p.run("echo stuck > a.txt"), p.asks.context
         await context.store.put(*(dataclasses.replace(one, ended_ms=1) for one in (over, stuck)))
         await sweep_old(context)
         assert not list(context.folder.iterdir())
@@ -175,7 +175,7 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
 @pytest.mark.parametrize("has_tree", [True, False])
 async def test_artifacts_that_nobody_has_fetched_are_set_aside(tmp_path: Path, has_tree: bool):
     async with pair(tmp_path) as p:
-        over, context = await p.run("mkdir out; echo 1 > out/a", artifacts=("out",), tree=has_tree), p.works._context
+        over, context = await p.run("mkdir out; echo 1 > out/a", artifacts=("out",), tree=has_tree), p.works.context
         folder = context.folder_of(key := Key(WORKED, p.laptop.node, over.key.task, 1))
         await until(lambda: (folder / FETCHED).exists() and not (folder / "tree").exists())
         (folder / FETCHED).unlink()
@@ -211,7 +211,7 @@ async def test_a_node_that_stops_while_it_saves_a_runs_files_still_names_them(
     async with pair(tmp_path) as p:
         over = await p.run("mkdir out; echo 1 > out/a")
         assert [left.path for left in over.left.tree.largest] == [b"out/a"]
-        assert [copy.files for copy in list_copies(str(p.works._context.undo_dir))] == [("out/a",)]
+        assert [copy.files for copy in list_copies(str(p.works.context.undo_dir))] == [("out/a",)]
 
 
 async def test_the_files_of_another_persons_run_are_named_and_not_kept(tmp_path: Path, monkeypatch):
@@ -224,7 +224,7 @@ async def test_the_files_of_another_persons_run_are_named_and_not_kept(tmp_path:
     async with pair(tmp_path) as p:
         over = await p.run("mkdir out; echo 1 > out/a")
         assert "deleted on the worker: out/a" in over.detail
-        assert (over.left, list_copies(str(p.works._context.undo_dir))) == (None, [])
+        assert (over.left, list_copies(str(p.works.context.undo_dir))) == (None, [])
 
 
 async def test_the_tree_of_a_task_whose_executor_was_killed_stays(tmp_path: Path):
@@ -232,14 +232,14 @@ async def test_the_tree_of_a_task_whose_executor_was_killed_stays(tmp_path: Path
         begun = await p.asks.start(
             RunRequest(p.mini.node, ["sh", "-c", "echo work > new.txt; exec sleep 300"], cwd=p.shop, yes=True)
         )
-        folder = p.works._context.folder_of(Key(WORKED, p.laptop.node, begun.task.key.task, 1))
+        folder = p.works.context.folder_of(Key(WORKED, p.laptop.node, begun.task.key.task, 1))
         await until(lambda: (folder / "tree/new.txt").exists() and read_executor_process(folder)[0])
         os.kill(read_executor_process(folder)[0], signal.SIGKILL)
         over = await p.asks.wait_final(begun.task.key)
-        await p.works._queue.runner.clean_up(Key(WORKED, p.laptop.node, over.key.task, 1))
+        await p.works.queue.runner.clean_up(Key(WORKED, p.laptop.node, over.key.task, 1))
         assert (over.state, (folder / "tree/new.txt").exists()) == ("lost", True)
         assert str(folder) in over.detail
-        shutil.rmtree(p.works._context.mirrors.folder)
+        shutil.rmtree(p.works.context.mirrors.folder)
         git(folder / "tree", "fsck")
 
 
@@ -255,7 +255,7 @@ async def test_the_saved_result_of_a_typed_run_needs_no_snapshot(tmp_path: Path,
             git(p.shop, "commit", "--amend", "-qm", "other")
             git(p.shop, "reflog", "expire", "--expire=now", "--all")
             git(p.shop, "gc", "-q", "--prune=now")
-        copy = await set_work_aside(p.asks._context, p.asks._context.folder_of(over.key), "the clean-up")
+        copy = await set_work_aside(p.asks.context, p.asks.context.folder_of(over.key), "the clean-up")
     if history != "small":
         git(p.shop, "apply", f"{copy.folder}/files/changes.patch")
         assert (p.shop / "a.txt").read_text() == f"{sent}result\n"
@@ -274,7 +274,7 @@ async def free_caches(tasks: Tasks) -> None:
 
 async def test_a_repository_that_an_earlier_version_saved_keeps_its_mirror(tmp_path: Path):
     async with pair(tmp_path) as p:
-        context = p.works._context
+        context = p.works.context
         await p.asks.wait_final((await p.asks.start(RunRequest(p.mini.node, ["true"], cwd=p.shop))).task.key)
         [mirror] = context.mirrors.folders(".git")
         saved = context.undo_dir / "earlier/files"

@@ -26,10 +26,10 @@ async def test_tasks_of_an_expelled_machine_end_also_when_this_node_learns_of_it
         async with worker.up() as works:
             await asked.start(RunRequest(worker.node, ["true"], tree=False))
             await until(works.inbox.items)
-            assert not works._context.is_expelled(asker.node)
+            assert not works.context.is_expelled(asker.node)
         asker.state = "expelled"
         async with worker.up() as works:
-            assert works._context.is_expelled(asker.node)
+            assert works.context.is_expelled(asker.node)
             await until(lambda: not works.inbox.items())
             assert {task.state for task in works.listed()} == {"cancelled"}
 

@@ -36,12 +36,12 @@ def worker(folder: Path, settings: RunSettings | None = None) -> Machine:
 
 def offered(runs: Tasks, number: int, *argv: bytes, tree: str | None = None) -> Task:
     key = Key(WORKED, LAPTOP, TaskId(bytes([number]) * 16), 1)
-    return Task(key, runs._context.me, TaskSpec(1, argv or (b"true",), "", None, tree, 60), "offered", number)
+    return Task(key, runs.context.me, TaskSpec(1, argv or (b"true",), "", None, tree, 60), "offered", number)
 
 
 async def admit(runs: Tasks, task: Task) -> Task:
-    prepare_folder(runs._context.folder_of(task.key))
-    return await runs._queue.admit(task, PolicyDecided(Allow(), b"", 0))
+    prepare_folder(runs.context.folder_of(task.key))
+    return await runs.queue.admit(task, PolicyDecided(Allow(), b"", 0))
 
 
 async def test_a_failed_checkout_fails_the_task_and_frees_the_slot(tmp_path: Path):
@@ -75,7 +75,7 @@ async def test_an_unforeseen_error_before_or_after_the_start_fails_only_its_task
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, broken: str, bugs: list[BaseException]
 ):
     async def fails_later(*_: object) -> None:
-        await until(lambda: has_started(works._context.folder_of(task.key)))
+        await until(lambda: has_started(works.context.folder_of(task.key)))
         raise AttributeError("a secret")
 
     with trio.fail_after(DEADLINE_S):
@@ -87,7 +87,7 @@ async def test_an_unforeseen_error_before_or_after_the_start_fails_only_its_task
             assert (over.state, over.reason) == ("failed", "our_fault")
             assert "AttributeError" in over.detail
             assert "secret" not in over.detail
-            await until(lambda: not has_executor(works._context.folder_of(task.key)))
+            await until(lambda: not has_executor(works.context.folder_of(task.key)))
             assert (await works.wait_final((await admit(works, offered(works, 2))).key)).state == "done"
     assert {type(bug) for bug in bugs} == {AttributeError}
     bugs.clear()
@@ -106,7 +106,7 @@ async def test_a_cancel_during_the_checkout_never_starts_the_command(tmp_path: P
         async with worker(tmp_path).up() as works:
             task = await admit(works, offered(works, 1, b"touch", str(tmp_path / "ran").encode(), tree="ab" * 20))
             await entered.wait()
-            await works._queue.advance(task.key, CancelAsked())
+            await works.queue.advance(task.key, CancelAsked())
             go_on.set()
             over = await works.wait_final(task.key)
             assert (over.state, over.exit_code) == ("cancelled", 130)
@@ -143,7 +143,7 @@ async def test_accepted_tasks_start_after_a_restart(tmp_path: Path):
             assert (await works.wait_final(first.key)).state == "done"
             assert (await works.wait_final(second.key)).state == "done"
             with trio.fail_after(5):
-                while has_executor(works._context.folder_of(second.key)):  # noqa: ASYNC110 - a file lock wakes nobody
+                while has_executor(works.context.folder_of(second.key)):  # noqa: ASYNC110 - a file lock wakes nobody
                     await trio.sleep(0.005)
 
 

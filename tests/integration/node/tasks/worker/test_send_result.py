@@ -60,7 +60,7 @@ async def finished(r: Rogue, result: bytes) -> Task:
     task = await r.begun()
     over = await r.works.wait_final(task.key)
     (r.mini.folder / "tasks" / folder_name(task.key) / "result").write_bytes(result)
-    await r.works._context.store.put(dataclasses.replace(over, result_bytes=len(result)))
+    await r.works.context.store.put(dataclasses.replace(over, result_bytes=len(result)))
     return over
 
 

@@ -219,12 +219,12 @@ async def test_cancels_without_an_offer_are_limited_forgotten_and_not_listed(tmp
             assert isinstance(await cancel(number), TaskReport)
         assert isinstance(await cancel(NEVER_MAX), str)
         assert r.works.listed(all_=True) == []
-        assert r.works._context.store.find("aaaaaaaa") == []
-        kept = r.works._context.store.count(WORKED, r.laptop.node)
+        assert r.works.context.store.find("aaaaaaaa") == []
+        kept = r.works.context.store.count(WORKED, r.laptop.node)
         assert kept == NEVER_MAX
         r.mini.clock = lambda: Now(read_clock().wall_ms + NEVER_MS + 60_000, read_clock().steady_s)
         assert isinstance(await cancel(NEVER_MAX), TaskReport)
-        assert r.works._context.store.count(WORKED, r.laptop.node) == 1
+        assert r.works.context.store.count(WORKED, r.laptop.node) == 1
 
 
 @pytest.mark.parametrize(("owner", "runs", "reason"), [("somebody", "mine", "other_person"), ("me", "off", "policy")])
@@ -236,7 +236,7 @@ async def test_a_cancel_from_a_machine_that_may_run_nothing_is_not_recorded(
         reply = await other.ask(PURPOSE_CANCEL.number, Cancel(b"t" * 16, 1))
         assert isinstance(reply, TaskReport)
         assert (STATES[reply.state], reply.reason) == ("refused", reason)
-        assert r.works._context.store.count(WORKED, other.laptop.node) == 0
+        assert r.works.context.store.count(WORKED, other.laptop.node) == 0
 
 
 async def test_an_unknown_task_is_reported_as_unknown(tmp_path: Path):
@@ -267,7 +267,7 @@ async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path, monkeypatc
             )
             for n in range(1, WAITING_MAX + 1)
         ]
-        store = r.works._context.store
+        store = r.works.context.store
         await store.put(*waiting)
         assert await r.offer() == ("refused", "queue_full")
         store._database.write_now(lambda c: c.execute("UPDATE task SET state = 'refused', final = 1"))
@@ -362,7 +362,7 @@ async def two_requesters(tmp_path: Path) -> AsyncIterator[tuple[Rogue, Rogue]]:
     mini.sandbox = Sandbox(program="/nowhere/bwrap")
     with trio.fail_after(DEADLINE_S):
         async with mini.up() as works:
-            while not works._context.probe.found.works:  # noqa: ASYNC110 - what was found wakes nobody
+            while not works.context.probe.found.works:  # noqa: ASYNC110 - what was found wakes nobody
                 await trio.sleep(0.002)
             yield Rogue(strange, mini, works), Rogue(laptop, mini, works)
 
@@ -395,7 +395,7 @@ async def test_results_that_another_user_never_fetches_do_not_fill_the_disk(tmp_
                 result_bytes=LEFT_BYTES_MAX - 1,
                 hops=(Hop(2, 1),),
             )
-            await own.works._context.store.put(old)
+            await own.works.context.store.put(old)
             assert (await one.offer(task=one.laptop.node) == ("refused", "ledger_full")) is is_full
 
 

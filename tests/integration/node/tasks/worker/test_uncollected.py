@@ -54,7 +54,7 @@ async def test_a_task_that_meets_a_limit_brings_its_commits_and_changes(
 
 def worked(p: Pair, task: Task) -> Path:
     """Return the directory of a task on the worker."""
-    return p.works._context.folder_of(Key(WORKED, p.laptop.node, task.key.task, task.key.attempt))
+    return p.works.context.folder_of(Key(WORKED, p.laptop.node, task.key.task, task.key.attempt))
 
 
 async def test_files_that_are_left_out_are_named_and_stay_while_a_process_works_there(tmp_path: Path, caplog):
@@ -70,7 +70,7 @@ async def test_files_that_are_left_out_are_named_and_stay_while_a_process_works_
             f"its files and commits stay on the machine that ran it in {folder}"
         )
         assert over.detail.endswith(" days."), "the requester does not repeat it"
-        context = p.works._context
+        context = p.works.context
         await remove_orphans(context)
         await sweep_uncollected(context)
         await context.store.put(dataclasses.replace(p.works.task(over.text_id), ended_ms=1, fetched_ms=1))

@@ -65,7 +65,7 @@ async def test_the_end_of_an_unwatched_task_is_notified_once(tmp_path: Path):
                 notices.mark_seen(watched.key)
             wanted[0] = False
             await asks.wait_final((await asks.start(RunRequest(mini.node, ["true"]))).task.key)
-            await until(lambda: not asks._tracker._logs)
+            await until(lambda: not asks.tracker._logs)
             wanted[0] = True
             await asks.start(RunRequest(mini.node, ["false"]))
             await until(lambda: (tmp_path / "told").exists() and "false" in (tmp_path / "told").read_text())
