@@ -270,11 +270,7 @@ async def _remove_placed_orphan(context: TaskContext, name: str) -> None:
     task.
     """
     folder = context.clusters.placed.get(name)
-    known = [
-        task
-        for task in context.store.find(name[:FOLDER_CHARS])
-        if task.key.side == WORKED and folder_name(task.key) == name
-    ]
+    known = [task for task in context.store.in_folder(name) if task.key.side == WORKED]
     if folder is None or not await _may_clean(context, folder, known):
         return
     if not known:
@@ -305,7 +301,7 @@ async def _remove_orphan(context: TaskContext, name: str) -> None:
         left = await trio.to_thread.run_sync(_leftovers, folder, abandon_on_cancel=True)
     if left is None or name not in context.orphans:
         return
-    known = [task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
+    known = context.store.in_folder(name)
     if not await _may_clean(context, folder, known) or name not in context.orphans:
         return
     if WORKSPACE in left:

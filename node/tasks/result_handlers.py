@@ -14,7 +14,7 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few
 from node.base.agents.registry import names_with
 from node.base.git.repository import Repository, find_repository
 from node.base.git.unpack import is_case_sensitive
@@ -270,8 +270,7 @@ async def _write_received(
     if later and call.flag("keep_newer"):  # The caller asks first, and then fetches them again.
         received.files = {path: file for path, file in received.files.items() if path not in received.newer}
     elif later:
-        more = f" and {len(later) - 1} more" if later[1:] else ""
-        text = f"written there after this task, so it may be another run's version: {later[0]}{more}"
+        text = f"written there after this task, so it may be another run's version: {first_few(later, 1)}"
         await call.event({"kind": "warning", "text": text})
     known = []
     if repository:

@@ -16,6 +16,7 @@ from typing import Protocol
 
 from node.base.git.bare import object_id
 from node.base.git.repository import Repository
+from node.base.system.files import read_plain
 
 POINTER_BYTES_MAX = 1_024
 """Size up to which a file is checked for being an LFS pointer."""
@@ -136,8 +137,4 @@ def _content(repository: Repository, path: bytes, name: str, size_bytes: int, *,
 
 
 def _start_of(path: Path) -> bytes:
-    try:
-        with path.open("rb") as file:
-            return file.read(ATTRIBUTE_BYTES_MAX)
-    except OSError:
-        return b""
+    return read_plain(path, ATTRIBUTE_BYTES_MAX, follow=True) or b""

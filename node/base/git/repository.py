@@ -16,6 +16,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import project_from
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.parallel import run_both
+from node.base.recent import put_newest
 
 T = TypeVar("T")
 
@@ -149,10 +150,7 @@ async def _roots(git: Git, top: Path, common: Path, head: str) -> bytes:
 
 def remember(cache: dict[Path, T], repository: Path, value: T) -> None:
     """Cache a value for a repository, and drop the oldest entry if there are too many."""
-    cache.pop(repository, None)
-    cache[repository] = value
-    if len(cache) > REMEMBERED_MAX:
-        del cache[next(iter(cache))]
+    put_newest(cache, repository, value, REMEMBERED_MAX)
 
 
 async def _joins(git: Git, top: Path, listing: list[str]) -> bool:

@@ -341,6 +341,10 @@ class _Stage:
             warnings=self._warnings,
         )
 
+    async def _update_index(self, paths: Collection[bytes], *options: str) -> None:
+        if paths:
+            await self._run("update-index", "-z", *options, "--stdin", feed=b"\0".join(paths) + b"\0")
+
     async def prepare(self) -> None:
         """Copy the index, or fill one from the commit, and find the submodules."""
         repository, index = self._repository, self._env["GIT_INDEX_FILE"]
@@ -449,17 +453,8 @@ class _Stage:
             ("--force-remove", [path for path in changed if changed[path] == b"D"]),
             ("--remove", [path for path in changed if changed[path] != b"D"]),
         ):
-            if paths:
-                # Version 4 shortens the paths, so there is less to write and to read again.
-                await self._run(
-                    "update-index",
-                    "--index-version=4",
-                    "-z",
-                    "--add",
-                    option,
-                    "--stdin",
-                    feed=b"\0".join(paths) + b"\0",
-                )
+            # Version 4 shortens the paths, so there is less to write and to read again.
+            await self._update_index(paths, "--index-version=4", "--add", option)
         if unread:
             fresh = (entry.partition(b"\t")[::2] for entry in (await self._run("ls-files", "-s", "-z")).split(b"\0"))
             self._local = [path for head, path in fresh if unread.get(path, head) != head]
@@ -477,7 +472,7 @@ class _Stage:
         missing = {line[1:] for line in listed.split() if line.startswith(b"?")}
         self._unfetched = [path for path, one in absent.items() if one in missing]
         if self._unfetched:
-            await self._run("update-index", "-z", "--force-remove", "--stdin", feed=b"\0".join(self._unfetched) + b"\0")
+            await self._update_index(self._unfetched, "--force-remove")
             gone = set(self._unfetched)
             self._paths = [path for path in self._paths if path not in gone]
 
@@ -615,16 +610,12 @@ class _Stage:
 
     async def add(self) -> None:
         """Add untracked files, LFS content and submodules to the copy of the index."""
-        if self._untracked:
-            await self._run(
-                "update-index", "-z", "--add", "--remove", "--stdin", feed=b"\0".join(self._untracked) + b"\0"
-            )
+        await self._update_index(self._untracked, "--add", "--remove")
         attributes = self._listed.named(b".gitattributes")
         self._in_lfs, self._pointers = await replace_lfs_pointers(
             self._run, self._repository, attributes, committed=bool(self._commit)
         )
-        if links := [*self._below, *self._absent]:
-            await self._run("update-index", "-z", "--force-remove", "--stdin", feed=b"\0".join(links) + b"\0")
+        await self._update_index([*self._below, *self._absent], "--force-remove")
         for path, stage in self._below.items():
             await stage.add()
             await self._run("read-tree", f"--prefix={os.fsdecode(path)}/", await stage.tree())

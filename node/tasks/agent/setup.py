@@ -21,7 +21,6 @@ from node.base.agents.catalog import GATE, JOB_AGENTS, PLACES, TASK_AGENTS, task
 from node.base.agents.credentials import KEY_HELPER, KEYCHAIN, KEYRING, RUN_OUT, Login, LoginSource, UnusableSettings
 from node.base.agents.parts.task import Launch
 from node.base.agents.registry import find_agent, get_agent, title_of
-from node.base.config.sandbox_paths import is_below
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.login_shell import login_shell
 from node.tasks.agent.config import install_config
@@ -29,7 +28,7 @@ from node.tasks.agent.conversations import earlier_task, link_earlier_trees, res
 from node.tasks.agent.logins import login_folder, login_variables, usual_folder, with_login
 from node.tasks.agent.task_gate import TaskGate, build_task_gate, has_tools
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
-from node.tasks.launcher.bwrap import NETWORK_ON, SYSTEM_FOLDERS
+from node.tasks.launcher.bwrap import NETWORK_ON, is_system
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
@@ -226,9 +225,7 @@ def _inspect_program(path: str, own: Mapping[str, str]) -> AgentProgram | None:
     prefix = os.path.dirname(os.path.dirname(words[0]))
     if os.path.isdir(f"{prefix}/conda-meta") and os.path.isdir(f"{prefix}/lib"):
         needs.append(f"{prefix}/lib")  # Conda's programs load their libraries from there.
-    return AgentProgram(
-        words, tuple(one for one in needs if not any(is_below(one, folder) for folder in SYSTEM_FOLDERS))
-    )
+    return AgentProgram(words, tuple(one for one in needs if not is_system(one)))
 
 
 def _interpreter(head: bytes, folder: str, own: Mapping[str, str]) -> str | None:

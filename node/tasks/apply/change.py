@@ -18,6 +18,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
+from node.base.git.empty_folders import folders_above
 from node.base.git.repository import Repository
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
@@ -167,14 +168,10 @@ async def _now_ignored(merge: TreeMerge, now: str, after: str, changes: Collecti
     deleted = await merge.uncommitted(now, [one for one in changes if one.after is None])
     written = {one.path for one in changes if one.after is not None}
     # A file cannot stay if a new one needs its place, or that of its directory.
-    needed = written.union(*map(_folders_of, written))
-    deleted = [one for one in deleted if one.path not in needed and written.isdisjoint(_folders_of(one.path))]
+    needed = written | folders_above(written)
+    deleted = [one for one in deleted if one.path not in needed and written.isdisjoint(folders_above([one.path]))]
     ignored = await merge.ignored(after, [one.path for one in deleted]) if deleted else ()
     return {one for one in deleted if one.path in ignored}
-
-
-def _folders_of(path: bytes) -> list[bytes]:
-    return [path[:at] for at, byte in enumerate(path) if byte == ord("/")]
 
 
 async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: str) -> Written:
@@ -226,7 +223,7 @@ def _change(job: TreeChange, stage: Path, originals: Originals, undo_dir: Path) 
     """
     changes = sorted(job.plan.changes, key=lambda change: change.after is not None)
     # A directory that is deleted and made again would leave the user's shell in none.
-    needed = {folder for one in changes if one.after is not None for folder in _folders_of(one.path)}
+    needed = folders_above([one.path for one in changes if one.after is not None])
     top = job.repository.top
     paths = [os.path.join(top, os.fsdecode(change.path)) for change in changes]
     with own_writes(str(undo_dir), str(top), paths), WorkTree(top) as tree:

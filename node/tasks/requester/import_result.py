@@ -293,22 +293,15 @@ class _Import:
         fresh = self._folder / "artifacts.new"
         await remove_parts(self._folder, (fresh.name,), self._task.inode)
         fresh.mkdir(mode=0o700)
-        env = {"GIT_INDEX_FILE": str(self._back / "artifacts"), "GIT_WORK_TREE": str(fresh)}
+        env = {"GIT_DIR": str(self._back), "GIT_INDEX_FILE": str(self._back / "artifacts"), "GIT_WORK_TREE": str(fresh)}
         await self._run("read-tree", self._head.artifacts, **env)
         entries = [entry for entry in (await self._run("ls-files", "-s", "-z", **env)).split(b"\0") if entry]
         links = [entry.partition(b"\t")[2] for entry in entries if entry.startswith(b"120000 ")]
         if links:
             self._notes.append("symbolic links among the artifacts were left out")
             paths = b"\0".join(links) + b"\0"
-            await self._git.run(
-                ["update-index", "-z", "--force-remove", "--stdin"],
-                cwd=fresh,
-                env={"GIT_DIR": str(self._back), **env},
-                feed=paths,
-            )
-        await self._git.run(
-            ["checkout-index", "-q", "-a"], cwd=fresh, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG
-        )
+            await self._git.run(["update-index", "-z", "--force-remove", "--stdin"], cwd=fresh, env=env, feed=paths)
+        await self._git.run(["checkout-index", "-q", "-a"], cwd=fresh, env=env, config=TAKE_CONFIG)
         fresh.rename(self._folder / "artifacts")
         return len(entries) - len(links)
 

@@ -301,9 +301,7 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
         copy_objects(sent_tree(context, before), folder / "sent")
         copy_alternates(sent_tree(context, before), folder / "sent")
         copy_tree_refs(sent_tree(context, before), folder / "sent")
-        await context.isolated_git.run(
-            ["cat-file", "-e", f"{tip or sent}^{{tree}}"], cwd=folder, env={"GIT_DIR": str(folder / "sent")}
-        )
+        await context.isolated_git.run(["cat-file", "-e", f"{tip or sent}^{{tree}}"], git_dir=folder / "sent")
     except GitFailed as failed:
         raise Refused(
             "the agent's changes are no longer in the repository",

@@ -46,6 +46,7 @@ from node.base.messages.tasks import (
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.operations.caller import CallingAgent
 from node.base.peers.machine_names import expiry_of
+from node.base.recent import put_newest
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
@@ -783,9 +784,7 @@ class TaskSubmitter:
             await store_declined(self._context.store, repository, refusal.declined)
             await remove_folder(sent)
             snapshot = await take(declined=[*declined, *refusal.declined])
-        self._sent[repository.top] = sent
-        if len(self._sent) > REPOSITORIES_MAX:
-            del self._sent[next(iter(self._sent))]
+        put_newest(self._sent, repository.top, sent, REPOSITORIES_MAX)
         return snapshot
 
     def _may_install(self, request: RunRequest, repository: Repository) -> bool:

@@ -45,7 +45,7 @@ from node.base.system.files import read_plain
 from node.tasks.apply.apply import Results
 from node.tasks.gc import has_only_copy
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import FOLDER_CHARS, REQUESTED, WORKED, Task, folder_name
+from node.tasks.state.task import REQUESTED, WORKED, Task
 from node.tasks.worker.left_work import untaken_result
 from node.tasks.worker.standalone import borrowed_mirrors
 from node.tasks.worker.uncollected import MARK, is_kept
@@ -84,8 +84,7 @@ def used_ms(status: os.stat_result) -> int:
 
 def find_task(context: TaskContext, folder: str) -> Task | None:
     """Read the task that a folder belongs to."""
-    name = os.path.basename(folder)
-    return next((task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name), None)
+    return next(iter(context.store.in_folder(os.path.basename(folder))), None)
 
 
 class Survey:

@@ -552,6 +552,10 @@ class TaskStore:
             else []
         )
 
+    def in_folder(self, name: str) -> list[Task]:
+        """Read the tasks whose directory has a name."""
+        return [task for task in self.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
+
     def recorded_folders(self, names: Sequence[str]) -> set[str]:
         """Return those names of directories that belong to a stored task."""
         return self._database.read(lambda connection: recorded_folders(connection, names))

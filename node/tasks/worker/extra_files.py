@@ -43,6 +43,7 @@ from node.base.messages.private_paths import unpack_masks
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import folders_of
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
 from node.tasks.worker.changed_files import blob_id_of, drop_outdated, keep_changed, put_changed, read_changed
@@ -237,12 +238,7 @@ def _checked_entries(extra: ExtraFiles, stored: Mapping[str, str]) -> dict[str, 
 
 
 def _folders_of(paths: Collection[str]) -> set[str]:
-    tops = {INSIDE, f"{EXTRA}/{BESIDE}"}
-    folders = set(tops)
-    for path in paths:
-        while (path := path.rpartition("/")[0]) not in folders:
-            folders.add(path)
-    return folders - tops
+    return folders_of(paths) - {INSIDE, EXTRA, f"{EXTRA}/{BESIDE}"}
 
 
 async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> Entries:

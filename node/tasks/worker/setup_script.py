@@ -7,12 +7,12 @@ are copied to a cache, and later tasks with the same setup script get them in th
 
 from __future__ import annotations
 
-import hashlib
 import os
 import re
 import shlex
 from collections.abc import Iterable, Sequence
 
+from node.base.git.bare import object_id
 from node.base.messages.auto_setup import Install
 from node.base.operations.protocol import INSTALL_FAILED
 from node.tasks.environment.installers import INSTALLERS
@@ -166,9 +166,7 @@ rm -f "$TMPDIR/there" "$TMPDIR/made"
 
 def blob_id(content: bytes, *, sha256: bool) -> bytes:
     """Return git's blob id of a file's content."""
-    return hashlib.new(
-        "sha256" if sha256 else "sha1", b"blob %d\0" % len(content) + content, usedforsecurity=False
-    ).digest()
+    return bytes.fromhex(object_id("blob", content, sha256=sha256))
 
 
 def lock_files(content: bytes) -> list[bytes]:

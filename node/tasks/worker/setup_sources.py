@@ -25,6 +25,7 @@ from node.base.system.remove import remove_name
 from node.tasks.environment.detect import MAKE_VENV, upwards
 from node.tasks.environment.installers import INSTALLERS, PYTHON, is_input
 from node.tasks.environment.local_packages import COMPILED, METADATA_BYTES_MAX, ChangedTree, StalePackage, find_stale
+from node.tasks.environment.packages import language_of
 from node.tasks.environment.tree_files import decode, list_names, read_linked
 from node.tasks.worker.install_outcomes import FAILED, Outcomes, format_outcomes, parse_outcomes_untrusted
 from node.tasks.worker.setup_script import OUTCOMES, RECORD, ignored_files, lock_files
@@ -199,11 +200,7 @@ def _uv_packages(tree: int, install: Install) -> list[str]:
 
 
 def _install_of(package: StalePackage, installs: Iterable[Install]) -> Install | None:
-    by_folder = {
-        one.folder: one
-        for one in installs
-        if one.tool in INSTALLERS and INSTALLERS[one.tool].language == package.language
-    }
+    by_folder = {one.folder: one for one in installs if language_of(one) == package.language}
     return next((by_folder[above] for above in upwards(package.folder) if above in by_folder), None)
 
 

@@ -61,13 +61,10 @@ async def _same_attributes(context: TaskContext, folder: Path, commit: str) -> b
     """Check that a commit converts files as the spare did; git does not write unchanged files again after a change of
     their attributes.
     """
-    env = {"GIT_DIR": str(folder / "repo"), "GIT_INDEX_FILE": str(folder / SPARE / "index")}
+    env = {"GIT_INDEX_FILE": str(folder / SPARE / "index")}
     try:
-        await context.isolated_git.run(
-            ["diff-index", "--cached", "--quiet", commit, "--", ":(glob)**/.gitattributes"],
-            cwd=folder / "repo",
-            env=env,
-        )
+        args = ["diff-index", "--cached", "--quiet", commit, "--", ":(glob)**/.gitattributes"]
+        await context.isolated_git.run(args, git_dir=folder / "repo", env=env)
     except (GitFailed, Refused):
         return False
     return True

@@ -33,7 +33,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
 from node.tasks.state.result import HEAD_BYTES_MAX, NAMED_LEFT_OUT, BadResult, read_result_head_untrusted
 from node.tasks.state.set_aside import has_only_copies, keep_only_copies, refusal
-from node.tasks.state.task import FOLDER_CHARS, Task, folder_name
+from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import LEFT_OUT, LEFT_OUT_BYTES_MAX
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import has_files, parts_with_work
@@ -146,14 +146,10 @@ def _as_item(folder: Path) -> Item:
     return Item(str(folder), RESULTS, "", size_bytes, at_ms, REPLACEABLE, at_ms + UNFETCHED_D_MAX * DAY_MS)
 
 
-def _recorded(context: TaskContext, name: str) -> list[Task]:
-    return [task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
-
-
 def _is_foreign(context: TaskContext, name: str) -> bool:
     return any(
         context.directory.member(task.key.requester) is not None and not context.is_mine(task.key.requester)
-        for task in _recorded(context, name)
+        for task in context.store.in_folder(name)
     )
 
 
@@ -193,7 +189,7 @@ async def set_work_aside(
         os.close(open_folder(folder, inode))
     except OSError:
         return None  # It was replaced, and nothing deletes it.
-    spec = next((task.spec for task in _recorded(context, folder.name)), None)
+    spec = next((task.spec for task in context.store.in_folder(folder.name)), None)
     try:
         await bundle_result(context.isolated_git, folder, context.mirrors.folder, spec.tree if spec else None, inode)
         parts, real = parts_with_work(folder), folder.parent.resolve() / folder.name
