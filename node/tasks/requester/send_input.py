@@ -30,6 +30,7 @@ from node.base.operations.caller import CallingAgent
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.purposes import PURPOSE_INPUT
+from node.base.system.disk import Descriptor
 from node.base.system.open_at import open_file, read_file
 from node.base.system.tty_frames import split_frames_untrusted
 from node.tasks.requester.agent_limits import caller_id
@@ -177,11 +178,9 @@ class InputSender:
             return False
 
     def _record_complete(self, task: Task) -> None:
-        with self._context.opened(task) as at:
-            fd = open_file(at, "input-sent", os.O_WRONLY | os.O_CREAT)
+        with self._context.opened(task) as at, Descriptor(open_file(at, "input-sent", os.O_WRONLY | os.O_CREAT)) as fd:
             os.write(fd, b"1")
             sync_to_disk(fd)
-            os.close(fd)
 
 
 async def _receive_taken(channel: Channel) -> InputTaken:

@@ -71,20 +71,17 @@ class TaskQueue:
         If cancelled: executors keep running, and the next run of the node finds them again.
         """
         with closing(self.runner.fork_server):
-            await self._run()
-
-    async def _run(self) -> None:
-        async with trio.open_nursery() as nursery:
-            for task in self._context.store.live(WORKED):
-                if task.state in ("starting", "running"):
-                    nursery.start_soon(self.runner.resume, task.key)
-            nursery.start_soon(self._end_older)
-            nursery.start_soon(self._follow_brakes)
-            nursery.start_soon(self._retry_unreadable)
-            nursery.start_soon(self._keep_asking)
-            nursery.start_soon(self._follow_rights)
-            async for key in self._launches:
-                nursery.start_soon(self.runner.run, key)
+            async with trio.open_nursery() as nursery:
+                for task in self._context.store.live(WORKED):
+                    if task.state in ("starting", "running"):
+                        nursery.start_soon(self.runner.resume, task.key)
+                nursery.start_soon(self._end_older)
+                nursery.start_soon(self._follow_brakes)
+                nursery.start_soon(self._retry_unreadable)
+                nursery.start_soon(self._keep_asking)
+                nursery.start_soon(self._follow_rights)
+                async for key in self._launches:
+                    nursery.start_soon(self.runner.run, key)
 
     async def _follow_brakes(self) -> None:
         while True:

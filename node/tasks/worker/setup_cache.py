@@ -641,19 +641,16 @@ def _relocate(entry: Path, kept: int, folder: bytes) -> bool:
     if not (entry / ROOT).exists():
         return True
     try:
-        before, files = (entry / ROOT).read_bytes(), open_inner(kept, "files")
-    except OSError:
-        return False
-    try:
-        known = (entry / NAMED).read_bytes().split(b"\0") if (entry / NAMED).exists() else find_mentions(files, before)
-        for path in filter(None, known):
-            with inner_place(files, path) as (at, name):
-                replace_path(at, name, before, folder)
+        before = (entry / ROOT).read_bytes()
+        with opened_inner(kept, "files") as files:
+            named = entry / NAMED
+            known = named.read_bytes().split(b"\0") if named.exists() else find_mentions(files, before)
+            for path in filter(None, known):
+                with inner_place(files, path) as (at, name):
+                    replace_path(at, name, before, folder)
     except OSError as error:
         _log.info("paths in cached setup files cannot be updated, so the setup script runs again: %s", error)
         return False
-    finally:
-        os.close(files)
     return True
 
 
