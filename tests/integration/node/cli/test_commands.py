@@ -427,8 +427,9 @@ def test_an_answer_is_bound_to_the_digest_of_what_the_inbox_showed(tmp_path):
 
 def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
     notes = {"compare": True, "in_words": True, "once": True}
-    for name in ("PWD", "TZ", "TERM", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV"):
-        monkeypatch.delenv(name, raising=False)
+    for name in os.environ.keys() - {"PATH"}:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("API_KEY", "only its name is sent")
     monkeypatch.chdir(tmp_path)
     with FakeDaemon(find_home(str(tmp_path), {}), MANY) as daemon:
         for words, verb, args in [
@@ -481,6 +482,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "yes": False,
                     "timeout": "2h",
                     "shell": [f"PATH={os.environ['PATH']}"],
+                    "variables": ["PATH", "API_KEY", "HIVEMESH_HOME"],
                     **notes,
                 },
             ),
