@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import Protocol
 
 import trio
 
 from mesh.base.codec import Malformed, Struct
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
-from mesh.base.ports import Channels
+from mesh.base.ports import Channel, Channels
 from node.base.agents.transcript import fit
 from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, WORDS_CHARS_MAX, Closed, Enter, Entered, Keys
 from node.base.peers.asking import open_with_retries, too_old, why_missing
+from node.base.peers.loopback import channel_pair
 from node.base.peers.purposes import PURPOSE_ATTACH
 from node.terminals.service import Terminals
 from node.terminals.terminal import NoSuchTerminal, Terminal
@@ -24,26 +24,10 @@ ANSWER_S = 30.0
 """Longest wait for a reply of that machine; then it counts as unreachable."""
 
 
-class Pipe(Protocol):
-    """The part of a channel that carries messages."""
-
-    async def send(self, data: bytes) -> None:
-        """Send one message; raises Unreachable."""
-        ...
-
-    async def receive(self) -> bytes | None:
-        """Wait for the next message, or None at the end; raises Unreachable."""
-        ...
-
-    def note_typing(self) -> None:
-        """Report a person's key."""
-        ...
-
-
 class Wire:
     """Sends and receives the messages of :mod:`node.base.messages.attach`; several tasks may send."""
 
-    def __init__(self, pipe: Pipe) -> None:
+    def __init__(self, pipe: Channel) -> None:
         self.pipe = pipe
         self._sending = trio.StrictFIFOLock()
 
@@ -74,21 +58,6 @@ class Wire:
         if isinstance(message, Keys) and message.typed:
             self.pipe.note_typing()
         return message
-
-
-@dataclass(frozen=True, slots=True)
-class _MemoryPipe:
-    outgoing: trio.MemorySendChannel[bytes]
-    incoming: trio.MemoryReceiveChannel[bytes]
-
-    async def send(self, data: bytes) -> None:
-        await self.outgoing.send(data)
-
-    async def receive(self) -> bytes | None:
-        return await anext(self.incoming, None)
-
-    def note_typing(self) -> None:
-        """Do nothing: no line is shared with bulk data."""
 
 
 def words(text: str) -> str:
@@ -138,18 +107,15 @@ class Connector:
 
     @asynccontextmanager
     async def _open_here(self, me: NodeId, request: Enter) -> AsyncIterator[Wire]:
-        (to_server, at_server), (to_client, at_client) = (
-            trio.open_memory_channel[bytes](4),
-            trio.open_memory_channel[bytes](4),
-        )
+        ours, theirs = channel_pair(me)
 
         async def serve() -> None:
-            with to_client:
-                await self.serve_here(Wire(_MemoryPipe(to_client, at_server)), request, me)
+            await self.serve_here(Wire(theirs), request, me)
+            theirs.close_nowait("")
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(serve)
-            yield Wire(_MemoryPipe(to_server, at_client))
+            yield Wire(ours)
             nursery.cancel_scope.cancel()
 
     @asynccontextmanager

@@ -174,11 +174,8 @@ class TerminalHost:
         """Refuse a second writer of a conversation; both would succeed on its file."""
         if machine := self.moved_to(agent, session):
             raise Refused(f"that session was moved to {machine}", reason="moved", hint=f"hivemesh open {session[:8]}")
-        if await self.is_running(agent, session) or self._is_held(session):
+        if await self.is_running(agent, session) or self.terminals.running(session):
             raise _in_use(session)
-
-    def _is_held(self, session: str) -> bool:
-        return any(one.alive and one.session == session and one.has_session for one in self.terminals.local())
 
     async def open_here(
         self, spec: TerminalSpec, opener: NodeId | None = None, size: TtySpec | None = None
@@ -263,7 +260,7 @@ class TerminalHost:
             if task.final:
                 return task
             self._check_room(spec.name)
-            if state.session and self._is_held(state.session):
+            if state.session and self.terminals.running(state.session):
                 raise _in_use(state.session)
             name = spec.name or free_name(state.branch or spec.agent, [one.name for one in self.terminals.local()])
             task = replace(
@@ -481,7 +478,7 @@ class TerminalHost:
             await self._check_free(terminal.agent, session)
         await remove_parts(self.terminals.folder(id_), _OF_ONE_ATTEMPT, task.inode)
         async with self._naming, context.locks.hold(task.key):
-            if session and self._is_held(session):
+            if session and self.terminals.running(session):
                 raise _in_use(session)
             task = _next_attempt(self.terminals.task(id_), session, context.now_ms())
             await context.store.put(task)

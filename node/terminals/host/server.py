@@ -26,6 +26,7 @@ from node.base.operations.protocol import peer_of
 from node.base.system.processes import LINUX
 from node.tasks.launcher.bundle import PANE_CODE
 from node.terminals.tmux import COMMAND_S, Pane, Tmux, TmuxFailed, find_tmux, install_hint
+from node.terminals.user_tmux import listener_of
 
 CELLS_MAX = 1000
 """Columns or rows with which a terminal starts; a larger window is used only in part."""
@@ -62,18 +63,6 @@ def socket_note(home: Home) -> str:
     return os.path.join(home.data_dir, "run", "tmux.at")
 
 
-def _listener(address: str) -> int:
-    """Return the pid of this user's process that listens at an address, or 0."""
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.setblocking(False)
-        try:
-            probe.connect(address)
-            uid, pid = peer_of(probe)
-        except OSError:
-            uid = pid = 0
-    return pid if uid == os.getuid() else 0
-
-
 class TmuxServer:
     """This home's tmux server.
 
@@ -99,7 +88,7 @@ class TmuxServer:
         an upgrade.
         """
         address = read_note(socket_note(self._home))
-        pid = _listener(address)
+        pid = listener_of(address)
         program = f"/proc/{pid}/exe" if LINUX and os.access(f"/proc/{pid}/exe", os.X_OK) else find_tmux(self._environ)
         return Tmux(program, address) if pid and program else None
 

@@ -25,31 +25,21 @@ REPLY_S = 60.0
 WORK_S = 1_800.0
 """Seconds that it has to pack or store a session; then the move fails."""
 _PLACE = "on "
+_FAMILIES: dict[str, type[MeshError]] = {"refused": Refused, "usage": Usage, "unreachable": Unreachable}
 
 Reply = TypeVar("Reply")
 
 
 def failure(error: MeshError, machine: str) -> Failed:
     """Describe an error for another machine; its message says where it happened."""
-    family = (
-        "refused"
-        if isinstance(error, Refused)
-        else "usage"
-        if isinstance(error, Usage)
-        else "unreachable"
-        if isinstance(error, Unreachable)
-        else "failed"
-    )
+    family = next((name for name, kind in _FAMILIES.items() if isinstance(error, kind)), "failed")
     placed = family == "unreachable" or error.message.startswith(_PLACE) or f" {machine};" in error.message
     message = error.message if placed else f"{_PLACE}{machine}: {error.message}"
     return Failed(family, error.reason[:32], fit(message, TEXT_BYTES_MAX), fit(error.hint, TEXT_BYTES_MAX))
 
 
 def _error(failed: Failed) -> MeshError:
-    if failed.family == "refused":
-        return Refused(failed.message, reason=failed.reason, hint=failed.hint)
-    families: dict[str, type[MeshError]] = {"usage": Usage, "unreachable": Unreachable}
-    return families.get(failed.family, MeshError)(failed.message, hint=failed.hint, reason=failed.reason)
+    return _FAMILIES.get(failed.family, MeshError)(failed.message, hint=failed.hint, reason=failed.reason)
 
 
 @dataclass(frozen=True, slots=True)
