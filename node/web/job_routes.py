@@ -6,7 +6,7 @@ from functools import partial
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.web.route import Request, Route
+from node.web.route import Request, Route, pass_on
 from node.web.start_arguments import START_FIELDS, start_arguments
 
 _ORDERS = {
@@ -26,11 +26,6 @@ _ORDERS = {
     "promote": ("Have an agent plan the rest of a job that began as one step.", ()),
 }
 """Summary and required fields of each order."""
-
-
-async def pass_on(operation: str, request: Request) -> object:
-    """Call an operation with the arguments of a request."""
-    return await request.call(operation, request.args)
 
 
 async def _order(verb: str, request: Request) -> object:
@@ -71,30 +66,24 @@ def job_routes() -> list[Route]:
             "Job",
             201,
         ),
-        get(
-            one,
-            "read",
-            partial(pass_on, "job.show"),
-            "One job, with the checks and findings of its steps.",
-            reply="Job",
-        ),
+        get(one, "read", pass_on("job.show"), "One job, with the checks and findings of its steps.", reply="Job"),
         get(
             f"{one}/documents/{{document}}",
             "read",
-            partial(pass_on, "job.show"),
+            pass_on("job.show"),
             "A job's plan, spec or report.",
             reply="Document",
         ),
         get(
             f"{one}/diff",
             "read",
-            partial(pass_on, "job.diff"),
+            pass_on("job.diff"),
             "The changes of a job or a step.",
             {"step": str},
             reply="JobDiff",
         ),
-        get(f"{one}/prs", "read", partial(pass_on, "job.prs"), "The pull requests of a job."),
-        post(f"{one}/cancel", "work", partial(pass_on, "job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
+        get(f"{one}/prs", "read", pass_on("job.prs"), "The pull requests of a job."),
+        post(f"{one}/cancel", "work", pass_on("job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
         *(
             post(f"{one}/{verb}", "always", partial(_order, verb), summary, fields | {"digest": str}, needed, "Job")
             for verb, (summary, needed) in _ORDERS.items()
@@ -102,7 +91,7 @@ def job_routes() -> list[Route]:
         post(
             f"{one}/accept",
             "always",
-            partial(pass_on, "job.accept"),
+            pass_on("job.accept"),
             "Merge a ready job into its branch.",
             {"into": str, "yes_executes": bool, "no_check": bool, "update": bool, "wait_s": int},
             is_long=True,
@@ -110,7 +99,7 @@ def job_routes() -> list[Route]:
         post(
             f"{one}/discard",
             "always",
-            partial(pass_on, "job.discard"),
+            pass_on("job.discard"),
             "End a job and drop its work.",
             {"text": str},
             reply="Job",

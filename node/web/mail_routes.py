@@ -6,8 +6,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from node.web.job_routes import pass_on
-from node.web.route import Request, Route
+from node.web.route import Request, Route, pass_on
 
 MESSAGES_MAX = 100
 """Open messages in a reply, and as many that were sent from this machine."""
@@ -37,7 +36,7 @@ def mail_routes() -> list[Route]:
         post(
             "/api/mail",
             "always",
-            partial(pass_on, "mail.send"),
+            pass_on("mail.send"),
             "Send a message to a role or session.",
             {"to": str, "text": str},
             ("to", "text"),
@@ -46,14 +45,14 @@ def mail_routes() -> list[Route]:
         get(
             "/api/roles",
             "read",
-            partial(pass_on, "role.list"),
+            pass_on("role.list"),
             "The mail addresses (roles) on all your machines.",
             reply="Object[]",
         ),
         post(
             "/api/roles/free",
             "always",
-            partial(pass_on, "role.free"),
+            pass_on("role.free"),
             "Take a mail address (a role) away from its holder.",
             {"role": str, "session": str},
             ("role",),
@@ -61,16 +60,11 @@ def mail_routes() -> list[Route]:
         post(
             "/api/sessions/{session}/role",
             "always",
-            partial(pass_on, "role.bind"),
+            pass_on("role.bind"),
             "Give a session a mail address (a role), such as `reviewer`.",
             {"role": str},
             ("role",),
         ),
-        get(
-            "/api/claims",
-            "read",
-            partial(pass_on, "claim.list"),
-            "The file reservations (claims) on all your machines.",
-        ),
-        post("/api/claims/{claim}/free", "always", partial(pass_on, "claim.free"), "End a file reservation."),
+        get("/api/claims", "read", pass_on("claim.list"), "The file reservations (claims) on all your machines."),
+        post("/api/claims/{claim}/free", "always", pass_on("claim.free"), "End a file reservation."),
     ]

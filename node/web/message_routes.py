@@ -13,7 +13,7 @@ from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.base.agents.prompt_text import COMPACT
 from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
-from node.web.route import Request, Route
+from node.web.route import Request, Route, pass_on
 from node.web.tokens import ORDINARY_ONLY, START
 
 FILE_BYTES_MAX = 20_000_000
@@ -155,14 +155,14 @@ def message_routes() -> list[Route]:
             "GET",
             "/api/messages",
             "read",
-            lambda request: request.call("session.say.list", request.args),
+            pass_on("session.say.list"),
             "The `messages` that wait for sessions, and the machines that did not answer (`unheard`).",
             {"node": str, "session": str},
         ),
         post(
             "/api/messages/{message}/withdraw",
             "say",
-            lambda request: request.call("session.say.drop", request.args),
+            pass_on("session.say.drop"),
             "Withdraw a message that still waits.",
             {"node": str},
         ),

@@ -4,18 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from node.web.route import Request, Route
+from node.web.route import Request, Route, pass_on
 from node.web.tokens import CONSENTS
 
 _WAY: dict[str, type] = {"via": str, "host": str, "lan": str}
-
-
-async def _list(request: Request) -> object:
-    return await request.call("phone.list")
-
-
-async def _offer(request: Request) -> object:
-    return await request.call("phone.way", request.args)
 
 
 async def _pair(request: Request) -> object:
@@ -32,18 +24,19 @@ async def _pair(request: Request) -> object:
     return found | {"qr_code": picture, "warnings": warnings}
 
 
-async def _revoke(request: Request) -> object:
-    return await request.call("phone.revoke", request.args)
-
-
 def phone_routes() -> list[Route]:
     """List the routes."""
     fields = {"name": str, **_WAY, **dict.fromkeys(CONSENTS, bool)}
     return [
-        Route("GET", "/api/phones", "always", _list, "The paired phones.", reply="Object[]"),
+        Route("GET", "/api/phones", "always", pass_on("phone.list"), "The paired phones.", reply="Object[]"),
         Route(
-            "POST", "/api/phones/way", "always", _offer, "Describe the best way to pair a phone, and its risk.", _WAY
+            "POST",
+            "/api/phones/way",
+            "always",
+            pass_on("phone.way"),
+            "Describe the best way to pair a phone, and its risk.",
+            _WAY,
         ),
         Route("POST", "/api/phones", "always", _pair, "Make the link and the QR code for a new phone.", fields),
-        Route("POST", "/api/phones/{device}/revoke", "always", _revoke, "End a phone's access."),
+        Route("POST", "/api/phones/{device}/revoke", "always", pass_on("phone.revoke"), "End a phone's access."),
     ]

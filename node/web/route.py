@@ -67,6 +67,21 @@ class Request:
         return await self.operations.run(operation, args or {}, self.pids, on_event)
 
 
+Handler = Callable[[Request], Awaitable[object]]
+
+
+def pass_on(operation: Name[Any], finish: Callable[[Any], object] | None = None) -> Handler:
+    """Make the handler that runs an operation with the request's fields; ``finish`` completes its row, or each of its
+    rows.
+    """
+
+    async def handler(request: Request) -> object:
+        found = await request.call(operation, request.args)
+        return found if finish is None else [finish(row) for row in found] if isinstance(found, list) else finish(found)
+
+    return handler
+
+
 @dataclass(frozen=True, slots=True)
 class Route:
     """One row of the table from which the server and its OpenAPI document are made.
@@ -86,7 +101,7 @@ class Route:
     method: str
     path: str
     right: str | None
-    handler: Callable[[Request], Awaitable[object]] | None
+    handler: Handler | None
     summary: str
     fields: Mapping[str, type] = field(default_factory=dict)
     required: tuple[str, ...] = ()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import codecs
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -29,7 +29,7 @@ from node.web.mail_routes import mail_routes
 from node.web.message_routes import message_routes
 from node.web.phone_routes import phone_routes
 from node.web.ports import WebParts
-from node.web.route import Raw, Request, Route, Stream
+from node.web.route import Raw, Request, Route, Stream, pass_on
 from node.web.start_arguments import START_FIELDS, start_arguments
 from node.web.start_routes import sandboxed_answer, start_routes
 from node.web.stop_routes import stop_routes
@@ -45,20 +45,6 @@ WAIT_S_MAX = 25
 DAYS_MAX = 3_660
 EARLIER_PARTS_MAX = 1_000
 """Parts of a conversation in one reply; the client asks again with an earlier ``until_ms``."""
-
-Handler = Callable[[Request], Awaitable[object]]
-
-
-def _passed(operation: str, finish: Callable[[Any], object] | None = None, **fixed: object) -> Handler:
-    """Make the handler that runs an operation with the request's fields; ``finish`` completes its row, or each of its
-    rows.
-    """
-
-    async def handler(request: Request) -> object:
-        found = await request.call(operation, {**request.args, **fixed})
-        return found if finish is None else [finish(row) for row in found] if isinstance(found, list) else finish(found)
-
-    return handler
 
 
 async def _say_to_task(request: Request) -> object:
@@ -279,18 +265,18 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
     return [
         get("/api/me", "", who, "The token of this request.", reply="Token"),
         post("/api/logout", "", logout, "Revoke the token of this page or device."),
-        get("/api/status", "read", _passed("status"), "This node, as `status` shows it."),
-        get("/api/peers", "read", _passed("peers"), "The other machines.", reply="Peer[]"),
+        get("/api/status", "read", pass_on("status"), "This node, as `status` shows it."),
+        get("/api/peers", "read", pass_on("peers"), "The other machines.", reply="Peer[]"),
         get(
             "/api/workers",
             "read",
-            _passed("workers"),
+            pass_on("workers"),
             "All machines, this one first, with their sessions and tasks counted.",
             reply="Worker[]",
         ),
-        get("/api/topology", "read", _passed("topology"), "Machines and the links between them.", reply="Topology"),
-        get("/api/hold", "read", _passed("hold.status"), "The holds in force."),
-        get("/api/quota", "read", _passed("quota"), "The 5-hour and weekly quota of each login, with its reset."),
+        get("/api/topology", "read", pass_on("topology"), "Machines and the links between them.", reply="Topology"),
+        get("/api/hold", "read", pass_on("hold.status"), "The holds in force."),
+        get("/api/quota", "read", pass_on("quota"), "The 5-hour and weekly quota of each login, with its reset."),
         get(
             "/api/spend",
             "read",
@@ -301,24 +287,24 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         get(
             "/api/projects",
             "read",
-            _passed("projects"),
+            pass_on("projects"),
             "The repositories that can be sent with a task.",
             reply="Project[]",
         ),
-        get("/api/sessions", "read", _passed("fleet"), "The sessions of all machines.", sessions, reply="Session[]"),
+        get("/api/sessions", "read", pass_on("fleet"), "The sessions of all machines.", sessions, reply="Session[]"),
         get(
             "/api/search",
             "read",
-            _passed("session.search"),
+            pass_on("session.search"),
             "The sessions in which some words were said.",
             {"text": str, "limit": int, "project": str, "machine": str},
             ("text",),
         ),
-        get("/api/sessions/{session}", "read", _passed("session.show"), "One session."),
+        get("/api/sessions/{session}", "read", pass_on("session.show"), "One session."),
         get(
             "/api/sessions/{session}/turns",
             "read",
-            _passed("session.turns"),
+            pass_on("session.turns"),
             "The last turns of a session; with `output`, one call with its whole result.",
             {"count": int, "output": str},
             reply="Object[]",
@@ -333,7 +319,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         get(
             "/api/sessions/{session}/diff",
             "read",
-            _passed("session.diff"),
+            pass_on("session.diff"),
             "A session's commits and uncommitted changes.",
             reply="Diff",
         ),
@@ -341,7 +327,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         get(
             "/api/tasks",
             "read",
-            _passed("tasks", with_task_actions),
+            pass_on("tasks", with_task_actions),
             "The tasks, newest first.",
             {"all": bool},
             reply="Task[]",
@@ -356,7 +342,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "Task",
             201,
         ),
-        get("/api/tasks/{task}", "read", _passed("task", with_task_actions), "One task.", reply="Task"),
+        get("/api/tasks/{task}", "read", pass_on("task", with_task_actions), "One task.", reply="Task"),
         get(
             "/api/tasks/{task}/output",
             "read",
@@ -366,11 +352,11 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             reply="Output",
         ),
         get("/api/tasks/{task}/conversation", "read", agent_conversation, "What a task's agent said and did last."),
-        get("/api/tasks/{task}/diff", "read", _passed("diff.text"), "The changes that a task made.", reply="Diff"),
+        get("/api/tasks/{task}/diff", "read", pass_on("diff.text"), "The changes that a task made.", reply="Diff"),
         post(
             "/api/tasks/{task}/cancel",
             "work",
-            _passed("cancel", with_task_actions),
+            pass_on("cancel", with_task_actions),
             "Cancel a task.",
             reply="Task|KilledTerminal",
         ),
@@ -392,9 +378,9 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             {"undo": bool, "branch": str, "seen": str, "yes_executes": bool},
         ),
         post(
-            "/api/tasks/{task}/dismiss", "always", _passed("ready.dismiss"), "Hide a task's result from `/api/ready`."
+            "/api/tasks/{task}/dismiss", "always", pass_on("ready.dismiss"), "Hide a task's result from `/api/ready`."
         ),
-        get("/api/ready", "read", _passed("ready"), "Jobs to accept and results to apply.", reply="Object[]"),
+        get("/api/ready", "read", pass_on("ready"), "Jobs to accept and results to apply.", reply="Object[]"),
         *terminal_routes(),
         *start_routes(),
         *stop_routes(),

@@ -15,7 +15,7 @@ import trio
 from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.limits.hold.stop import Outcome, pause_session, resume_all, resume_session, stop_all, stop_task
-from node.web.route import Request, Route
+from node.web.route import Request, Route, pass_on
 
 FINISH_S = 120.0
 """Seconds for which a stop goes on after its caller has left, as a phone does that is put away."""
@@ -70,10 +70,6 @@ async def _stop_all(request: Request) -> Outcome:
     return _with_missing_right(request, outcome)
 
 
-async def _background(request: Request) -> object:
-    return await request.call("session.background", request.args)
-
-
 async def _resume_all(request: Request) -> Outcome:
     return await resume_all(request.call)
 
@@ -114,4 +110,5 @@ def stop_routes() -> list[Route]:
         for path, right, work, summary in table
     ]
     summary = "List the commands that a session has left in the background. With `pid`, first end that one."
-    return [*routes, Route("POST", "/api/sessions/{session}/background", "manage", _background, summary, {"pid": int})]
+    handler = pass_on("session.background")
+    return [*routes, Route("POST", "/api/sessions/{session}/background", "manage", handler, summary, {"pid": int})]

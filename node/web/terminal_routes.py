@@ -24,7 +24,7 @@ from node.base.messages.screen import (
     ViewSize,
 )
 from node.base.system.late_keys import KEYS_BYTES_MAX, Stamp
-from node.web.route import Request, Route, Send, Stream, sse
+from node.web.route import Request, Route, Send, Stream, pass_on, sse
 from node.web.start_arguments import START_FIELDS, start_arguments
 
 WAITING_MAX = 64
@@ -119,10 +119,6 @@ async def _scrollback(request: Request) -> object:
     return await request.call("terminal.screen", {**request.args, "history": SCROLLBACK_LINES, "ansi": True})
 
 
-async def _kill(request: Request) -> object:
-    return await request.call("terminal.kill", request.args)
-
-
 def terminal_routes() -> list[Route]:
     """Return their part of the table."""
     views, post, size = _Views(), partial(Route, "POST"), {"cols": int, "rows": int}
@@ -131,7 +127,12 @@ def terminal_routes() -> list[Route]:
     keys = {"data_b64": str, "typed_ms": int, "seen_ms": int, "drops": int}
     return [
         post("/api/terminals", "terminal", _new, "Open a terminal with an agent or a shell.", new, status=201),
-        post("/api/terminals/{terminal}/kill", "terminal", _kill, "End a terminal with all its processes."),
+        post(
+            "/api/terminals/{terminal}/kill",
+            "terminal",
+            pass_on("terminal.kill"),
+            "End a terminal with all its processes.",
+        ),
         Route(
             "GET",
             "/api/terminals/{terminal}/view",
