@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 
 from mesh.base.clock import read_clock
-from mesh.join.pipe import JoinPipe
 from mesh.link.dial import open_join
 from mesh.replica.join_credentials import decide_move
 from mesh.replica.promotion import PURPOSE as PROMOTION_PURPOSE
@@ -36,11 +34,6 @@ from node.machines.membership.scripted_joins import ScriptedJoins
 from node.machines.mesh import MESH
 from node.tasks.feature import TASKS
 from node.tasks.handlers import busy
-
-
-async def _dial_join(address: str, converse: Callable[[JoinPipe], Awaitable[None]]) -> None:
-    async with open_join(address) as pipe:
-        await converse(pipe)
 
 
 def _change_mesh(node: Node) -> MeshMove:
@@ -71,7 +64,7 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         mesh.reach.addresses,
         busy(node.get(TASKS)),
         read_clock,
-        _dial_join,
+        open_join,
         _change_mesh(node).move,
         mesh.reopen.set,
         node.get(ACCESS).try_publish,

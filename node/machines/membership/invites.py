@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import TYPE_CHECKING
@@ -69,8 +70,8 @@ that guesses it.
 """
 _TRIED = ("wrong", "burned", "not_proved", "hung_up")
 
-DialJoin = Callable[[str, Callable[[JoinPipe], Awaitable[None]]], Awaitable[None]]
-"""Connects to an address's ``/join``, runs the given conversation over it, and closes it."""
+DialJoin = Callable[[str], AbstractAsyncContextManager[JoinPipe]]
+"""Connects to an address's ``/join`` for the time of a block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -331,20 +332,14 @@ class InviteHandlers:
     async def _open_at(self, addresses: list[str], code: Code, failures: list[MeshError]) -> tuple[str, str] | None:
         """Ask one machine at the first address that answers; a wrong code uses one of the code's three attempts."""
         for address in addresses:
-            links: list[str] = []
-
-            async def converse(pipe: JoinPipe, links: list[str] = links) -> None:
-                links.append(await open_code(pipe, code, os.urandom))
-
             try:
-                await self.dial_join(address, converse)
+                async with self.dial_join(address) as pipe:
+                    return await open_code(pipe, code, os.urandom), address
             except BadInvite as failure:
                 failures.append(failure)
                 return None
             except MeshError as failure:
                 failures.append(failure)
-                continue
-            return links[0], address
         return None
 
     async def join(self, call: Call) -> object:
@@ -442,8 +437,8 @@ class InviteHandlers:
         turn = trio.Lock()
 
         async def attempt(address: str, failed: trio.Event) -> None:
-            async def converse(pipe: JoinPipe) -> None:
-                async with turn:
+            try:
+                async with self.dial_join(address) as pipe, turn:
                     try:
                         credentials, joined, _ = await join_over(
                             pipe, invite, name, self.read_clock, os.urandom, on_wait
@@ -452,9 +447,6 @@ class InviteHandlers:
                     except (BadInvite, JoinUnfinished) as error:
                         final.append(error)  # No other address would give another answer.
                     nursery.cancel_scope.cancel()
-
-            try:
-                await self.dial_join(address, converse)
             except MeshError as error:
                 failures[address] = error
                 failed.set()

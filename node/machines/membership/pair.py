@@ -331,24 +331,18 @@ class PairHandlers:
 
     async def _dial(self, run: _PairRun, attempts: _Attempts, instances: tuple[bytes, bytes]) -> object:
         """Connect to the chosen machine repeatedly, until its user has chosen this one."""
-        done: list[object] = []
         advise_at_s = trio.current_time() + ADVISE_S
         while True:
             for address in attempts.chosen.addresses:
-
-                async def converse(pipe: JoinPipe, address: str = address) -> None:
-                    attempts.is_reached = True
-                    met = await self._meeting.start(pipe, run.mine, instances)
-                    done.append(await self._go_on(run, pipe, met, (address,)))
-
                 try:
-                    await self.letting_in.dial_join(address, converse)
+                    async with self.letting_in.dial_join(address) as pipe:
+                        attempts.is_reached = True
+                        met = await self._meeting.start(pipe, run.mine, instances)
+                        return await self._go_on(run, pipe, met, (address,))
                 except MeshError as error:
                     if self._meeting.revealed:
                         raise
                     attempts.note(error)
-                    continue
-                return done[0]
             if not attempts.is_reached and trio.current_time() >= advise_at_s:
                 advise_at_s = math.inf
                 text = f"{attempts.chosen.name} is not reached; if you chose this machine there, {attempts.advice()}"

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any
 
@@ -71,9 +73,10 @@ class Lan:
         await trio.lowlevel.checkpoint()
         return [Sighting(f"{n:016}", ((f"10.0.0.{n + 1}", 9847),), None, 0.0) for n in range(CROWD)]
 
-    async def dial(self, address: str, converse: Any) -> None:
+    @asynccontextmanager
+    async def dial(self, address: str) -> AsyncIterator[Any]:
         honest = address == f"10.0.0.{self._honest_at + 1}:9847"
-        await converse(Answering(self, read_code_untrusted(CODE).password if honest else os.urandom(10), self._last))
+        yield Answering(self, read_code_untrusted(CODE).password if honest else os.urandom(10), self._last)
 
 
 async def opened(lan: Lan) -> object:
@@ -105,12 +108,13 @@ class Issuer:
         self._up_s = trio.current_time() + up_s
         self.notes: list[str] = []
 
-    async def dial(self, address: str, converse: Any) -> None:
+    @asynccontextmanager
+    async def dial(self, address: str) -> AsyncIterator[Any]:
         await trio.lowlevel.checkpoint()
         assert address == "10.0.0.9:9847"
         if trio.current_time() < self._up_s:
             raise Unreachable(f"{address}: connection refused")
-        await converse(self)
+        yield self
 
     async def send(self, message: bytes) -> None:
         await trio.lowlevel.checkpoint()
@@ -167,10 +171,11 @@ async def test_join_passes_a_silent_address_and_talks_at_one_at_a_time(autojump_
     hellos = []
 
     class Slow(Issuer):
-        async def dial(self, address: str, converse: Any) -> None:
+        @asynccontextmanager
+        async def dial(self, address: str) -> AsyncIterator[Any]:
             if address == "silent:1":
                 await trio.sleep_forever()
-            await converse(self)
+            yield self
 
         async def send(self, message: bytes) -> None:
             hellos.append(message)
@@ -188,9 +193,11 @@ async def test_the_issuer_is_found_behind_one_that_guesses():
 
 async def test_join_explains_a_connection_that_macos_may_have_denied(autojump_clock: trio.testing.MockClock) -> None:
     class Denied(Issuer):
-        async def dial(self, address: str, converse: Any) -> None:
+        @asynccontextmanager
+        async def dial(self, address: str) -> AsyncIterator[Any]:
             await trio.lowlevel.checkpoint()
             raise Unreachable(f"{address}: macOS denies access", reason=MAY_BE_DENIED)
+            yield
 
     with pytest.raises(Unreachable, match="macOS denies") as failed:
         await Denied(0).join()

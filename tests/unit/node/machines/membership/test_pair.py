@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Awaitable, Callable
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -172,9 +172,11 @@ async def test_one_that_was_chosen_and_does_not_begin_is_unreachable(
     """Nothing was revealed, so it is asked again until the end."""
     dialled: list[str] = []
 
-    async def dial(address: str, converse: object) -> None:
+    @asynccontextmanager
+    async def dial(address: str) -> AsyncIterator[Any]:
         dialled.append(address)
         raise fault
+        yield
 
     world.letting_in.dial_join = dial
     world.letting_in.discovery.instance = instance
@@ -232,14 +234,15 @@ async def test_both_machines_use_the_same_connection_and_one_attempt(autojump_cl
             await meetings[other].serve(await line.receive(), line)
 
     async def side(me: str, other: str, mine: Introduction) -> None:
-        async def dial(address: str, converse: Callable[[Any], Awaitable[None]]) -> None:
+        @asynccontextmanager
+        async def dial(address: str) -> AsyncIterator[Any]:
             await trio.sleep(draw.choice((0, 0.1, 0.2)))
             if other not in reachable or not meetings[other].waits:
                 raise Unreachable("no answer")
             forth, back = trio.open_memory_channel[bytes](4), trio.open_memory_channel[bytes](4)
             nursery.start_soon(serve, other, Line(back[0], forth[1], draw))
             with forth[0]:
-                await converse(Line(forth[0], back[1], draw))
+                yield Line(forth[0], back[1], draw)
 
         letting_in = SimpleNamespace(pairing=SimpleNamespace(meeting=meetings[me]), dial_join=dial)
         run = room._PairRun(FakeCall(), mine, trio.current_time() + 20, lambda: None)
@@ -282,8 +285,9 @@ async def test_a_run_whose_key_is_out_is_never_begun_again_by_itself(mock_clock,
                 return self.answerer.reply
             raise Unreachable("gone")
 
-    async def dial(address: str, converse: Callable[[Any], Awaitable[None]]) -> None:
-        await converse(Peer())
+    @asynccontextmanager
+    async def dial(address: str) -> AsyncIterator[Any]:
+        yield Peer()
 
     world.letting_in.dial_join = dial
     world.call.when = lambda event: world.call.post.send_nowait("choose 1") if event["kind"] == "found" else None
