@@ -262,6 +262,10 @@ class Call:
         else:
             await trio.lowlevel.checkpoint()
 
+    async def note(self, text: str) -> None:
+        """Send a line for the user."""
+        await self.event({"kind": "note", "text": text})
+
     async def output(self, stream: str, offset: int, data: bytes) -> None:
         """Send part of a task's output.
 
