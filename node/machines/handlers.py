@@ -223,7 +223,7 @@ class MachineHandlers:
                 await call.event({"kind": "warning", "text": warning})
         listed = self._listed()
         for check in self.absences.checks(listed) if call.flag("explain") else ():
-            await call.event({"kind": "note", "text": "; ".join(filter(None, (check.found, check.mend)))})
+            await call.note("; ".join(filter(None, (check.found, check.mend))))
         settings = self.rights()
         return [
             self._peer(member, now, settings, in_full=call.flag("rights"))

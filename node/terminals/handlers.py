@@ -255,9 +255,7 @@ class OrderHandlers:
             except Unreachable as away:
                 if task.result is None or not task.result.tip:
                     raise
-                await call.event(
-                    {"kind": "note", "text": f"{away.message}; these are the changes that were fetched last"}
-                )
+                await call.note(f"{away.message}; these are the changes that were fetched last")
         return await of_tasks(call)
 
     async def follow(self, of_tasks: HandlerOf[replies.Task], call: Call) -> replies.Task:

@@ -81,7 +81,7 @@ class NewHandler:
             task = await self._open_there(call, spec, node, cwd, isolated, ref)
             id_, title = task.text_id, await self._listed_name(task.text_id) or spec.name
         for note in task.terminal.notes.splitlines() if task.terminal else ():
-            await call.event({"kind": "note", "text": note})
+            await call.note(note)
         return {
             "terminal": id_,
             "node": base32(node),
@@ -160,7 +160,7 @@ class NewHandler:
         if (member := self.replica.member(node)) is not None and not member.mine:
             raise Refused(f"{name} opens terminals only for the machines of its owner", reason="other_person")
         if heard is not None and (differs := _older_branch_choice(spec, heard.presence.revision)):
-            await call.event({"kind": "note", "text": f"{name} runs an older version: {differs}"})
+            await call.note(f"{name} runs an older version: {differs}")
         place = Path(cwd) if cwd else None
         in_repository = place is not None and await find_repository(self.tasks.context.own_git, place) is not None
         if (call.flag("there") or spec.worktree) and not (in_repository or spec.path or spec.resume):
@@ -200,7 +200,7 @@ class NewHandler:
     async def _wait_opened(self, call: Call, begun: SubmittedTask, machine: str) -> Task:
         untracked = [f"sending the untracked file {one.path}" for one in begun.untracked[:UNTRACKED_SHOWN_MAX]]
         for note in (*untracked, *begun.notes):
-            await call.event({"kind": "note", "text": note})
+            await call.note(note)
         task = begun.task
         try:
             async with aclosing(self.tasks.watch(task.key)) as states:
@@ -208,17 +208,12 @@ class NewHandler:
                     if call.flag("for_screen"):
                         continue
                     if task.state == "asking":
-                        await call.event(
-                            {
-                                "kind": "note",
-                                "text": (
-                                    f"waiting for approval on {machine}, or on a third machine of yours; there: "
-                                    "hivemesh inbox" + f"; or, {task.detail}" * bool(task.detail)
-                                ),
-                            }
+                        await call.note(
+                            f"waiting for approval on {machine}, or on a third machine of yours; there: "
+                            "hivemesh inbox" + f"; or, {task.detail}" * bool(task.detail)
                         )
                     elif task.detail and task.state in ("queued", "offered", "accepted"):
-                        await call.event({"kind": "note", "text": f"waiting for {machine}: {task.detail}"})
+                        await call.note(f"waiting for {machine}: {task.detail}")
         finally:
             if not task.final:  # The caller has gone, so a later yes would open a terminal that nobody expects.
                 with trio.move_on_after(WITHDRAW_S, shield=True):
@@ -228,14 +223,14 @@ class NewHandler:
             if task.spec.agent_config is not None and not task.caps.sandbox:
                 notes = (f"{machine} has no sandbox, so the agent has your settings and personal files of {machine}",)
             for note in notes:
-                await call.event({"kind": "note", "text": note})
+                await call.note(note)
             if task.spec.tree is not None and not call.flag("for_screen"):
                 text = (
                     "the terminal has a copy of your work tree, with your changes as a commit on no branch. "
                     f"If {machine} has a sandbox, it runs in that, with an empty home. "
                     f"For your usual shell in the checkout on {machine}, add --there"
                 )
-                await call.event({"kind": "note", "text": text})
+                await call.note(text)
             return task
         detail = task.detail or f"the terminal was {task.state}"
         if task.reason == "unreachable":

@@ -174,7 +174,7 @@ class InviteHandlers:
         """Name the rights that an invite gives, and what it does not do although its options suggest it."""
         if invite.mine and invite.roles & Role.MEMBER:
             text = self.scripted.trust.describe_new(is_ephemeral=invite.life_s is not None)
-            await call.event({"kind": "note", "text": text})
+            await call.note(text)
         if admin:
             text = (
                 "an invite can leak, so the machine joins without the role admin; once it has joined: "
@@ -349,9 +349,7 @@ class InviteHandlers:
         now_s = self.read_clock().wall_ms // 1000
         if now_s > invite.expires_s + CLOCK_TOLERANCE_S:
             at = rfc3339(invite.expires_s * 1000)
-            await call.event(
-                {"kind": "note", "text": f"by this machine's clock the invite expired at {at}; trying it anyway"}
-            )
+            await call.note(f"by this machine's clock the invite expired at {at}; trying it anyway")
         name = self.replica.me.name
         known = call.optional_text("address", bytes_max=280)
         own = [*([known] if known else []), *invite.addresses]
@@ -364,7 +362,7 @@ class InviteHandlers:
                     f"waiting for the approval on the other machine; this machine is shown there as {name} with the "
                     f"key {fingerprint}"
                 )
-                await call.event({"kind": "note", "text": text})
+                await call.note(text)
 
             for look in count():
                 refused = any(isinstance(failures.get(address), Refused) for address in own)
@@ -372,12 +370,7 @@ class InviteHandlers:
                     break
                 if look == 1 and not refused:
                     state = "does not answer yet" if own else "has to be found on the LAN"
-                    await call.event(
-                        {
-                            "kind": "note",
-                            "text": f"the inviting machine {state}; trying for up to {JOIN_TIMEOUT_S:.0f} s",
-                        }
-                    )
+                    await call.note(f"the inviting machine {state}; trying for up to {JOIN_TIMEOUT_S:.0f} s")
                 found = await self._announced() if look else []
                 addresses = dict.fromkeys([*own, *(address for address in found if address not in failures)])
                 if reply := await self._join_at_any(addresses, invite, name, on_wait, failures):

@@ -89,11 +89,8 @@ class NearbyMachines:
         if known is None and len(self._candidates) >= SHOWN_MAX:
             if not self._full:
                 self._full = True
-                await self._call.event(
-                    {
-                        "kind": "note",
-                        "text": f"more than {SHOWN_MAX} machines are pairing on this LAN; only {SHOWN_MAX} are listed",
-                    }
+                await self._call.note(
+                    f"more than {SHOWN_MAX} machines are pairing on this LAN; only {SHOWN_MAX} are listed"
                 )
             return
         name = known.name if known else sighting.pairing
@@ -346,7 +343,7 @@ class PairHandlers:
             if not attempts.is_reached and trio.current_time() >= advise_at_s:
                 advise_at_s = math.inf
                 text = f"{attempts.chosen.name} is not reached; if you chose this machine there, {attempts.advice()}"
-                await run.call.event({"kind": "note", "text": text})
+                await run.call.note(text)
             await trio.sleep(AGAIN_S)
 
     async def _go_on(self, run: _PairRun, pipe: JoinPipe, met: KeyAgreement, addresses: tuple[str, ...]) -> object:

@@ -92,7 +92,7 @@ async def _set_and_wait(
     is_copy = old.query_serve is not None and old.query_serve.host == old.query_host.strip("[]")
     if is_copy and call.args.get("key") == "query.serve" and lost_address(old, None, read_addresses()):
         await change(Call("config.set", {"key": "query.host", "value": "", "how": "set"}, agent=call.agent))
-        await call.event({"kind": "note", "text": f"emptied query.host: {old.query_host} is no longer this machine"})
+        await call.note(f"emptied query.host: {old.query_host} is no longer this machine")
     if server.options() not in (before, []) and (failure := await server.wait_started()):
         await call.event({"kind": "warning", "text": failure})
     return found

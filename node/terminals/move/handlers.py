@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass
-from functools import partial
 
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.ids import find_by_id
@@ -26,10 +25,6 @@ from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, matching
 
 CHECKOUT_S = 1_800.0
 """Seconds for one git command that checks an arriving tree out."""
-
-
-async def _tell(call: Call, text: str) -> None:
-    await call.event({"kind": "note", "text": text})
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +63,7 @@ class MoveHandlers:
         return await self._send(call, await self._locate(call, call.text("session", bytes_max=256)), target, fork=True)
 
     async def _send(self, call: Call, place: Location, target: NodeId, *, fork: bool) -> dict[str, object]:
-        context, tell, source = self.moves.context, partial(_tell, call), NodeId(place.holder)
+        context, tell, source = self.moves.context, call.note, NodeId(place.holder)
         move, key, name = (
             context.tasks.entropy(16),
             (place.agent, place.session),
@@ -142,7 +137,7 @@ class MoveHandlers:
         (machine, session), asked = self._guess(text), []
         while machine not in asked:
             asked.append(machine)
-            place = await self.moves.ask(machine, Locate(session), Location, partial(_tell, call))
+            place = await self.moves.ask(machine, Locate(session), Location, call.note)
             if place.holder == machine:
                 return place
             machine, session = NodeId(place.holder), place.session

@@ -241,7 +241,7 @@ class ReachHandlers:
         if worker is not None and worker.revision is not None and worker.revision < TASK_PORTS_REVISION:
             raise too_old(name, "that cannot forward the ports of a task")
         if task.state != "running" and not task.final:
-            await call.event({"kind": "note", "text": "waiting for the task to start"})
+            await call.note("waiting for the task to start")
         await wait_for_task(context, task, lambda now: now.state == "running")
         return {"node": base32(task.worker), "name": name, "terminal": None, "session": None}
 

@@ -103,7 +103,7 @@ class Tunnel:
                 place = await self._wait_open()
                 await _warn_of_firewall(place, call)
                 if self._is_host_shared(way):
-                    await call.event({"kind": "note", "text": SHARED_HOST})
+                    await call.note(SHARED_HOST)
                 yield place
             finally:
                 self._is_pairing = False
@@ -113,7 +113,7 @@ class Tunnel:
         certificates, now_ms = self._certificates, read_clock().wall_ms
         is_same_authority = self.saved.state is None or self.saved.state.authority == way.authority
         if now_ms >= certificates.due_ms(way) or not is_same_authority:
-            await call.event({"kind": "note", "text": f"getting a certificate for {way.host}"})
+            await call.note(f"getting a certificate for {way.host}")
             try:
                 await certificates.order(way, partial(self._open_challenge_port, way))
             except Refused as error:

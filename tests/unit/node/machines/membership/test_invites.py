@@ -143,15 +143,15 @@ class Issuer:
         replica: Any = SimpleNamespace(me=me, members=list)
         verbs = InviteHandlers(b"other", replica, None, None, tuple, lambda: 0, lambda: NOW, self.dial, *[None] * 6)  # type: ignore[arg-type]
 
-        async def event(said: dict[str, str]) -> None:
+        async def note(text: str) -> None:
             await trio.lowlevel.checkpoint()
-            self.notes.append(said["text"])
+            self.notes.append(text)
 
         call: Any = SimpleNamespace(
             text=lambda name, bytes_max: invite,
             optional_text=lambda name, bytes_max: None,
             flag=lambda name: False,
-            event=event,
+            note=note,
         )
         return await verbs.join(call)
 

@@ -20,6 +20,7 @@ from mesh.discovery.discovery import Sighting
 from mesh.join.pair_session import PairSessions
 from mesh.join.sas import Introduction, SasResponder
 from mesh.replica import store
+from node.base.operations.call import Call
 from node.machines.membership import pair as room
 from node.machines.membership.pair import SHOWN_MAX, NearbyMachines, PairHandlers
 
@@ -43,6 +44,8 @@ class FakeCall:
     async def event(self, event: dict[str, Any]) -> None:
         self.events.append(dict(event))
         self.when(event)
+
+    note = Call.note
 
     def kinds(self) -> list[str]:
         return [event["kind"] for event in self.events]
