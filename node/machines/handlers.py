@@ -104,7 +104,7 @@ class MachineHandlers:
             "advertise": list(self.advertised()),
             "api": next(iter(self.api), None),
             "discovery": self._discovery_state(),
-            "links": self._links(now),
+            "links": self._links(),
             "runs": self.runs(),
             **self.place(),  # type: ignore[typeddict-item]  # mypy wants the optional keys in it too.
             "warnings": self.warnings(),
@@ -120,7 +120,7 @@ class MachineHandlers:
         word, reason = self.discovery.state
         return {"on": word == "on", "reason": reason or None}
 
-    def _links(self, now: Now) -> list[replies.StatusOfLink]:
+    def _links(self) -> list[replies.StatusOfLink]:
         rows: list[replies.StatusOfLink] = []
         for node, held in self.overlay.links.items():
             member = self.replica.member(node)

@@ -214,14 +214,12 @@ class TokenStore:
 
     Attributes:
         changed: Set and replaced whenever a token is made, changed or revoked.
-        used_ms: Time of the last use since the node started, by the id of the token.
     """
 
     def __init__(
         self, folder: Path, clock: Callable[[], Now], is_restored: Callable[[], bool], record: Callable[..., None]
     ) -> None:
         self.changed = Wakeup()
-        self.used_ms: dict[str, int] = {}
         self._folder = folder
         self._clock = clock
         self._is_restored = is_restored
@@ -248,7 +246,6 @@ class TokenStore:
         token = self._tokens.get(_digest(secret))
         if token is None or not self.is_valid(token):
             return None
-        self.used_ms[token.id] = self._clock().wall_ms
         return token
 
     def prove_untrusted(self, fingerprint: str, challenge: str) -> str | None:
@@ -408,7 +405,6 @@ class TokenStore:
         if write:
             await trio.to_thread.run_sync(_write, self._folder, [token for token in tokens if token.stored])
         self._tokens = {token.digest: token for token in tokens}
-        self.used_ms = {token.id: self.used_ms[token.id] for token in tokens if token.id in self.used_ms}
         self.changed.set()
 
 

@@ -138,9 +138,7 @@ def _open_rotation(node: Node, nursery: Supervisor) -> KeyRotationHandlers:
     nursery.keep_running(
         "key rotation", rotation.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1))
     )
-    handlers = KeyRotationHandlers(
-        folder, identity, replica, overlay, rotation, busy(node.get(TASKS)), node.get(MESH).reopen.set
-    )
+    handlers = KeyRotationHandlers(folder, replica, overlay, rotation, busy(node.get(TASKS)), node.get(MESH).reopen.set)
     node.warnings.append(handlers.warnings)
     return handlers
 

@@ -20,7 +20,7 @@ from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import Certified
 from mesh.records.kinds import CERTIFICATE, Role
 from mesh.records.members import PendingRotation
-from mesh.replica.keystore import KEYS, Identity, has_next_key, read_key
+from mesh.replica.keystore import KEYS, has_next_key, read_key
 from mesh.replica.replica import Replica
 from mesh.replica.rotate_key import KeyRotation, only_one, too_soon
 from node.base.operations.call import AfterReply, Call
@@ -49,7 +49,6 @@ class KeyRotationHandlers:
     """
 
     data_dir: Path
-    identity: Identity
     replica: Replica
     overlay: Overlay
     rotating: KeyRotation

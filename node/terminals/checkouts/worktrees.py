@@ -57,7 +57,6 @@ class Worktree:
 
     path: Path
     branch: str
-    project: str
     prefix: tuple[str, ...]
     notes: tuple[str, ...]
 
@@ -85,7 +84,6 @@ class Summary:
         used_ms: Last change of its index, HEAD or top folder.
     """
 
-    path: Path
     branch: str | None
     project: str | None
     changed: int | None
@@ -154,7 +152,7 @@ class Worktrees:
         except OSError as error:
             hint = "choose another folder: hivemesh config set terminals.worktrees FOLDER"
             raise OurFault(f"the work tree cannot be made in {self._root()}: {error.strerror}", hint=hint) from error
-        return Worktree(path, chosen.name, project, self.prefix(path), (chosen.done, f"its work tree is {path}", *left))
+        return Worktree(path, chosen.name, self.prefix(path), (chosen.done, f"its work tree is {path}", *left))
 
     def _reserve(self, project: str, branch: str) -> Path:
         if len(self.paths()) >= WORKTREES_MAX:
@@ -250,7 +248,7 @@ class Worktrees:
         for place in (tree.top, f"{tree.git_dir}/index", f"{tree.git_dir}/HEAD"):
             with suppress(OSError, ValueError):
                 times.append(os.stat(place).st_mtime_ns // 1_000_000)
-        return Summary(path, branch, tree.project(), changed, merged, max(times, default=None))
+        return Summary(branch, tree.project(), changed, merged, max(times, default=None))
 
     async def check_removal(self, path: Path, *, force: bool) -> None:
         """Raise what :meth:`remove` would refuse, without changing anything."""
