@@ -43,7 +43,7 @@ class PersonsRepository:
         return self.git_dir.parent if self.git_dir.name == ".git" else self.git_dir
 
     async def _run(self, *args: str, feed: bytes = b"") -> bytes:
-        return await _run_git(self.git, self.git_dir, *args, feed=feed)
+        return await self.git.run(list(args), git_dir=self.git_dir, feed=feed)
 
     async def measure(self, refs: Collection[str]) -> int:
         """Return about the space of the objects that only some refs keep; 0 before git 2.31, which cannot tell."""
@@ -90,10 +90,6 @@ class PersonsRepository:
         return bool(await self._run("rev-list", "-1", "--full-history", *_OTHERS, "--", f":(literal){name}"))
 
 
-async def _run_git(git: Git, git_dir: Path, *args: str, feed: bytes = b"") -> bytes:
-    return await git.run(list(args), git_dir=git_dir, feed=feed)
-
-
 async def find_repositories(git: Git, folders: Iterable[str], below: Path | None) -> list[PersonsRepository]:
     """Read the repositories around some folders, and those ``below`` another; one that git cannot read is left out."""
 
@@ -106,7 +102,7 @@ async def find_repositories(git: Git, folders: Iterable[str], below: Path | None
     repositories = []
     for git_dir, project in (await run_sync(locate)).items():
         with suppress(MeshError):
-            listed = await _run_git(git, Path(git_dir), "for-each-ref", "--format=%(refname) %(objectname)", REFS)
+            listed = await git.run(["for-each-ref", "--format=%(refname) %(objectname)", REFS], git_dir=Path(git_dir))
             refs = dict(line.split(" ") for line in os.fsdecode(listed).split("\n") if line)
             repositories.append(PersonsRepository(git, Path(git_dir), project, refs))
     return repositories
