@@ -18,6 +18,14 @@ def command_line() -> list[str]:
     return [sys.executable, "-E", "-P", str(find_launcher())]
 
 
+def call_in_child(module: str, function: str, *args: str) -> list[str]:
+    """Return the command of an isolated interpreter with this one's packages, which exits with a function's result."""
+    end = len(args) + 1
+    start = f"import sys; sys.path[:] = sys.argv[{end}:]; from {module} import {function}"
+    code = f"{start}; sys.exit({function}(*sys.argv[1:{end}]))"
+    return [sys.executable, "-I", "-S", "-c", code, *args, str(PACKAGES), *filter(None, sys.path)]
+
+
 def find_launcher() -> Path:
     """Return the file of the launcher: in a checkout it is in the package ``node``, in an installation above the
     packages.

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import logging
 import subprocess
-import sys
 from pathlib import Path
 
 import trio
 
 from mesh.base.printable import one_line
 from mesh.link.ticks import next_tick
-from node.base.system.program import PACKAGES
+from node.base.system.program import call_in_child
 from query.indexing.ignore_warnings import unapplied_ignores
 from query.indexing.project_files import ProjectFiles, indexed_projects
 from query.search.stale import file_states, read_stamp
@@ -28,11 +27,6 @@ RETRY_S = 300.0
 """Seconds after which a failed update is tried again, unless HEAD changes earlier."""
 UPDATE_S_MAX = 3_600.0
 """Seconds for one update; then its process is ended, and the old index stays in use."""
-
-_CODE = (
-    "import sys; sys.path[:] = sys.argv[3:]; from query.indexing.indexer import catch_up_main; "
-    "sys.exit(catch_up_main(*sys.argv[1:3]))"
-)
 
 log = logging.getLogger(__name__)
 
@@ -88,17 +82,7 @@ class IndexUpdates:
 
     async def _catch_up(self, project: str) -> str | None:
         """Run the child process; returns why it failed."""
-        words = [
-            sys.executable,
-            "-I",
-            "-S",
-            "-c",
-            _CODE,
-            str(self._index_dir),
-            project,
-            str(PACKAGES),
-            *filter(None, sys.path),
-        ]
+        words = call_in_child("query.indexing.indexer", "catch_up_main", str(self._index_dir), project)
         with trio.move_on_after(UPDATE_S_MAX):
             try:
                 done = await trio.run_process(words, stdout=subprocess.DEVNULL, capture_stderr=True, check=False)

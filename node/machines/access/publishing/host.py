@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import os
 import shutil
-import sys
 from collections import defaultdict
 from contextlib import closing, suppress
 from dataclasses import replace
@@ -31,7 +30,7 @@ from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.serving import request_of
 from node.base.supervisor import Supervisor
 from node.base.system.free_space import free_bytes
-from node.base.system.program import PACKAGES
+from node.base.system.program import call_in_child
 from node.machines.mesh import MESH
 from node.machines.query_server.feature import SERVER_SETUP
 from node.machines.query_server.setup import ServerSetup
@@ -48,10 +47,6 @@ SILENT_S = 30.0
 FREE_BYTES_MIN = 64 << 20
 """Free space that a received index and its checked copy must leave; else it is refused."""
 
-_CODE = (
-    "import sys; sys.path[:] = sys.argv[3:]; from node.machines.access.publishing.check_process import main; "
-    "sys.exit(main(*sys.argv[1:3]))"
-)
 _log = logging.getLogger(__name__)
 
 
@@ -247,10 +242,8 @@ class Host:
 
 
 async def _check(files: ProjectFiles, version: str) -> None:
-    words = [sys.executable, "-I", "-S", "-c", _CODE, str(files.incoming), files.project, str(PACKAGES)]
-    done = await trio.run_process(
-        [*words, *filter(None, sys.path)], stdin=version.encode(), capture_stdout=True, capture_stderr=True, check=False
-    )
+    words = call_in_child("node.machines.access.publishing.check_process", "main", str(files.incoming), files.project)
+    done = await trio.run_process(words, stdin=version.encode(), capture_stdout=True, capture_stderr=True, check=False)
     if done.returncode:
         cause = done.stderr.strip().rpartition(b"\n")[2][:300]
         _log.warning("the check of the received index of %s ended with %d: %r", files.project, done.returncode, cause)
