@@ -27,6 +27,7 @@ from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.peers.asking import too_old
 from node.base.peers.machine_names import find_machine
 from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of
 from node.tasks.requester.submit import RunRequest, SubmittedTask
@@ -156,7 +157,7 @@ class NewHandler:
     ) -> Task:
         name, heard = self.terminals.machine_name(node), self.replica.heard.get(node)
         if heard is not None and heard.presence.revision < TERMINALS_REVISION:
-            raise Refused(f"{name} runs a version without terminals", reason="version", hint="update hivemesh there")
+            raise too_old(name, "without terminals")
         if (member := self.replica.member(node)) is not None and not member.mine:
             raise Refused(f"{name} opens terminals only for the machines of its owner", reason="other_person")
         if heard is not None and (differs := _older_branch_choice(spec, heard.presence.revision)):
@@ -176,8 +177,7 @@ class NewHandler:
         )
         check_terminal(spec)
         if heard is not None and heard.presence.revision < ACCESS_REVISION and spec.agent not in (SHELL, *JOB_AGENTS):
-            message = f"{name} runs a version that cannot start {spec.agent} in a terminal"
-            raise Refused(message, reason="version", hint="update hivemesh there")
+            raise too_old(name, f"that cannot start {spec.agent} in a terminal")
         _check_auto(call, spec)
         wanted = RunRequest(
             node,

@@ -25,6 +25,7 @@ from mesh.replica.replica import Replica
 from mesh.replica.rotate_key import KeyRotation, only_one, too_soon
 from node.base.operations.call import AfterReply, Call
 from node.base.peers.machine_names import find_other, title
+from node.machines.membership.members import require_admin
 
 WAIT_S = 600
 """Default time to wait for the approval of a new key on an admin machine."""
@@ -232,12 +233,7 @@ class KeyRotationHandlers:
         return self._shown(asked, self.rotating.may_let_in(asked))
 
     def _asked(self, call: Call) -> PendingRotation:
-        if not self.replica.may(Role.ADMIN):
-            raise Refused(
-                "only an admin machine can approve a new key",
-                reason="role",
-                hint=f"run the command on {self.replica.describe_admins()}{self.replica.advise_without_admin()}",
-            )
+        require_admin(self.replica, "approve a new key")
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         return only_one(self.rotating.asking(member.node), member.name, call.optional_text("key", bytes_max=64) or "")
 

@@ -199,12 +199,7 @@ class MemberHandlers:
 
     async def renew(self, call: Call) -> object:
         """Renew a machine's certificate, even if it expired long ago."""
-        if not self.replica.may(Role.ADMIN):
-            raise Refused(
-                "only an admin machine can renew a certificate",
-                reason="role",
-                hint=f"run the command on {self.replica.describe_admins()}{self.replica.advise_without_admin()}",
-            )
+        require_admin(self.replica, "renew a certificate")
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         certified = self._certified(member)
         if not self.replica.members_now.may_renew(certified):
@@ -256,12 +251,7 @@ class MemberHandlers:
         return sum(member.mine and member.state == "expelled" for member in self.replica.members())
 
     def _victim(self, call: Call) -> Member:
-        if not self.replica.may(Role.ADMIN):
-            raise Refused(
-                "only an admin machine can expel",
-                reason="role",
-                hint=f"run `machine remove` on {self.replica.describe_admins()}{self.replica.advise_without_admin()}",
-            )
+        require_admin(self.replica, "expel", "`machine remove`")
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         if self._certified(member).lineage == self._certified(self.replica.me).lineage:
             raise Refused("this is an earlier key of this machine", reason="self")
@@ -369,6 +359,13 @@ class MemberHandlers:
             "linked": member.linked or member.state == "live",
             "kept": certified.node in keeping,
         }
+
+
+def require_admin(replica: Replica, act: str, command: str = "the command") -> None:
+    """Refuse an act on a machine that is no admin, and say where to run its command."""
+    if not replica.may(Role.ADMIN):
+        hint = f"run {command} on {replica.describe_admins()}{replica.advise_without_admin()}"
+        raise Refused(f"only an admin machine can {act}", reason="role", hint=hint)
 
 
 def _checklist(member: Member, others: bool) -> list[str]:

@@ -21,6 +21,7 @@ from mesh.replica.promotion import send_owner_key
 from mesh.replica.replica import Replica
 from node.base.messages.tasks import RIGHTS_REVISION
 from node.base.operations.call import Call
+from node.base.peers.asking import too_old
 from node.base.peers.machine_names import find_other, title
 from node.base.peers.on_demand import is_reachable
 from node.inbox.sources.questions import NodeQuestions, Question
@@ -162,11 +163,8 @@ class PromoteHandlers:
                 ),
             )
         if member.mine and not member.is_reader and member.revision is not None and member.revision < RIGHTS_REVISION:
-            raise Refused(
-                f"{title(member)} runs a version that cannot get the group key later",
-                reason="version",
-                hint=f"hivemesh machine update {member.unique_name}",
-            )
+            hint = f"hivemesh machine update {member.unique_name}"
+            raise too_old(title(member), "that cannot get the group key later", hint)
         owner_key = member.mine and self.identity.owner is not None
         already = "admin" in member.roles and (
             not owner_key or store.fact(self.database.reader, _fact(member)) is not None

@@ -6,7 +6,7 @@ import logging
 import os
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -16,7 +16,7 @@ from mesh.base.errors import MeshError, OurFault, PeerFault, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel, Incoming
 from node.base.messages.reach import Accepted, Connect, FileStored, FindSession, Piece, PutFile, SessionPlace
-from node.base.system.open_at import open_inner
+from node.base.system.files import opened_inner, opened_user_folder
 from node.tasks.launcher.executor_handle import read_main_process
 from node.tasks.state.task import Task
 from node.terminals.panes import Panes
@@ -138,15 +138,12 @@ class ReachServer:
     def _open_parent(self, terminal: Terminal | None) -> Iterator[tuple[int, str]]:
         """Yield the folder that has a terminal's store, and its path, which is the same inside a sandbox."""
         terminals = self.panes.terminals
-        with ExitStack() as stack:
-            if terminal is not None and terminal.sandboxed:
-                path = terminals.folder(terminal.id) / "home"
-                fd = open_inner(stack.enter_context(terminals.context.opened(terminals.task(terminal.id))), "home")
-            else:
-                path = self.data_dir
-                fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-            stack.callback(os.close, fd)
-            yield fd, str(path)
+        if terminal is not None and terminal.sandboxed:
+            with terminals.context.opened(terminals.task(terminal.id)) as at, opened_inner(at, "home") as fd:
+                yield fd, str(terminals.folder(terminal.id) / "home")
+        else:
+            with opened_user_folder(self.data_dir) as fd:
+                yield fd, str(self.data_dir)
 
     async def _store(self, channel: Channel, request: PutFile) -> None:
         with self._open_parent(self._check(request.terminal, channel.peer)) as (parent, path):

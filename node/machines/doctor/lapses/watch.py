@@ -87,9 +87,7 @@ class LapseWatch:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._run_looking)
             nursery.start_soon(self._run_noting_obeyed)
-            with self._watcher.changes() as changes:
-                async for _ in changes:
-                    self._due.set()
+            await self._due.follow(self._watcher.changes())
 
     async def _run_looking(self) -> None:
         while True:
