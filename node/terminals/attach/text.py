@@ -238,9 +238,10 @@ async def send_text(wire: Wire, text: bytes, started_ms: int, *, enter: bool) ->
             reply = await wire.receive()
         if isinstance(reply, Output):
             sender.heard(reply.at_ms, steady_ms())
-            for start in range(0, len(text), PIECE_BYTES_MAX):
-                await wire.send(Text(text[start : start + PIECE_BYTES_MAX]))
-            await wire.send(Submit(sender.remote_ms(steady_ms()), sender.remote_ms(started_ms), 0, enter))
+            with suppress(Unreachable):  # The last message from there may explain why.
+                for start in range(0, len(text), PIECE_BYTES_MAX):
+                    await wire.send(Text(text[start : start + PIECE_BYTES_MAX]))
+                await wire.send(Submit(sender.remote_ms(steady_ms()), sender.remote_ms(started_ms), 0, enter))
             reply = await wire.receive()
     except Unreachable:
         reply = None
