@@ -65,7 +65,7 @@ async def comparison_s(top: Path, folder: Path) -> float:
     before_s = own_s()
     for _ in range(5 * ROUNDS):
         unsent = await find_unsent(top, await list_ignored(git, git, top), hashes, ())
-        await record_ignored(KeptTree(git, folder, "0" * 40), WorkspaceState("", ""), hashes, is_new=False)
+        await record_ignored(KeptTree(git, folder, "0" * 40), WorkspaceState("", ""), hashes, (), is_new=False)
         there = read_ignored(folder)
         assert there is not None
         assert (len(unsent), compare(unsent, there)) == (3, [])
