@@ -50,7 +50,7 @@ async def accept_job(node: Node, jobs: FleetJobs, call: Call) -> object:
             check_tip("the branch", update.head, tip)
             return await jobs.update(job.id, job_branch.base, replace(update, is_asked=True))
         if update is not None:  # A conflict or a claim is not to wait for the check.
-            await _rehearse(call, job, job_branch, update)
+            await _rehearse(call, result, update)
         if update is None or update.conflicts or call.flag("no_check") or not has_check(job):
             return await _merge(jobs, call, result)
     # The check may take long, and other results can be applied meanwhile.
@@ -92,8 +92,8 @@ async def _find_update(call: Call, job: Job, job_branch: JobBranch, into: str) -
     return None
 
 
-async def _rehearse(call: Call, job: Job, job_branch: JobBranch, update: Update) -> None:
-    tip = _arguments(call)[1]
+async def _rehearse(call: Call, result: JobResult, update: Update) -> None:
+    job, job_branch, tip = result.job, result.job_branch, _arguments(call)[1]
     try:
         await accept(
             job_branch,
@@ -107,24 +107,24 @@ async def _rehearse(call: Call, job: Job, job_branch: JobBranch, update: Update)
     except Refused as refused:
         if refused.reason != "conflict" or not update.conflicts:
             raise
+        way = f"to have an agent resolve them: hivemesh job accept {job.id[:12]} --update"
+        if result.open_prs:
+            way = f"resolve them on the pull request's branch, see hivemesh job pr list {job.id[:12]}"
         raise Refused(
             f"the job conflicts with {job_branch.base.branch or 'HEAD'} in {named(update.conflicts)}; "
             "nothing was changed",
             reason="conflict",
-            hint=f"to have an agent resolve them: hivemesh job accept {job.id[:12]} --update; {refused.hint}",
+            hint=f"{way}; {refused.hint}",
         ) from None
 
 
 async def _check(jobs: FleetJobs, call: Call, job: Job, job_branch: JobBranch, update: Update) -> str:
-    async def tell(text: str) -> None:
-        await call.event({"kind": "note", "text": text})
-
     with jobs.here.using(job.id) as run:
         origin = replace(run.origin, base=job_branch.base)
     is_trusted = jobs.is_trusted(job.id)
     with trio.move_on_after(call.optional_integer("wait_s", low=1, high=86_400) or math.inf):
         async with jobs.checking(job.id):
-            return await check_merge(jobs.here.ports, job, origin, update.commit, tell, is_trusted=is_trusted)
+            return await check_merge(jobs.here.ports, job, origin, update.commit, call.note, is_trusted=is_trusted)
     raise Refused("the merge is still being checked", reason="checking", hint="repeat the request to wait for it")
 
 
@@ -163,13 +163,13 @@ async def _merge(
         ],
         "runs_later": list(map(as_text, done.runs_later)),
         "uncommitted": list(map(as_text, done.uncommitted)),
-        "next": list(done.next),
+        "next": list(done.next[:1] if result.open_prs else done.next),  # The second opens a pull request.
         **result.json(),
         "merge_checked": checked is not None,
         "left_out": [step.left_out for step in job.steps.values() if step.left_out],
         "untested": _untested(job, done, trouble, is_rebased=bool(checked or job.head)),
         "skipped_hooks": list(done.skipped_hooks),
-        "unsigned": done.is_unsigned,
+        "unsigned": done.is_unsigned and not (result.open_prs and done.commit == job.line),  # Signed at their push.
         "warning": done.warning or None,
         **done.written.json(as_text),
     }

@@ -84,6 +84,8 @@ async def load_result(node: Node, jobs: FleetJobs, call: Call) -> JobResult:
     cautions = cautions_of(job, stack)
     if trouble:
         cautions.append(Caution("stale", trouble))
+    if stack.stuck and job.state != "accepted":
+        cautions.append(Caution("stuck", stack.stuck))
     if base != job.base:
         job_branch = JobBranch(job_branch.context, job.id, replace(job_branch.base, commit=base, head=base))
     return JobResult(replace(job, base=base, line=line), job_branch, job.line, cautions, open_links(stack))

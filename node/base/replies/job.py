@@ -173,6 +173,7 @@ class Job(TypedDict, total=False):
     left_s: Annotated[int | None, "The estimated time until the job finishes."]
     budget_usd: Annotated[float | None, "The job's budget."]
     reserved_usd: Annotated[float, "The part of the budget that is reserved for running tasks."]
+    fixes_usd: NotRequired[Annotated[float, "The cost of the fixes for its pull requests, besides `cost_usd`."]]
     lost_usd: NotRequired[Annotated[float, "The part of the budget that is held for lost tasks of unknown cost."]]
     cost_usd: Annotated[float | None, "The cost so far."]
     tokens: Annotated[int, "The tokens used so far."]

@@ -187,6 +187,7 @@ class Branches:
             config = {
                 f"http.{site.url}/.extraHeader": f"Authorization: token {token}",
                 f"http.{site.url}/.followRedirects": "false",
+                "credential.helper": "",  # After a refusal of the token, git would erase the person's stored password.
             }
             env = {"no_proxy": "*", "NO_PROXY": "*"}
         try:
@@ -197,7 +198,8 @@ class Branches:
     def _refusal(self, act: str, failed: GitFailed) -> Refused:
         lines = failed.text.splitlines()
         rejected = next((line for line in lines if "rejected]" in line), "")
-        said = [line.removeprefix("remote:").strip() for line in lines if line.startswith("remote:")]
+        remarks = (line.removeprefix("remote:").strip() for line in lines if line.startswith("remote:"))
+        said = [line for line in remarks if line != "error:"]
         why = "; ".join(
             filter(None, (*said, rejected.rpartition(" -> ")[2].partition(" ")[2] or last_line(failed.text)))
         )

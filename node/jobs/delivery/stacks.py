@@ -163,7 +163,7 @@ class Stacks:
             raise Refused(f"{whose} has no open pull request", reason="no_pull_request", hint=_how_to_open(job))
         statuses = []
         for pull, landings in found:
-            await forge.post(pull.number, texts.summary_of(job))
+            await forge.post(pull.number, texts.summary_of(job, is_stuck=bool(stack and stack.stuck)))
             state, words = await _set_status(forge, JobBranch(self._context, id_, base), job, landings, pull.head.sha)
             statuses.append({"url": link_of(site, pull.number), "commit": pull.head.sha, "state": state, "text": words})
         return {"job": id_, "urls": [one["url"] for one in statuses], "statuses": statuses}

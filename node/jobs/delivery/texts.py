@@ -214,14 +214,14 @@ def _cautions(job: Job, landings: int | None = None) -> str:
     return counts and f"Cautions, which the author can read with `hivemesh job show {job.id[:12]}`:{counts}"
 
 
-def summary_of(job: Job) -> str:
+def summary_of(job: Job, *, is_stuck: bool) -> str:
     """Write the comment of ``job comment``: states, attempts and verdicts, and no words of agents or commands."""
     rows = []
     for name, step in list(job.steps.items())[:100]:
         last = [one for one in step.results if one.attempt == step.attempt]
         rows.append(f"| `{name}` | {step.state} | {step.attempt} | {sum(one.passed for one in last)} of {len(last)} |")
     head = [
-        f"{OWN_HEADING}`{job.id[:12]}` is {job.state}",
+        f"{OWN_HEADING}`{job.id[:12]}` is {'stuck' if is_stuck else job.state}",
         "",
         "| step | state | attempts | checks passed |",
         "|---|---|---|---|",

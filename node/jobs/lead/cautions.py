@@ -32,6 +32,7 @@ class Kind(NamedTuple):
 
 _UNFINISHED, _FINDINGS = "Steps that did not finish:", "Open findings of the reviews:"
 KINDS: Final = {
+    "stuck": Kind("The job is stuck:", "troubles"),
     "stale": Kind("The forge was not reached, so these are the last known heads:", "unread heads"),
     "others": Kind("Commits that the job has neither made nor checked:", "commits of others"),
     "unpushed": Kind("Fixes that are not pushed, and so not part of the result:", "unpushed fixes"),
@@ -61,6 +62,8 @@ def cautions_of(job: Job, stack: Stack | None = None, landings: int | None = Non
     later = {one.step for one in job.landings[count:]}
     found = [_of_finding("", one) for one in job.lead.findings]
     for name, step in job.steps.items():
+        if step.state != "done" or _is_overridden(step):  # Then any stage may still have what it was to fix.
+            found += [_of_finding("", one) for one in job.lead.mending.get(name, ())]
         if step.state != "done":
             found += _of_unfinished(step, is_own=name in own)
         elif name in own and name not in later:
@@ -80,8 +83,8 @@ def steps_of(job: Job, landings: int) -> dict[str, Step]:
     stage = max((job.steps[name].plan.stage for name in landed), default=0)
     found = {}
     for name, step in job.steps.items():
-        is_of_later_stage = job.settings.is_stacked and (step.is_fix or step.plan.stage > stage)
-        if name in landed or not (step.is_replaced or is_of_later_stage):
+        is_later = landings < len(job.landings) if step.is_fix else step.plan.stage > stage
+        if name in landed or not (step.is_replaced or (job.settings.is_stacked and is_later)):
             found[name] = step
     return found
 
@@ -128,9 +131,13 @@ def _of_unfinished(step: Step, *, is_own: bool) -> Iterator[Caution]:
         yield Caution("omitted", text)
 
 
+def _is_overridden(step: Step) -> bool:
+    return not set(step.waived) <= _ABOUT_PATHS
+
+
 def _of_done(job: Job, step: Step) -> Iterator[Caution]:
     name, results = step.plan.name, [one for one in step.results if one.attempt == step.attempt]
-    if not set(step.waived) <= _ABOUT_PATHS:
+    if _is_overridden(step):
         failed = dict.fromkeys(one.text or one.kind for one in results if not one.passed)
         yield Caution("overridden", f"{name}: {_line(listed(failed)) or 'merged without its checks'}")
     elif step.merged and not (results or profile_of(job).check or step.is_documents or step.update):

@@ -64,6 +64,7 @@ def on_verdict(turn: Turn, verdict: Verdict, owns: list[str]) -> None:
         test="check",
     )
     job.steps[name] = Step(plan, is_fix=True)
+    job.lead.mending = {name: tuple(serious)}
 
 
 def on_no_verdict(turn: Turn, reason: str) -> None:
@@ -74,3 +75,4 @@ def on_no_verdict(turn: Turn, reason: str) -> None:
 
 def _end(turn: Turn, left: list[Finding]) -> None:
     turn.job.lead.reviewed, turn.job.lead.findings = len(turn.job.landings), tuple(left)
+    turn.job.lead.mending = {}

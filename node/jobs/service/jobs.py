@@ -714,4 +714,5 @@ def _more_fields(job: Job, origin: Origin) -> replies.Job:
         "deliver": "local" if origin.stack is None else "pr",
         "stuck": (origin.stack.stuck or None) if origin.stack and not is_closed else None,
         "open_prs": open_links(origin.stack),
+        "fixes_usd": round(origin.stack.fixes_usd, 4) if origin.stack else 0,
     }

@@ -146,6 +146,7 @@ class Lead(Struct, omit_defaults=True):
         approved_spec: The specification of the last approved plan.
         named: The files that plans named exactly, if a person saw and approved them.
         reviewed: Number of merges that the last review of the whole covered; ``findings`` are those left to the person.
+        mending: Its other findings, by the name of the step that is to fix them.
         owned: The patterns of approved steps that the lead has since rewritten.
         said: Words of the person that the lead has not had yet.
         reply: The lead's last words.
@@ -173,6 +174,7 @@ class Lead(Struct, omit_defaults=True):
     named: list[str] = []
     reviewed: int = 0
     findings: tuple[Finding, ...] = ()
+    mending: dict[str, tuple[Finding, ...]] = {}
     owned: list[str] = []
     said: list[str] = []
     reply: str = ""

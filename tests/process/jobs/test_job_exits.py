@@ -188,29 +188,43 @@ def test_red_ci_a_conflict_and_an_expired_token_are_items_with_a_way_on(scene):
     (one,) = scene.open(ONE)
     fleet.on(WRITER, CI).play("SAY The runner is broken.", "WRITE one.txt mended")
     server.set_check(name, one["pushed"], "unit", "failure", "3 tests failed")
-    said(
-        scene,
-        "answer",
-        stuck(scene, "its CI is red", "No fix has mended it", "unit: 3 tests failed", "The runner is broken."),
-        "fix",
-    )
+    item = stuck(scene, "its CI is red", "No fix has mended it", "unit: 3 tests failed", "The runner is broken.")
+    said(scene, "job", "pr", "comment", scene.job)
+    assert "` is stuck" in str(server.comments(name, 1))
+    assert "for fixes" in said(scene, "job", "show", scene.job)
+    said(scene, "answer", item, "fix")
     assert "+mended" in scene.answer(1, "push")
     goes_on(scene)
+    assert "pull requests are ready to merge" in said(scene, "inbox")
 
+    stored = scene.home.user / "credentials"
+    stored.write_text(password := server.url.replace("://", "://owner:mine@") + "\n")
+    run_git(
+        scene.top,
+        "config",
+        "--file",
+        str(scene.home.user / ".gitconfig"),
+        "credential.helper",
+        f"store --file {stored}",
+    )
     token = (server.folder / "token").read_text()
     (server.folder / "token").write_text("0123456789abcdef" * 2 + "01234567")
     try:
         item = stuck(scene, "status 401", "The forge says:", "forge.token_file")
         said(scene, "answer", item, "leave")
         assert_not_ready(scene)
+        assert "last known heads" in said(scene, "job", "diff", scene.job)
+        assert stored.read_text() == password
     finally:
         (server.folder / "token").write_text(token)
     goes_on(scene)
 
     push_as_colleague(scene, "main", "one.txt", "of main\n")
     stuck(scene, "conflicts with main", "In conflict: one.txt", f"git switch {one['branch']}", "git merge origin/main")
+    run_git(scene.top, *scene.options, "pull", "-q", "--ff-only")
+    refusal = said(scene, "job", "accept", scene.job, code=5)
+    assert ("on the pull request's branch" in refusal, "--update" in refusal) == (True, False)
     for words in (
-        (*scene.options, "pull", "-q", "--ff-only"),
         ("switch", "-q", one["branch"]),
         ("merge", "-q", "-X", "ours", "origin/main"),
         (*scene.options, "push", "-q"),
@@ -219,7 +233,9 @@ def test_red_ci_a_conflict_and_an_expired_token_are_items_with_a_way_on(scene):
         run_git(scene.top, *words)
     goes_on(scene)
     others = re.search(r"--others \w+", said(scene, "job", "apply", scene.job, code=5))[0].split()
-    said(scene, "job", "apply", scene.job, "--yes", *others)
+    push_as_colleague(scene, "main", "one.txt", "of main again\n")
+    stuck(scene, "conflicts with main")
+    assert "The job is stuck: pull request #1 conflicts" in said(scene, "job", "apply", scene.job, "--yes", *others)
     assert (scene.top / "one.txt").read_text() == "mended\n"
     assert f"stays open: {one['url']}" in said(scene, "job", "discard", scene.job)
 
@@ -264,13 +280,15 @@ def test_a_refused_push_has_the_forges_reason_and_signed_commits_pass(scene):
         scene.answer(2, "push")
         two = scene.stage(2, state="open")
         goes_on(scene)
+        accepted = said(scene, "job", "accept", scene.job, "--into", "other")
     finally:
         config.write_text(before)
     signed = scene.remote(
         "-c", f"gpg.ssh.allowedSignersFile={signers}", "log", "--format=%G?", f"main..{two['branch']}"
     )
     assert (signed.split(), marker.exists()) == (["G", "G"], False)
-    assert "accepted: 2 files" in said(scene, "job", "accept", scene.job)
+    assert "accepted: 2 files" in accepted
+    assert [words for words in ("not signed", "gh pr create") if words in accepted] == []
 
 
 def type_passphrase(scene, line, passphrase):

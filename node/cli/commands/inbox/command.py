@@ -123,6 +123,8 @@ def _ready(console: Console) -> Any:
 def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
     short = row["id"][:12]
     take = f"hivemesh job accept {short}" if row["kind"] == "job" else f"hivemesh apply {short}"
+    if row.get("open_prs"):
+        take = f"hivemesh job pr list {short}"
     title = quoted_text({"command": row["title"].partition("\n")[0], "form": "text", "complete": True}, console.columns)
     if row.get("left_bytes"):
         words = f"a detached run left {size(row['left_bytes'])}B of output"

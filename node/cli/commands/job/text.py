@@ -84,11 +84,12 @@ def money(usd: float | None) -> str | None:
 
 def cost_and_budget(job: replies.Job) -> str | None:
     """Describe what a job has cost, and of which budget. A job that has used no tokens has cost nothing."""
+    fixes = f" and {money(job['fixes_usd'])} for fixes" if job.get("fixes_usd") else ""
     if not job["budget_usd"]:
-        return money(job["cost_usd"] or None)
+        return f"{money(job['cost_usd'] or 0)}{fixes}" if fixes else money(job["cost_usd"] or None)
     spent = "unknown cost" if job["cost_usd"] is None and job.get("tokens") else money(job["cost_usd"] or 0)
     lost = f" and {money(job['lost_usd'])} held for lost tasks" if job.get("lost_usd") else ""
-    return f"{spent} of {money(job['budget_usd'])}{lost}"
+    return f"{spent}{fixes} of {money(job['budget_usd'])}{lost}"
 
 
 def summary(job: replies.Job) -> str:

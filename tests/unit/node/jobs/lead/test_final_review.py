@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.jobs.delivery.verdict import status_of
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Conditions
 from node.jobs.state.job import Settings
@@ -36,6 +37,27 @@ def test_a_serious_finding_becomes_a_fix_step_within_the_approved_files_and_the_
     assert (world.job.state, fix.plan.owns, GAP["text"] in fix.plan.prompt) == ("ready", ("a.py", "b.py"), True)
     assert (len(world.of("read_result")), len(world.of("review", "fix-review-1"))) == (1, 1)
     assert [line.split(":")[0] for line in world.json()["cautions"][1:]] == ["  important, other.py", "  minor, a.py"]
+
+
+@pytest.mark.parametrize("verb", ["cancel", "override"])
+def test_a_finding_whose_fix_is_given_up_stays_open_for_every_pull_request(verb):
+    world = goal(approves=True, is_stacked=True)
+    critical = GAP | {"weight": "critical"}
+    world.agents["/read_result"] = lambda call: verdict(critical)
+    world.agents["fix-review-1"] = lambda call: Reply(files={"a.py": f"try {call.number}"})
+    world.agents["fix-review-1/review"] = lambda call: verdict(GAP | {"text": "it is no better"})
+    world.run().order(verb, "fix-review-1").run()
+    assert f"  critical, a.py: {GAP['text']}" in world.json()["cautions"]
+    statuses = [status_of(world.job, count) for count in (1, len(world.job.landings))]
+    assert [(state, "critical findings: 1" in words) for state, words in statuses] == [("failure", True)] * 2
+
+
+def test_a_cancelled_fix_is_an_unfinished_step_of_the_last_pull_request():
+    world = goal(approves=True, is_stacked=True)
+    world.agents["/read_result"] = lambda call: verdict(GAP)
+    world.agents["fix-review-1/review"] = lambda call: verdict(GAP)
+    world.run().order("cancel", "fix-review-1").run()
+    assert status_of(world.job, len(world.job.landings))[0] == "failure"
 
 
 def test_a_reviewer_that_read_outside_text_starts_no_step():
