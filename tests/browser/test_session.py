@@ -190,5 +190,5 @@ def test_a_problem_hides_no_prompt_of_its_session(page: Page, machines: list[Nod
     page.click(".docked button", "Allow")
     assert reply(hook)["behavior"] == "allow"
     page.find(".docked", "ran unguarded")
-    [item] = mini.ask("inbox")
+    [item] = [one for one in mini.ask("inbox") if "ran unguarded" in one["what"]]
     mini.run("deny", item["id"])

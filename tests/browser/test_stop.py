@@ -101,6 +101,8 @@ async def test_the_tui_stops_and_resumes_a_session_and_cancels_a_task(machines: 
     agent.event("UserPromptSubmit", prompt="Tidy up").wait()
     task = run_task(laptop, mini, "sleep", "600")
     wait_task(laptop, task, "running")
+    heard = (agent.id, "hook")  # Before that, a stop does not say "paused".
+    until("its hook is heard", lambda: heard in [(row["session"], row["status_source"]) for row in laptop.ask("fleet")])
     app = FleetApp(NodeClient(home), read_state(home), lambda: OPTIONS, str(laptop.user))
     keys = partial(press, app)
     async with app.run_test(size=(120, 24)):

@@ -92,8 +92,8 @@ def test_init_binds_a_role_doctor_proves_the_tools_and_remove_keeps_the_role(fle
     node.run("init", "--yes", "--role", "planner", cwd=shop)
     ours, theirs = pty.openpty()
     with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
-        # No to a limit, to shared memory and to lessons; then a role that is refused, and a good one.
-        keyboard.write(b"\n\n\nperson\ntester\n" + b"n\n" * 3)
+        # A role that is refused, and then a good one.
+        keyboard.write(b"person\ntester\n" + b"n\n" * 3)
         words = node.words("init", "--no-service", "--answer-from", "")
         subprocess.run(
             words,
