@@ -21,7 +21,7 @@ NAMES_BYTES_MAX = 100
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """What a yes causes beyond a sandboxed command without secrets.
+    """The effect of a yes beyond a sandboxed command without secrets.
 
     Attributes:
         words: They follow "a yes".

@@ -36,7 +36,7 @@ class Inherited(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """What a conversation's own lines do not say by themselves; ``inherited`` has the oldest file first."""
+    """The history that a conversation's own lines do not show; ``inherited`` has the oldest file first."""
 
     inherited: Sequence[Inherited] = ()
     rewound_ms: Sequence[range] = ()
