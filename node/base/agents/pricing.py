@@ -10,12 +10,9 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from node.base.agents.price_list import DATED, FAST_PCT, LINES, LONG, PREMIUM, US_PCT, WEB_SEARCH_MICRO
-
-if TYPE_CHECKING:  # Executors compute costs too, and have only the standard library.
-    from node.base.agents.transcript import StatedCost
 
 _DATE = re.compile(r"[-@]20[0-9]{2}-?[0-9]{2}-?[0-9]{2}\Z")
 _PROVIDER = re.compile(r"\A(?:.*/)?(?:(?:[a-z-]+\.)?(?:anthropic|openai)\.)?|-v1(?::0)?\Z")
@@ -146,6 +143,25 @@ class ModelTotal:
     cache_read: int
     write_5m: int
     write_1h: int
+
+
+class StatedCost(Protocol):
+    """An agent's own figure for what one model has cost, as in :class:`node.base.agents.transcript.StatedCost`.
+
+    That module is not imported, because executors compute costs too and have only the standard library.
+    """
+
+    @property
+    def model(self) -> str:
+        """Name of the model."""
+
+    @property
+    def output(self) -> int:
+        """Output tokens that the cost is for."""
+
+    @property
+    def micro(self) -> int:
+        """Cost in millionths of a dollar."""
 
 
 @dataclass(frozen=True, slots=True)
