@@ -259,7 +259,7 @@ class LessonProposals:
         if option == REJECT:
             return "they are rejected, and are not proposed again"
         left_out = await self._left_out(group[0].unit.topic.project, group[0].unit.repository)
-        others = "for the others, see: hivemesh lesson --state suggested" if len(ticks) < len(group) else ""
+        others = "for the others, see: hivemesh lesson list --state suggested" if len(ticks) < len(group) else ""
         return "; ".join(filter(None, (f"accepted {len(ticks)} of {len(group)}", left_out, others)))
 
     async def _accept(self, one: _Candidate, words: str) -> Unit:

@@ -60,7 +60,7 @@ def cure(reason: str, machine: str) -> str:
         "port_taken": web_server_hint(machine, 80),
         "certificate": f"open TCP port 80 in the firewall of {machine} and point any name to it, or try again later",
         "authority": f"on {machine}, run there: hivemesh config unset phone.acme_directory",
-        "old_phones": "update the machine of these phones first: hivemesh update MACHINE",
+        "old_phones": "update the machine of these phones first: hivemesh machine update MACHINE",
         "server": f"on {machine}, see there: hivemesh status",
         "start": "run this again, and answer with another HOST:PORT",
     }.get(reason, "")

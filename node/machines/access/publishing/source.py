@@ -151,7 +151,7 @@ class Source:
             hint = "to publish on it anyway, see: hivemesh share index publish --help"
             raise Refused(f"{host.label} is another person's machine", reason="role", hint=hint)
         if host.revision is not None and host.revision < SETUP_REVISION:
-            raise too_old(host.label, "without --via", f"update it: hivemesh update {shlex.quote(host.unique_name)}")
+            raise too_old(host.label, "without --via", f"hivemesh machine update {shlex.quote(host.unique_name)}")
         one = Publication(typed_project(call.text("project")), "published", host.node, host.name)
         self._refuse_taken(one)
         name = call.optional_text("host")
