@@ -148,8 +148,12 @@ def test_each_call_reads_as_what_became_of_it(tmp_path: Path, browser: Browser, 
         browser.emulate(390, 844)
         page.go(f"sessions/{desk.mini.id}/{item['session']}")
         for command in ("touch no", "git commit"):
-            page.find(".docked .request:not(.over)", command)
             page.find(".call:has(.badge.amber)", command)
+            if (agent, command) == ("codex", "git commit"):  # Codex goes on, and its next prompt takes the dock.
+                [put_off] = until("it is put off", lambda: desk.items("git commit -m x"))
+                desk.mini.run("deny", put_off["id"])
+                continue
+            page.find(".docked .request:not(.over)", command)
             page.click(".docked button", "Deny")
         page.find(".docked .request:not(.over)", "sleep 300")
         page.click(".docked button", "Allow")

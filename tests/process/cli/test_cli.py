@@ -94,7 +94,7 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     assert "nosuch has no index on this machine" in granted.err
     assert "curl http://127.0.0.1:8787/v1/projects/nosuch/ask" in granted.err
     assert all(
-        line.startswith(("curl ", "claude mcp add "))
+        line.startswith(("curl ", "claude mcp add ", "export TOKEN_NOSUCH_DOCS="))
         for line in granted.err.splitlines()
         if granted.out.strip() in line
     )

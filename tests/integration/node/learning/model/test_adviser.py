@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -245,7 +246,9 @@ def test_init_offers_local_chat_models_and_takes_none_by_default(desk: Desk, mon
     with open_chat_server() as site:
         site.raw = response(b"<html>")
         console: Any = SimpleNamespace(
-            environ={"HIVEMESH_MODEL_PORTS": f"{site.server_port},{desk.server.server_port}"}, warn=print
+            environ={"HIVEMESH_MODEL_PORTS": f"{site.server_port},{desk.server.server_port}"},
+            warn=print,
+            read_answer=lambda _: sys.stdin.readline(),
         )
         for typed, chosen in (("\n", None), ("y\n", None), ("2\n1\n", desk.endpoint)):
             monkeypatch.setattr("sys.stdin", io.StringIO(typed))
