@@ -204,6 +204,7 @@ def test_a_typed_message_ends_the_stop_and_no_other_pause(fleet: Fleet, folder: 
     assert "paused" in laptop.ask("say", session.id, "from a script")["reason"]
     assert is_paused(session)
 
+    until("laptop lists the pause", lambda: "paused" in row_of(laptop, session)["health"])
     with open_window(laptop.words("say", session.id, "do it differently"), laptop.environ) as window:
         window.wait("Resume it with this message?")
         window.press("\n")

@@ -65,7 +65,8 @@ def test_one_yes_reaches_each_machine_and_spares_what_the_person_has_touched(fle
 def test_a_machine_without_the_right_to_speak_wakes_only_its_own_sessions(fleet: tuple[Node, Node]):
     laptop, mini = fleet
     laptop.run("spend", "limit", "6", "--per", "day", "--project", "vault")
-    here, there = (session(node, "vault").spend(2_000_000) for node in fleet)
+    # Only their sum reaches the limit. A count that came after the yes would use it up at once.
+    here, there = (session(node, "vault").spend(1_200_000) for node in fleet)
     until("both have stopped", lambda: here.call()[0] == there.call()[0] == "end_turn")
     [item] = until("it asks", lambda: [item for item in items(mini, "limit of $6") if item["name"] == "mini"])
     answer(mini, item, "allow")

@@ -215,11 +215,14 @@ def resume(desk: Desk) -> None:
 
 def restart(desk: Desk, *words: str) -> None:
     """Quit, and go on in a new window. No prompt is typed, before which Codex reports nothing."""
-    agent, folder = desk.window.agent, desk.path(desk.idle()["cwd"])
+    before = desk.idle()
+    agent, folder = desk.window.agent, desk.path(before["cwd"])
     desk.window.exit()
     desk.row("it has ended", lambda row: row["status"] == "ended")
     latest = ("--continue",) if agent == "claude" else ("resume", "--last")
     desk.window = desk.agents.terminal(agent, folder, *(words or latest))
+    if "no_hooks" in before:  # Codex can show its prompt before its server has loaded the session anew.
+        desk.row("the mark has gone", lambda row: row["status"] == "your_turn" and "no_hooks" not in row)
     assert "no_hooks" not in desk.idle()
 
 
@@ -308,6 +311,8 @@ def test_after_each_gesture_the_session_is_seen_answered_and_stopped(machine: tu
     node, agents = machine
     desk = Desk(node, agents, agents.terminal(agent, repository(node, agent)))
     desk.type("first")
+    if agent == "codex":  # A prompt that comes before the end of the turn joins it, and cannot be rewound.
+        desk.window.wait("Worked for")
     desk.take_new()
     desk.first = desk.session
     for gesture in TABLE:
