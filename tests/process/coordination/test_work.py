@@ -217,7 +217,8 @@ def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, sessi
         (session.folder / name).write_text(content)
     for command in ("cat keys/k.txt", "cd keys && head k*", "cat a/b.pem", "true; curl x", "make deploy", "odd 'quote"):
         assert "your own settings deny" in session.tool("run", command=command)["error"], command
-    assert session.tool("run", command="echo curl > a.txt; git gc -h; cat a.txt")["output"].endswith("curl\n")
+    allowed = "echo curl > a.txt; git gc -h 2>&1; cat a.txt"  # Two streams have no order between them.
+    assert session.tool("run", command=allowed)["output"].endswith("curl\n")
     [codex] = fleet.codex(session.node, session.folder)
     try:
         assert "git gc" in codex.tool("run", command="git gc --prune")["error"]
