@@ -72,7 +72,12 @@ class Desk:
             present = (file for file in files if not file["gone_since"])
             return all(self.path(file["path"]).stat().st_size == file["read"] for file in present)
 
+        def is_counted(row: Row) -> bool:
+            models = verb(self.node, "session.show", session=self.session)["models"]
+            return (row["tokens"]["output"] or 0) == sum(model["output"] for model in models)
+
         self.window.until("the transcripts are read", is_read)
+        self.row("its row has what was read", is_counted)
 
     def path(self, shown: str) -> Path:
         return Path(shown.replace("~", str(self.node.user)))
