@@ -65,6 +65,7 @@ def test_a_phone_starts_hands_over_and_continues(scene: Scene, tmp_path: Path): 
         check_accessible(page, "phone-branch")
 
         ask(scene.mini, "terminal.close_all")
+        page.find(".detail .state", "ended")  # The buttons above the tabs go then, and a click would miss.
         page.click(".detail a", "Conversation")
         page.find(".say button", "Continue")
         page.type(".say textarea", "SAY continued")
