@@ -461,7 +461,7 @@ class TranscriptReducer:
                 ):
                     self.tracker.patch_ended(asked.at_ms, result, row.at_ms or 0)
                 if _in_script(asked):
-                    if asked.asks and result.verdict is None:
+                    if asked.asks and not result.failed:  # A command that a hook has refused never gets its line.
                         self.pending[call_id] = replace(asked, detached=True)
                 elif not asked.question:
                     verdict = result.verdict if self._states_answers else self._inferred_verdict(asked, result.verdict)
@@ -582,8 +582,10 @@ class TranscriptReducer:
         must match.
         """
         waiting = [call for call in self.pending.values() if _in_script(call) and call.tool == "exec_command"]
-        same = [call for call in waiting if call.subject == command]
-        return same[0] if same else waiting[0] if len(waiting) == 1 else None
+        if same := [call for call in waiting if call.subject == command]:
+            return same[0]
+        # While a detached command goes on, the line of any later one can come.
+        return waiting[0] if len(waiting) == 1 and not waiting[0].detached else None
 
     @property
     def _states_answers(self) -> bool:

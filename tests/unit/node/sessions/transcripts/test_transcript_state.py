@@ -1,3 +1,5 @@
+import json
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -227,6 +229,33 @@ def test_answers_to_commands_in_a_script():
     session.answered("make c", waited_ms=WAITED_MS_MIN - 1)
     session.output(call_id, "aborted by user after 5.8s")
     assert verdicts(session) == [("deny", "make b"), ("approve", "make a")]
+
+
+REJECTED = 'Script failed\nScript error:\nexec_command failed: Rejected("A person denied this call.")'
+
+
+@pytest.mark.parametrize("earlier_end", [REJECTED, "Script completed"], ids=["refused", "still runs"])
+def test_a_no_whose_line_follows_the_abort_counts_for_no_earlier_command(earlier_end: str):
+    """Codex writes the two in either order. The hooks' report of the dialog then names the command."""
+    session = Codex("a")
+    session.start()
+    session.output(session.script(ASKING % "make a"), earlier_end)
+    session.output(session.script(ASKING % "make b"), "aborted by user after 1.6s")
+    session.answered("make b", declined=True)
+    reducer, answers = reduced(session)
+    declined = json.loads(session.lines[-1])["payload"]["item"]["id"]
+    assert answers == []
+    assert reducer.tracker.outcomes[declined][0] == ""
+    assert declined in reducer.tracker.unattributed
+
+
+def test_a_command_that_a_hook_refused_gets_no_yes_from_a_later_line():
+    session = Codex("a")
+    session.start()
+    session.output(session.script(ASKING % "make deploy"), REJECTED)
+    session.script('await tools.exec_command({cmd: "make deploy"});')
+    session.answered("make deploy")
+    assert verdicts(session) == []
 
 
 def test_a_command_that_a_script_computes_teaches_nothing():
