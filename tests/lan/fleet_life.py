@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -88,6 +89,9 @@ class FleetLife:
         self.ledger = Ledger()
         self.answers: list[str] = []
         self.fleet = [self.install("laptop")]
+        # Of two new machines the older one invites, by whole seconds, and the ledger counts on this one.
+        founded_s = int(time.time())
+        until("a further machine would be younger", lambda: int(time.time()) > founded_s)
         self.scripted: list[Node] = []
         self.ledger.admins.add(self.fleet[0])
 

@@ -140,9 +140,11 @@ def check_colleague(laptop: Node, public: Path) -> None:
 
 
 def check_carried_files(laptop: Node, mini: Node, folders: dict[str, Path]) -> None:
-    mini.run("config", "set", "tasks.carry", ".env")
     (mini.home / "carry/api").mkdir(parents=True)
     (mini.home / "carry/api/.env").write_text("zzclientzz\n")
+    mini.run("config", "set", "tasks.carry", ".env")
+    # A node that has just started knows neither repository, and would take the first that comes for the only one.
+    until("mini knows both repositories", lambda: len(questions(mini, "api")) == 2)
     command = ("run", "--warm", "mini", "--", "cat", ".env")
     refused = laptop.run(*command, cwd=folders["client"], code=1)
     assert len(questions(mini, "api")) == 2
