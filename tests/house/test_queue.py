@@ -221,6 +221,9 @@ def test_no_rerun_excuses_a_problem():
 
 def test_only_a_time_out_of_a_promise_can_be_run_again(tmp_path: Path):
     source = """
+from types import SimpleNamespace
+
+from tests.lan import test_first_day
 from tests.process.nodes import until
 
 def test_loss():
@@ -228,6 +231,10 @@ def test_loss():
 
 def test_slow():
     until("the node answers", lambda: False, 0)
+
+def test_slow_with_its_screen(monkeypatch):
+    monkeypatch.setattr(test_first_day, "SLOW_S", 0)
+    test_first_day.find(SimpleNamespace(text=str), "Paired")
 """
     for file in (PROMISES[0], "test_other.py"):
         (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
@@ -239,6 +246,6 @@ def test_slow():
     result = Result()
     for line in (tmp_path / "events").read_text().splitlines():
         result.add(json.loads(line), 0)
-    assert len(result.failed) == 4, ended.stdout
+    assert len(result.failed) == 6, ended.stdout
     assert result.problems == [f"{PROMISES[0]}::test_loss saw a broken promise"]
     assert report_of(result).files_to_rerun() == []

@@ -141,7 +141,8 @@ class FleetLife:
         try:
             until("the questions are over", step, WAIT_S)
         except AssertionError as error:
-            raise AssertionError("\n".join([str(error), *(window.text().strip() for window in windows)])) from None
+            error.add_note("\n".join(window.text().strip() for window in windows))
+            raise
         return list(ends.values())
 
     def _type(self, node: Node, words: list[str], replies: Mapping[str, str]) -> str:

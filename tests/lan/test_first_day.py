@@ -38,7 +38,8 @@ def find(window: Window, pattern: str) -> re.Match[str]:
     try:
         return until(pattern, lambda: re.search(pattern, " ".join(window.text().split())), SLOW_S)
     except AssertionError as missing:
-        raise AssertionError(f"{missing}\n{window.text()}") from None
+        missing.add_note(window.text())
+        raise
 
 
 def answer(window: Window, question: str, line: str) -> None:

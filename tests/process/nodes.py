@@ -271,7 +271,7 @@ class Node:
         except subprocess.TimeoutExpired:
             command.kill()
             out, err = command.communicate()
-            raise AssertionError(f"{self.name}: {' '.join(words)} goes on: {out[-500:]!r} {err[-500:]!r}") from None
+            raise TimedOut(f"{self.name}: {' '.join(words)} goes on: {out[-500:]!r} {err[-500:]!r}") from None
         return self.checked(Ran(command.returncode, out.decode(), err.decode()), words, code)
 
     def checked(self, ran: Ran, words: tuple[str, ...], code: int | None) -> Ran:

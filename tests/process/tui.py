@@ -43,7 +43,8 @@ class Window:
         try:
             until(f"{text!r} has left the screen", lambda: text not in self.text())
         except AssertionError as there:
-            raise AssertionError(f"{there}\n{self.text()}") from None
+            there.add_note(self.text())
+            raise
 
     def fact(self, name: str) -> str:
         """Read a format variable of tmux."""
@@ -61,7 +62,8 @@ class Window:
         try:
             until(f"{texts} are on the screen", lambda: all(map(self.text().__contains__, texts)))
         except AssertionError as missing:
-            raise AssertionError(f"{missing}\n{self.text()}") from None
+            missing.add_note(self.text())
+            raise
 
 
 @contextmanager

@@ -8,7 +8,7 @@ import trio
 
 
 class TimedOut(AssertionError):
-    """A test has waited in vain."""
+    """A test has waited in vain. Add a screen to it with ``add_note``, which keeps its type."""
 
 
 def is_time_out(error: BaseException) -> bool:

@@ -73,7 +73,8 @@ def wait_for(host: Node, terminal: str, text: str) -> None:
     try:
         until(f"{text!r} is in the terminal", lambda: text in picture(host, terminal))
     except AssertionError as missing:
-        raise AssertionError(f"{missing}\n{picture(host, terminal).rstrip()}") from None
+        missing.add_note(picture(host, terminal).rstrip())
+        raise
 
 
 def enter(host: Node, terminal: str, line: str) -> None:

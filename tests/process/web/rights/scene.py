@@ -117,7 +117,8 @@ class Scene:
         except AssertionError as late:
             rows = [row for row in ask(self.laptop, "fleet") if row["terminal"] and row["status"] != "ended"]
             screens = [picture(getattr(self, row["name"]), row["terminal"]).rstrip() for row in rows]
-            raise AssertionError("\n".join([str(late), str(self.replies[-1:]), *screens])) from None
+            late.add_note("\n".join([str(self.replies[-1:]), *screens]))
+            raise
         self.check()
         return result
 
