@@ -111,6 +111,8 @@ def test_mail_wakes_an_idle_session_and_comes_only_as_a_tools_result(scene: Scen
             for item in (item for item in conversation if canary in json.dumps(item)):
                 assert is_tool_result(item, canary), item
                 assert "laptop" in json.dumps(item)
+        # The laptop's row may still be that of the turn before, and mail during a call takes another way.
+        terminal.until("the turn's last call is over", lambda canary=canary: len(scene.requests(canary)) > 1)
         session = scene.row(role, "your_turn")["session"]
     assert terminal.draft() == "half a thought"
     assert terminal.alive()
