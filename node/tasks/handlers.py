@@ -462,10 +462,10 @@ class TaskHandlers:
     async def _tell_output(self, call: Call, key: Key, offset: int, *, wait: bool) -> None:
         """Send the output, and each answer to the task's requests at its place in the output."""
         answers = _Answers(call, self.tasks, key, offset)
-        async with trio.open_nursery() as nursery:
+        async with trio.open_nursery() as nursery, aclosing(self.tasks.follow(key, offset, wait=wait)) as pieces:
             if wait:
                 nursery.start_soon(answers.run)
-            async for piece in self.tasks.follow(key, offset, wait=wait):
+            async for piece in pieces:
                 if isinstance(piece, Gap):
                     await call.event({"kind": "gap", "from": piece.start, "to": piece.end})
                     answers.at = piece.end

@@ -283,7 +283,7 @@ class Tasks:
         member = self.context.directory.me if node == self.context.me else self.context.directory.member(node)
         return member.name if member else base32(node)[:8]
 
-    async def follow(self, key: Key, offset: int = 0, *, wait: bool = True) -> AsyncIterator[Piece]:
+    async def follow(self, key: Key, offset: int = 0, *, wait: bool = True) -> AsyncGenerator[Piece, None]:
         """Read a task's output as it is stored on this machine.
 
         Args:

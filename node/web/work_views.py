@@ -50,7 +50,7 @@ class WorkViews:
         task = await self._run(call, replies.TASK, task=call.text("task", bytes_max=128))
         tasks = self.node.get(TASKS)
         with trio.move_on_after(wait_s):
-            async with aclosing(tasks.follow(tasks.task(task["task"]).key, since)) as pieces:  # type: ignore[type-var]
+            async with aclosing(tasks.follow(tasks.task(task["task"]).key, since)) as pieces:
                 await anext(pieces, None)
         return await self._run(call, replies.TASK, task=task["task"])
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -244,15 +244,16 @@ class TaskMeter:
                 await trio.sleep(PERIOD_S)
             return
         parser = EventParser(watch.agent)
-        async for piece in self._tasks.follow(watch.task.key):
-            if (
-                isinstance(piece, Frame)
-                and piece.stream == STDOUT
-                and watch.tally.take(parser.take_untrusted(piece.data))
-                and not watch.task.final
-            ):
-                await self._book(watch)
-                self._ledger.troubles.pop(source, None)
+        async with aclosing(self._tasks.follow(watch.task.key)) as pieces:
+            async for piece in pieces:
+                if (
+                    isinstance(piece, Frame)
+                    and piece.stream == STDOUT
+                    and watch.tally.take(parser.take_untrusted(piece.data))
+                    and not watch.task.final
+                ):
+                    await self._book(watch)
+                    self._ledger.troubles.pop(source, None)
 
     async def with_counted(self, task: Task, report: AgentReport) -> AgentReport:
         """Complete the report of a task that has just exited from its transcripts; an unknown cost stays None."""

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import re
 import subprocess
+import warnings
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from node.cli.client import stream
 from tests.features.fleet import open_network
 from tests.process import shapes
+from tests.process.coordination import home_of
 from tests.process.nodes import Network, Node, git, repository, until
 from tests.process.prompts import verb
 from tests.process.shapes import check
@@ -275,3 +279,16 @@ def test_the_result_of_a_task_with_less_history_is_applied(fleet: Fleet, history
 def test_a_mistake_with_history_is_named(fleet: Fleet) -> None:
     assert "none, all or a number" in sh(fleet.laptop, "mini", "true", "--history", "some", code=None).err
     assert "sends no history" in sh(fleet.laptop, "mini", "true", "--history", "1", "--no-tree", code=None).err
+
+
+def test_a_reader_that_goes_during_the_output_leaves_no_log_open(fleet: Fleet, recwarn: pytest.WarningsRecorder):
+    """The nodes are threads of this process, so what they leave to the garbage collector shows here."""
+    warnings.simplefilter("always", ResourceWarning)
+    task = fleet.laptop.ask("run", "mini", "--detach", "--", "seq", "500000")["task"]
+    fleet.laptop.run("wait", task)
+    with stream(home_of(fleet.laptop), "logs", {"task": task}) as reader:
+        next(event for event, _ in reader.events() if event["kind"] == "output")
+        whole = fleet.laptop.run("logs", task).out  # Meanwhile the socket fills, and the node waits for its reader.
+    assert fleet.laptop.run("logs", task).out == whole
+    gc.collect()
+    assert [text for one in recwarn if "Tasks.follow" in (text := str(one.message))] == []
