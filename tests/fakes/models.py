@@ -341,8 +341,7 @@ def _responses(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
         kind = item.get("type", "message")
         turns.append((_text(item.get("content")) if kind.endswith("message") else "", int(kind.endswith("_output"))))
     tools = _codex_tools(body)
-    wants_title = "format" in (body.get("text") or {})
-    word, text = _filled(decide(turns, hold), body) if tools and not wants_title else ("SAY", "done")
+    word, text = _filled(decide(turns, hold), body) if tools and not _wants_title(body) else ("SAY", "done")
     name = uuid.uuid4().hex
     if word != "SAY":
         item = _codex_item(name, tools, *_codex_call(word, text))
@@ -494,6 +493,16 @@ def _codex_call(word: str, text: str) -> tuple[str, Any]:
         "ASK": ("request_user_input", {"questions": [{"id": "choice", **question}]}),
         "AGENT": ("spawn_agent", {"message": text.replace(" ;; ", "\n")}),
     }[word]
+
+
+def _wants_title(body: Any) -> bool:
+    return "format" in (body.get("text") or {})
+
+
+def is_turn(body: Any) -> bool:
+    """Tell a conversation's request from those beside it. Codex offers its tools even when it asks for a title."""
+    text = json.dumps(body)
+    return ("Bash" in text or "exec_command" in text) and not _wants_title(body)
 
 
 def _codex_tools(body: Any) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from typing import Any
 
 from node.terminals.move.records import Records
 from tests.fakes.agents import READY, Agents, open_agents
+from tests.fakes.models import is_turn
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture, tmux
@@ -148,12 +149,9 @@ class Machine:
         )
 
     def request_with(self, text: str) -> str:
-        """Return the first request to the model that offers tools and contains a text."""
-        return next(
-            body
-            for _, _, one in self.agents.models.seen
-            if text in (body := json.dumps(one)) and ("Bash" in body or "exec_command" in body)
-        )
+        """Return the first request of a conversation that contains a text."""
+        bodies = (json.dumps(body) for _, _, body in self.agents.models.seen if is_turn(body))
+        return next(body for body in bodies if text in body)
 
 
 def files_of(top: Path) -> dict[str, tuple[bool, bytes]]:

@@ -16,6 +16,7 @@ import pytest
 import node.web
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.http_client import Client
+from tests.fakes.models import is_turn
 from tests.fakes.phones import Authority, Visitor
 from tests.fakes.ports import free_port
 from tests.features.web.test_web import new_page
@@ -76,8 +77,7 @@ class Scene:
         return dict(sent)
 
     def last_request(self) -> str:
-        bodies = (json.dumps(body) for _, _, body in reversed(self.agents.models.seen))
-        return next(body for body in bodies if "Bash" in body or "exec_command" in body)
+        return next(json.dumps(body) for _, _, body in reversed(self.agents.models.seen) if is_turn(body))
 
 
 @pytest.fixture(scope="module")
