@@ -7,7 +7,6 @@ import contextlib
 import http.client
 import json
 import os
-import re
 import shutil
 import subprocess
 import time
@@ -15,6 +14,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+
+from tests.fakes.ports import free_port
 
 ENTER, ESCAPE, TAB, CONTROL = "\ue007", "\ue00c", "\ue004", "\ue009"
 needs_browser = pytest.mark.skipif(
@@ -114,15 +115,17 @@ def open_browser(home: Path, *flags: str, through: Sequence[str] = ()):
         "--host-resolver-rules=MAP *.example.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
         *flags,
     ]
-    with subprocess.Popen(
-        [*through, "chromedriver", "--port=0"], stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(home)}
-    ) as driver:
+    # With port 0 the driver takes a free port of IPv6, and exits if a connection has that port of IPv4.
+    port = free_port()
+    command = [*through, "chromedriver", f"--port={port}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(home)}) as driver:
         try:
-            browser = Browser(
-                next(
-                    int(found[1]) for line in driver.stdout if (found := re.search(r"successfully on port (\d+)", line))
-                )
-            )
+            said = ""
+            while "successfully on port" not in said:
+                line = driver.stdout.readline()
+                assert line, f"chromedriver has ended: {said}"
+                said += line
+            browser = Browser(port)
             wanted = {
                 "timeouts": {"script": 110_000},
                 "goog:chromeOptions": {"args": arguments},

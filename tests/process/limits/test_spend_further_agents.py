@@ -38,6 +38,8 @@ def test_a_session_has_its_status_and_cost_takes_a_message_and_stops_at_its_limi
         if "Idle" not in hook_of(agent).events:
             window.prompt("Go on.", "SAY going on")
         reaches(status="your_turn", last_words="got it")
+        # The last words can come by a hook, before the transcript is read. A reply has 1,000 tokens of input.
+        until("all four replies are counted", lambda: verb(node, "spend")["tokens"] >= 4_000)
         until("it counts once", lambda: verb(node, "spend")["tokens"] == sum(reaches()["tokens"].values()) > 0)
         spent, (row,) = verb(node, "spend"), verb(node, "fleet", all=True)
         assert (row["agent"], row["project"], row["health"]) == (agent, "shop", [])
