@@ -109,6 +109,7 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
 
     # It notices the restore only after its first link, and lets no machine in until it has caught up.
     until("tower has recovered", lambda: "machines can join again" in (tower.home / "log/node.log").read_text())
+    tower.run("doctor", "--accept-restore")
     tower.network.pair(tower, mini := tower.network.node("mini").up())
     accept(mini, "Ocelots")
     tower.run("expel", "laptop", "--yes")
