@@ -22,7 +22,7 @@ from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.records.record import Record
 
-REVISION = 8
+REVISION = 9
 """Revision of the record formats that this version reads. 1 adds encrypted names in grants, 2 adds pages of lessons, 3
 terminals.
 """

@@ -1,6 +1,6 @@
 """Every command line that a released version took still reaches its handler.
 
-``tests/released/lines.json`` has the shortest line of each command of 0.1.0 to 0.7.0, and all their parsers took after
+``tests/released/lines.json`` has the shortest line of each command of 0.1.0 to 0.8.0, and all their parsers took after
 it. Lines are never removed; ``handler`` changes only when that function is renamed.
 """
 
