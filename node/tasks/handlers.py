@@ -40,9 +40,9 @@ from node.tasks.requester.live_runs import LiveRuns
 from node.tasks.requester.notifier import Notifier
 from node.tasks.requester.place import way_to_make_folder
 from node.tasks.requester.placement import REQUIREMENTS_MAX, Choice, Requirement, read_requirements
+from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.run_notes import RunNotes
-from node.tasks.requester.submit import RunRequest, SubmittedTask
 from node.tasks.requester.told_notes import ToldNotes
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change

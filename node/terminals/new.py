@@ -30,7 +30,7 @@ from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.peers.asking import too_old
 from node.base.peers.machine_names import find_machine
 from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of
-from node.tasks.requester.submit import RunRequest, SubmittedTask
+from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import check_terminal

@@ -31,7 +31,7 @@ from node.coordination.mail.state import id_from
 from node.coordination.roles.proven_caller import Party
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.task import REQUESTED
 

@@ -33,9 +33,10 @@ from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import AutoSetupChoice, FurtherFiles, plan_setup
 from node.tasks.requester.clone_answer import usable_paths
 from node.tasks.requester.extra_files import list_again
+from node.tasks.requester.request import RunRequest
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
-from node.tasks.requester.submit import RunRequest, TaskSubmitter, make_folder
+from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request

@@ -19,7 +19,8 @@ from node.base.operations.task_command import shard_prefix
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.auto_setup import AutoSetupChoice
-from node.tasks.requester.submit import Draft, RunRequest, SubmittedTask, TaskSubmitter, copy_snapshot, make_folder
+from node.tasks.requester.request import Draft, RunRequest, SubmittedTask
+from node.tasks.requester.submit import TaskSubmitter, copy_snapshot, make_folder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.part_rows import RUN_BYTES, part_id
 

@@ -7,8 +7,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -18,17 +17,11 @@ from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_bare
-from node.base.git.history import History
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
-from node.base.git.untracked import NeedsYes, UntrackedFile, check_new_untracked
-from node.base.messages.access import DEFAULT_ACCESS, Access
-from node.base.messages.agent_config import ConfigFile
+from node.base.git.untracked import NeedsYes, check_new_untracked
 from node.base.messages.agents import AgentSpec
-from node.base.messages.auto_setup import AutoSetup
-from node.base.messages.extra_files import EXTRA_PATHS_MAX, ExtraFiles
 from node.base.messages.place import IN_TOP, Place
-from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import (
     FOLDER_BYTES_MAX,
     KIND_AGENT,
@@ -39,12 +32,9 @@ from node.base.messages.tasks import (
     STATES,
     Hop,
     TaskSpec,
-    TtySpec,
     is_from_plain_folder,
     is_trusted_command,
 )
-from node.base.messages.terminals import SHELL, TerminalSpec
-from node.base.operations.caller import CallingAgent
 from node.base.peers.machine_names import expiry_of
 from node.base.recent import put_newest
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
@@ -52,39 +42,25 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
-from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup, with_own_package
-from node.tasks.requester.clone_answer import (
-    CloneOptions,
-    agreed_paths,
-    applicable_options,
-    awaits_failure,
-    declined_paths,
-    folder_answer,
-    forget_file_answers,
-    is_unanswered,
-    store_answer,
-    store_declined,
-    store_later_answer,
-    stored_answer,
-    stored_options,
-    usable_paths,
+from node.tasks.requester.auto_setup import with_own_package
+from node.tasks.requester.choose_files import choose_folder, extra_files_for, list_unsent, take_attached
+from node.tasks.requester.clone_answer import declined_paths, store_declined, stored_answer
+from node.tasks.requester.clone_options import (
+    is_at_home,
+    lacks_stored_access,
+    may_install,
+    with_answer,
+    would_offer_auto,
 )
-from node.tasks.requester.clone_question import folder_for, new_offers, search_folder, takes_folder
-from node.tasks.requester.extra_files import (
-    beyond_tree,
-    checked_names,
-    git_for,
-    open_plain_folder,
-    prepare_extra_files,
-    split_attached,
-)
+from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.folder_notes import first_notes
-from node.tasks.requester.ignored_here import find_unsent, list_ignored
 from node.tasks.requester.place import own_place, start_rule
 from node.tasks.requester.private_paths import with_private_paths
+from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
+from node.tasks.requester.setup_consent import agree_on_setup, check_setup
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.tree_layout import with_tree_layout
 from node.tasks.requester.validate import (
@@ -95,12 +71,10 @@ from node.tasks.requester.validate import (
     with_assignments,
     with_shard,
 )
-from node.tasks.requester.whole_folder import Part, WholeFolder
 from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import check_prompt
 from node.tasks.state.context import TaskContext
-from node.tasks.state.differences import Files
 from node.tasks.state.events import OfferSending
 from node.tasks.state.ignored_files import is_environment
 from node.tasks.state.repository_identity import with_identity
@@ -114,130 +88,6 @@ REPOSITORIES_MAX = 64
 """
 _ASKS_GIT = re.compile(r"\bgit (diff|status|describe)|--(changed|onlyChanged|affected)\b|pre-commit|lint-staged")
 """Common commands whose result depends on what is uncommitted."""
-
-
-@dataclass(frozen=True, slots=True)
-class RunRequest:
-    """A user's request to run a command or an agent on another machine.
-
-    Attributes:
-        node: Machine that runs the task.
-        argv: Command and arguments; surrogates stand for bytes that are not UTF-8.
-        cwd: Absolute path of the user's current directory, or None.
-        tree: Send the tree of the repository that contains ``cwd``.
-        setup: Run the tree's setup script or automatic setup first.
-        setup_yes: The user agrees to the content of that setup script.
-        ref: Commit to send instead of the work tree; empty sends the work tree.
-        timeout_s: 1 second to 30 days, or None for this machine's default; the worker's own limit applies too.
-        yes: Send untracked files without asking.
-        detach: Wait for the machine for days instead of ten seconds.
-        env: Environment variables for the command, with their values.
-        takes_input: The command's standard input is sent while it runs.
-        agent: Specification of an agent task, which runs instead of a command.
-        artifacts: Patterns of further files to return, ignored ones included, relative to ``cwd``.
-        calling_agent: Agent that makes the request, whose limits apply; None for a user.
-        tty: Gives a command that takes input a pseudo-terminal.
-        terminal: Terminal to open; without ``tree``, the repository of ``cwd`` is only named.
-        cluster: Name of the cluster of ``node`` that runs it, or empty.
-        auto_setup: The request's part in the decision on automatic setup.
-        workspace: ``warm``, ``fresh``, or empty to follow the answer stored for the clone.
-        history: How much history goes with the tree.
-        access: The task's access to the worker.
-        with_paths: Further files and folders to send, absolute or from ``cwd``.
-        keep_dirty: Git on the worker shows the branch, index and uncommitted changes that it shows here.
-        umask: The person's; files with fewer rights than it gives stay private.
-        shard: With ``--split``, the number of this part, from 1, and the count of parts.
-        agreed_paths: Further files and folders that the clone's answers send, as absolute paths.
-        compares: The ignored files that are not sent are listed.
-        may_offer: A person at a terminal can be asked about new ones.
-        may_offer_auto: That person can be asked whether the clone's agents run with ``--auto``.
-        is_typed: A person typed the command, and no script reads its answer.
-        is_repeated: Several tasks follow each other on the machine, so they get a kept workspace without an option.
-        without_folder: Where the command starts if the worker lacks its folder.
-        declines: That person has said no to the untracked files that need a yes.
-        shell: Those of the caller's variables that describe its place.
-    """
-
-    node: NodeId
-    argv: Sequence[str]
-    cwd: Path | None = None
-    tree: bool = True
-    ref: str = ""
-    setup: bool = True
-    setup_yes: bool = False
-    timeout_s: int | None = None
-    yes: bool = False
-    detach: bool = False
-    env: Mapping[str, bytes] = field(default_factory=dict)
-    takes_input: bool = False
-    agent: AgentSpec | None = None
-    artifacts: tuple[str, ...] = ()
-    calling_agent: CallingAgent | None = None
-    tty: TtySpec | None = None
-    terminal: TerminalSpec | None = None
-    cluster: str = ""
-    auto_setup: AutoSetupChoice = field(default_factory=AutoSetupChoice)
-    workspace: str = ""
-    history: History = "auto"
-    access: Access = DEFAULT_ACCESS
-    with_paths: tuple[str, ...] = ()
-    keep_dirty: bool = False
-    umask: int = USUAL_UMASK
-    shard: tuple[int, int] | None = None
-    agreed_paths: tuple[str, ...] = ()
-    compares: bool = False
-    may_offer: bool = False
-    may_offer_auto: bool = False
-    is_typed: bool = False
-    is_repeated: bool = False
-    declines: bool = False
-    without_folder: int = IN_TOP
-    shell: Mapping[str, str] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class SubmittedTask:
-    """A recorded task that is being sent.
-
-    Attributes:
-        untracked: Untracked files that are sent with it.
-        notes: Notes for the user, one line each.
-        left_out: The line, if any, that names what its agent has at home and not in the task.
-        unsent: The ignored files that it does not get; None if they were not listed.
-        declined: The untracked files that it does not get.
-        not_in_folder: If it gets its folder as it is, the reason for each path that is left out.
-    """
-
-    task: Task
-    untracked: tuple[UntrackedFile, ...]
-    notes: tuple[str, ...]
-    left_out: tuple[str, ...] = ()
-    unsent: Files | None = None
-    declined: tuple[str, ...] = ()
-    not_in_folder: Mapping[str, str] | None = None
-
-
-@dataclass(slots=True)
-class Draft:
-    """A request on its way to a task, with the clone's stored options.
-
-    Attributes:
-        task: The task, once it is prepared. It has a folder, and is not recorded.
-        parts: The ignored files of a typed run, if they were searched.
-        whole: Those that it gets, if it gets its folder as it is.
-    """
-
-    request: RunRequest
-    key: Key
-    command: tuple[bytes, ...]
-    timeout_s: int
-    attached: list[ConfigFile]
-    notes: tuple[str, ...]
-    unsent: Files | None = None
-    snapshot: Snapshot | None = None
-    task: Task | None = None
-    parts: list[Part] | None = None
-    whole: WholeFolder | None = None
 
 
 def _with_plain_prompt(request: RunRequest) -> RunRequest:
@@ -366,7 +216,7 @@ class TaskSubmitter:
             draft.task = await self._prepare(draft, snapshot)
         for draft in drafts:
             if draft.task is not None and snapshot is not None and (draft.request.compares or draft.request.may_offer):
-                await self._find_unsent(draft, draft.task, snapshot.repository, snapshot.ignored)
+                await list_unsent(self._context, draft, draft.task, snapshot.repository, snapshot.ignored)
 
     async def sources_of(self, requests: Sequence[RunRequest]) -> tuple[Repository | None, list[str]]:
         """Find the work tree that such requests send, and the further paths from its top."""
@@ -375,51 +225,10 @@ class TaskSubmitter:
             return None, []
         paths: list[str] = []
         for request in requests:
-            answered, _ = await self._with_answer(request, repository)
+            answered, _ = await with_answer(self._context, request, repository)
             paths += (*answered.with_paths, *answered.agreed_paths)
         names = checked_names(self._context, repository.top, cwd, paths)
         return repository, beyond_tree(self._context, repository, names)
-
-    async def _find_unsent(self, draft: Draft, task: Task, repository: Repository, ignored: list[str] | None) -> None:
-        """Add to a draft the ignored files that its task does not get; raises Refused if a person is to be asked."""
-        context, extra = self._context, task.spec.extra_files
-        if ignored is None:
-            ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
-        sent = beyond_tree(context, repository, extra.names) if extra else []
-        if extra and extra.is_whole:
-            sent.remove(".")
-        listed = list(draft.whole.left_out) if draft.whole else ignored
-        draft.unsent = await find_unsent(repository.top, listed, context.ignored_hashes, sent)
-        request = draft.request
-        if (
-            not (request.may_offer and self._would_send_offers(request))
-            or "." in sent
-            or is_from_plain_folder(task.spec)
-        ):
-            return
-        parts = await search_folder(context, repository, ignored, sent) if draft.parts is None else draft.parts
-        is_open = self._is_at_home(request) and folder_answer(context.store, repository, request.node) is None
-        is_open = is_open and not awaits_failure(context.store, repository)
-        if await new_offers(context, repository, parts) or (
-            is_open and (await folder_for(context, request.node, parts)).parts
-        ):
-            raise Refused("git ignores files that the command may need", reason="ignored", hint="add --with PATH")
-
-    def _is_at_home(self, request: RunRequest) -> bool:
-        """Check for a typed run of the work tree on one of the person's own lasting machines."""
-        is_plain = not (request.cluster or request.ref or request.access.isolated or request.terminal)
-        return request.is_typed and is_plain and takes_folder(self._context.directory.member(request.node))
-
-    async def _choose_folder(self, draft: Draft, snapshot: Snapshot) -> None:
-        """Add the ignored files to a draft whose clone sends its folder as it is."""
-        context, request, repository = self._context, draft.request, snapshot.repository
-        if not (request.cwd and self._is_at_home(request) and folder_answer(context.store, repository, request.node)):
-            return
-        names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
-        if "." not in names and len(names) < EXTRA_PATHS_MAX:
-            draft.parts = await search_folder(context, repository, snapshot.ignored or (), names)
-            start = folder_in(repository.top, request.cwd)
-            draft.whole = await folder_for(context, request.node, draft.parts, request.artifacts, start)
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> Draft:
         context = self._context
@@ -427,8 +236,8 @@ class TaskSubmitter:
         command = () if request.agent else checked_command(request.argv)
         request = dataclasses.replace(request, artifacts=checked_patterns(request.artifacts))
         timeout_s = checked_seconds(request.timeout_s, context.settings.timeout_s)
-        request, attached = await self._split_attached(request, repository)
-        request, notes = await self._with_answer(request, repository)
+        request, attached = await take_attached(context, request, repository)
+        request, notes = await with_answer(context, request, repository)
         check_variables(request.env, as_me=request.access.as_me)
         command = with_assignments(command, as_me=request.access.as_me)
         if request.shard is not None:
@@ -443,13 +252,13 @@ class TaskSubmitter:
         folder, repository = context.folder_of(draft.key), snapshot.repository if snapshot else None
         # These come first, since a lock file among them decides the install.
         if snapshot is not None:
-            await self._choose_folder(draft, snapshot)
-        extra_files, extra_paths, extra_notes = await self._extra_files(request, snapshot, folder, draft.whole)
-        auto_setup, setup_notes = await self._agree_on_setup(request, snapshot, folder, extra_paths)
-        if auto_setup is not None and repository is not None and self._is_at_home(request):
+            await choose_folder(context, draft, snapshot)
+        extra_files, extra_paths, extra_notes = await extra_files_for(context, request, snapshot, folder, draft.whole)
+        auto_setup, setup_notes = await agree_on_setup(context, request, snapshot, folder, extra_paths)
+        if auto_setup is not None and repository is not None and is_at_home(context, request):
             installs = tuple(with_own_package(repository.top, install) for install in auto_setup.installs)
             auto_setup = dataclasses.replace(auto_setup, installs=installs, goes_on=True)
-        if repository is not None and self._would_offer_auto(request, repository):
+        if repository is not None and would_offer_auto(context, request, repository):
             raise Refused("the agent would ask before each command", reason="auto", hint="add --auto")
         if snapshot and request.detach and not self._is_linked(request.node):
             await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
@@ -481,7 +290,7 @@ class TaskSubmitter:
             self._new_task(draft.key, request, spec, snapshot),
             request.workspace,
             is_agreed=bool(repository and (is_agreed or stored_answer(context.store, repository))),
-            is_apart=self._lacks_stored_access(request, repository),
+            is_apart=lacks_stored_access(context, request, repository),
         )
         draft.notes = (*snapshot.notes, *extra_notes, *setup_notes, *draft.notes, *workspace_notes) if snapshot else ()
         return task
@@ -518,8 +327,8 @@ class TaskSubmitter:
             raise Refused(f"the repository of that task is no longer at {request.cwd}", reason="no_repository")
         setup = snapshot.setup if spec.setup else b""
         if setup:
-            await self._check_setup(setup, request)
-        extra_files, _, _ = await self._extra_files(request, snapshot, folder)
+            await check_setup(self._context, setup, request)
+        extra_files, _, _ = await extra_files_for(self._context, request, snapshot, folder)
         present = dataclasses.replace(
             spec,
             tree=snapshot.commit,
@@ -595,93 +404,6 @@ class TaskSubmitter:
             return await open_plain_folder(self._context, request.cwd, request.with_paths)
         return repository
 
-    async def _split_attached(
-        self, request: RunRequest, repository: Repository | None
-    ) -> tuple[RunRequest, list[ConfigFile]]:
-        if request.agent is None or request.cwd is None or not request.with_paths:
-            return request, []
-        top = repository.top if repository else None
-        paths, files = await trio.to_thread.run_sync(
-            split_attached, self._context, top, request.cwd, request.with_paths
-        )
-        return dataclasses.replace(request, with_paths=paths), files
-
-    async def _extra_files(
-        self, request: RunRequest, snapshot: Snapshot | None, folder: Path, whole: WholeFolder | None = None
-    ) -> tuple[ExtraFiles | None, list[str], list[str]]:
-        of_folder = whole.files if whole and whole.parts else None
-        if not (request.with_paths or request.agreed_paths or of_folder):
-            return None, [], []
-        if snapshot is None or request.cwd is None:
-            raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
-        if request.cluster:
-            raise Usage("--with does not work on a cluster", hint="copy the files to the cluster's file system")
-        context, repository = self._context, snapshot.repository
-        names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
-        agreed = set(names).difference(checked_names(context, repository.top, request.cwd, request.with_paths))
-        return await prepare_extra_files(
-            context, snapshot, names, folder, yes=request.yes, worker=request.node, agreed=agreed, of_folder=of_folder
-        )
-
-    async def _with_answer(
-        self, request: RunRequest, repository: Repository | None
-    ) -> tuple[RunRequest, tuple[str, ...]]:
-        """Store a new answer for the clone, and add the stored options to a request; also returns notes."""
-        context, choice = self._context, request.auto_setup
-        if repository is None:
-            return request, ()
-        if choice.asks_again:
-            await forget_file_answers(context.store, repository)
-        if choice.asks_again or choice.answer is not None:
-            await store_answer(context.store, repository, choice.answer, choice.options)
-        for option, yes in choice.later.items():
-            await store_later_answer(context.store, repository, option, yes=yes)
-        stored, terminal = stored_options(context.store, repository), request.terminal
-        has_agent = request.agent is not None or (terminal is not None and terminal.agent != SHELL)
-        auto = stored.auto and has_agent and not request.access.auto
-        agreed = tuple(map(os.fsencode, agreed_paths(context.store, repository)))
-        options, notes = self._applicable(
-            request, CloneOptions(auto=auto) if terminal else dataclasses.replace(stored, auto=auto, paths=agreed)
-        )
-        as_me = request.access.as_me or options.as_me
-        paths, link_notes = usable_paths(repository.top, map(os.fsdecode, options.paths))
-        request = dataclasses.replace(
-            request,
-            access=dataclasses.replace(
-                request.access, as_me=as_me, optional_ports=() if as_me else options.ports, optional_auto=options.auto
-            ),
-            agreed_paths=tuple(paths),
-            keep_dirty=request.keep_dirty or options.keep_dirty or (as_me and not request.ref),
-        )
-        return request, (*notes, *link_notes)
-
-    def _applicable(self, request: RunRequest, stored: CloneOptions) -> tuple[CloneOptions, tuple[str, ...]]:
-        return applicable_options(
-            stored,
-            self._context.directory.member(request.node) or self._context.directory.me,
-            by_agent=request.calling_agent is not None,
-            is_command=request.agent is None and not request.access.as_me,
-            ref=request.ref,
-            cluster=request.cluster,
-            isolated=request.access.isolated,
-        )
-
-    def _would_send_offers(self, request: RunRequest) -> bool:
-        return request.terminal is None and bool(self._applicable(request, CloneOptions(paths=(b"any",)))[0].paths)
-
-    def _would_offer_auto(self, request: RunRequest, repository: Repository) -> bool:
-        if not request.may_offer_auto or request.access.wants_auto:
-            return False
-        would_apply = self._applicable(request, CloneOptions(auto=True))[0].auto
-        return would_apply and is_unanswered(self._context.store, repository, "auto")
-
-    def _lacks_stored_access(self, request: RunRequest, repository: Repository | None) -> bool:
-        """Check for a run of another commit, which must leave no code for the runs that get files and ports."""
-        if not request.ref or repository is None:
-            return False
-        store = self._context.store
-        return bool(agreed_paths(store, repository) or stored_options(store, repository).ports)
-
     async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:
         if (
             spec.tree is None
@@ -695,41 +417,6 @@ class TaskSubmitter:
         return dataclasses.replace(
             spec, kind=KIND_TERMINAL, partition_s=0, tty=run_request.tty, terminal=run_request.terminal
         )
-
-    async def _agree_on_setup(
-        self, run_request: RunRequest, snapshot: Snapshot | None, folder: Path, extra_paths: Sequence[str]
-    ) -> tuple[AutoSetup | None, tuple[str, ...]]:
-        """Check the consent to a tree's setup; returns its automatic setup or None, and notes for the user."""
-        if snapshot is None or run_request.cwd is None or not run_request.setup:
-            if run_request.auto_setup.is_forced or run_request.auto_setup.asks_again:
-                raise Usage(
-                    "there is nothing to set up, because no files are sent",
-                    hint="--auto-setup and --ask-setup need a git repository whose files go along",
-                )
-            return None, ()
-        if snapshot.setup:
-            await self._check_setup(snapshot.setup, run_request)
-        start = os.fsdecode(folder_in(snapshot.repository.top, run_request.cwd))
-        return await decide_auto_setup(
-            self._context, run_request.auto_setup, run_request.node, snapshot, folder / "sent", start, extra_paths
-        )
-
-    async def _check_setup(self, setup: bytes, run_request: RunRequest) -> None:
-        """Require the user's consent once per content of a setup script: it runs unasked, and the repository may be a
-        fresh clone.
-        """
-        store = self._context.store
-        if store.has_agreed_setup(setup):
-            return
-        if not run_request.setup_yes:
-            hint = "read the script, then add --yes, which is needed once for each content; --no-setup skips the script"
-            raise Refused(
-                "this tree's setup script .hivemesh/setup would run there first, and nobody on this machine has "
-                "agreed to its content yet",
-                reason="setup",
-                hint=hint,
-            )
-        await store.agree_setup(setup)
 
     async def _snapshot(
         self, requests: Sequence[RunRequest], repository: Repository | None, folder: Path
@@ -759,7 +446,7 @@ class TaskSubmitter:
                 received &= await SentFiles(self._context, one.node, one.cluster, repository.top).in_trees(paths)
             return received
 
-        may_decline = all(map(self._is_at_home, requests))
+        may_decline = all(is_at_home(self._context, request) for request in requests)
         take = partial(
             take_snapshot,
             git_for(self._context, repository),
@@ -773,7 +460,7 @@ class TaskSubmitter:
             find_received=find_received,
             keep_dirty=run_request.keep_dirty,
             with_layout=True,
-            is_environment=is_environment if self._may_install(run_request, repository) else None,
+            is_environment=is_environment if may_install(self._context, run_request, repository) else None,
         )
         declined = declined_paths(self._context.store, repository) if may_decline else []
         try:
@@ -786,12 +473,6 @@ class TaskSubmitter:
             snapshot = await take(declined=[*declined, *refusal.declined])
         put_newest(self._sent, repository.top, sent, REPOSITORIES_MAX)
         return snapshot
-
-    def _may_install(self, request: RunRequest, repository: Repository) -> bool:
-        """Check whether a task gets automatic setup, or is refused until a person has decided on that."""
-        stored = stored_answer(self._context.store, repository)
-        is_agreed = request.auto_setup.may_ask if stored is None else stored
-        return request.setup and (request.auto_setup.is_forced or is_agreed)
 
     def _spec(
         self, run_request: RunRequest, argv: tuple[bytes, ...], snapshot: Snapshot | None, timeout_s: int
@@ -866,13 +547,6 @@ def _misleads_about_changes(request: RunRequest, snapshot: Snapshot) -> bool:
 
 def _for_agent(spec: TaskSpec, agent: AgentSpec | None) -> TaskSpec:
     return spec if agent is None else dataclasses.replace(spec, kind=KIND_AGENT, agent=agent)
-
-
-def folder_in(top: Path, cwd: Path) -> bytes:
-    """Return the user's current directory relative to the work tree; the top if that path is too long to send."""
-    inside = os.path.relpath(os.path.realpath(cwd), os.path.realpath(top))
-    folder = b"" if inside.partition("/")[0] in (".", "..") else os.fsencode(inside)
-    return folder if len(folder) <= FOLDER_BYTES_MAX else b""
 
 
 def make_folder(folder: Path) -> None:

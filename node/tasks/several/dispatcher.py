@@ -22,8 +22,8 @@ from node.base.operations.protocol import NOTE
 from node.base.wakeup import Wakeup
 from node.tasks.handlers import TaskHandlers
 from node.tasks.requester.place import way_to_make_folder
+from node.tasks.requester.request import Draft, RunRequest
 from node.tasks.requester.series import Series, open_series
-from node.tasks.requester.submit import Draft, RunRequest
 from node.tasks.several.parts import SILENT_S_MAX, PartEvent, send_events
 from node.tasks.several.plan import MACHINES_MAX, Plan
 from node.tasks.several.schedule import Lane, Schedule, has_not_run

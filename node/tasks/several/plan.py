@@ -13,7 +13,7 @@ from mesh.base.ports import Member
 from node.base.operations.call import Call
 from node.base.peers.machine_names import NoSuchMachine, find_machine
 from node.tasks.handlers import ANY, ARGV_BYTES_MAX, ARGV_MAX, TaskHandlers, check_strangers, request_of
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.several.parts import Part, PartsFollower
 
 MACHINES_MAX = 64

@@ -12,7 +12,7 @@ from node.base.operations.call import Call
 from node.base.operations.protocol import TREE_QUESTIONS
 from node.tasks.handlers import TaskHandlers
 from node.tasks.requester.auto_setup import AutoSetupChoice
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.several.parts import PartsFollower
 from node.tasks.several.plan import Plan, start_plan
 from node.tasks.several.superseded import SupersededRuns

@@ -19,7 +19,7 @@ import pytest
 import trio
 
 from mesh.base.errors import MeshError
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from tests.fakes.launched import real_sandbox
 from tests.fakes.machines import Fleet
 from tests.integration.node.base.git.test_repository import make, sh

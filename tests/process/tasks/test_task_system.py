@@ -23,7 +23,7 @@ from mesh.base.names import base32
 from node.base.config.run_settings import RunSettings
 from node.base.peers.purposes import PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.base.system.processes import stat_fields
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Frame, Gap
 from node.tasks.state.task import Key, Task, exit_code_of, folder_name

@@ -12,7 +12,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import AnswerRecord
 from node.base.operations.call import Call
 from node.tasks.handlers import TaskHandlers
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.state.output_reader import Frame
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until

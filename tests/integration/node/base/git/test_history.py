@@ -13,9 +13,9 @@ from node.base.git.history import History
 from node.base.git.tree_check import BadTree
 from node.base.git.unpack import take_tree_untrusted
 from node.tasks.requester.import_result import import_result
+from node.tasks.requester.request import RunRequest
 from node.tasks.requester.resume import _prepare_tree
 from node.tasks.requester.send_pack import copy_all_objects, write_pack
-from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import Task
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_unpack import COMMIT, GIT, TREE, Chunks, line, object_id, pack_of

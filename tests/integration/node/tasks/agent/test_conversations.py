@@ -10,7 +10,7 @@ import trio
 
 from node.base.messages.agents import AgentSpec
 from node.tasks.agent.conversations import CONVERSATION_FILE
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
 from tests.fakes.machines import Machine

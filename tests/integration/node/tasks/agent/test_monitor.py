@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from node.base.messages.agents import AgentSpec
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task, exit_code_of
 from tests.fakes.machines import Fleet, Machine

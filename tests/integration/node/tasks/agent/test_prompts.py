@@ -14,7 +14,7 @@ from node.base.messages.agents import AgentSpec
 from node.inbox.inbox import InboxItem
 from node.inbox.records import WaitingRecords
 from node.tasks.agent.prompts import OPEN_MAX
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Key
 from tests.fakes.machines import FAST, Fleet, Machine

@@ -16,7 +16,7 @@ from node.tasks.apply.apply import ApplyJob
 from node.tasks.apply.plan import check_plan
 from node.tasks.apply.work_tree import FileStamp, WorkTree
 from node.tasks.gc import sweep_old
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import Task
 from tests.fakes.trees import ENVIRON, git, make_repository, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair, remove

@@ -15,7 +15,7 @@ from node.cli.console import Console
 from node.cli.tree_questions import _ask_for_files
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import CloneOptions, _id, is_unanswered, stored_options
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from tests.integration.node.tasks.requester.test_import_result import pair
 

@@ -19,7 +19,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.import_result import import_result
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.result import result_json
 from node.tasks.state.task import WORKED, Task

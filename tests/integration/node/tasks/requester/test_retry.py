@@ -15,7 +15,7 @@ from mesh.base.clock import Now, read_clock
 from mesh.base.errors import Refused, Usage
 from node.base.config.run_settings import RunSettings
 from node.base.peers.purposes import PURPOSE_OFFER
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.lease import LEASE_S, LEASE_SLACK_S
 from node.tasks.state.output_reader import Frame

@@ -13,7 +13,7 @@ from mesh.base.names import TaskId
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import TASK_MESSAGES, Lend, Lent, Values
 from node.base.peers.purposes import PURPOSE_LEND
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.env_values import ENV_LOST
 from node.tasks.state.output_reader import Frame

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from mesh.base.errors import Usage
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.state.output_reader import Frame
 from tests.fakes.machines import FAST, Fleet
 from tests.fakes.overlays import until

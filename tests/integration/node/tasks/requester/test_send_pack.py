@@ -13,8 +13,8 @@ import trio
 
 from node.base.git.snapshot import take_snapshot
 from node.tasks.requester import send_pack as sending
+from node.tasks.requester.request import RunRequest
 from node.tasks.requester.send_pack import write_pack
-from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import folder_name
 from tests.fakes.machines import Fleet
 from tests.integration.node.base.git.test_repository import find, make, own_git, sh

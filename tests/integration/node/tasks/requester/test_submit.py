@@ -14,7 +14,8 @@ from node.base.messages.agents import AgentSpec
 from node.base.messages.tasks import FOLDER_BYTES_MAX
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.requester import submit as requesting
-from node.tasks.requester.submit import RunRequest, make_folder
+from node.tasks.requester.request import RunRequest, folder_in
+from node.tasks.requester.submit import make_folder
 from tests.fakes.machines import Fleet
 
 
@@ -71,11 +72,11 @@ async def test_an_agent_outside_a_repository_is_refused_before_it_costs_anything
 def test_a_command_starts_in_the_users_directory_within_the_tree(tmp_path: Path, cwd: str, folder: bytes):
     top = tmp_path / "top"
     (top / cwd).mkdir(parents=True, exist_ok=True)
-    assert requesting.folder_in(top, top / cwd) == folder
+    assert folder_in(top, top / cwd) == folder
 
 
 def test_a_directory_path_too_long_to_send_becomes_the_top(tmp_path: Path):
-    assert requesting.folder_in(tmp_path, tmp_path / ("x" * 250 + "/") / ("y" * FOLDER_BYTES_MAX)) == b""
+    assert folder_in(tmp_path, tmp_path / ("x" * 250 + "/") / ("y" * FOLDER_BYTES_MAX)) == b""
 
 
 def test_an_error_names_the_directory_that_cannot_be_created(tmp_path: Path):

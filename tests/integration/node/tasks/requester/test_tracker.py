@@ -17,7 +17,7 @@ from node.base.messages.tasks import STATES, TASK_MESSAGES, Offer, Output, Outpu
 from node.base.messages.transfer import PackEnd, WantPack
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.tasks.executor.output_log import SEGMENTS_MAX
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Frame, Gap, Piece

@@ -16,7 +16,7 @@ from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.tasks import service
 from node.tasks.launcher.gpu import has_gpu
 from node.tasks.requester import placement
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until
 

@@ -22,7 +22,7 @@ from node.base.config.policy_rules import person_text, read_line
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import TASK_MESSAGES, Answer, AnswerBody, Answered
 from node.base.peers.purposes import PURPOSE_ANSWER
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
 from tests.fakes.machines import MESH, Fleet, Machine

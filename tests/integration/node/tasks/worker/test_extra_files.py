@@ -8,7 +8,7 @@ from mesh.base.errors import Refused
 from mesh.records.presence import REVISION
 from node.base.messages.extra_files import ExtraFiles
 from node.base.operations.caller import CallingAgent, ProcessKey
-from node.tasks.requester import submit
+from node.tasks.requester import choose_files
 from node.tasks.state.approval_request import waiting_body
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
@@ -22,7 +22,7 @@ def test_an_offer_names_only_plain_paths_in_or_beside_the_tree(path):
 async def test_only_a_person_sends_them_and_only_as_the_offer_says(tmp_path, monkeypatch):
     shop = make(tmp_path / "shop", {".gitignore": ".env"})
     (shop / ".env").write_text("1")
-    prepare = submit.prepare_extra_files
+    prepare = choose_files.prepare_extra_files
 
     async def misname(*args, **options):
         extra, paths, notes = await prepare(*args, **options)
@@ -35,7 +35,7 @@ async def test_only_a_person_sends_them_and_only_as_the_offer_says(tmp_path, mon
         assert ".env" in waiting_body(task, b"", requester=None, worker="mini", sandbox="none", since_ms=0).what
         with pytest.raises(Refused, match="only a person"):
             await two.asks.retry(task.key, calling_agent=CallingAgent(ProcessKey(1, 1)))
-        monkeypatch.setattr(submit, "prepare_extra_files", misname)
+        monkeypatch.setattr(choose_files, "prepare_extra_files", misname)
         task, _ = await two.run(shop, "true", with_paths=(".env",))
         assert task.reason == "bad_tree"
         two.mini.revision = 4

@@ -20,7 +20,7 @@ from node.base.messages.terminals import TerminalSpec
 from node.base.storage.disk_budget import CACHES, FIXED
 from node.tasks.gc import remove_orphans, sweep_old
 from node.tasks.launcher.executor_handle import read_executor_process
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key

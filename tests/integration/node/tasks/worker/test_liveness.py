@@ -10,7 +10,7 @@ import trio
 
 from mesh.base.clock import Now, read_clock
 from node.base.config.run_settings import RunSettings
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from tests.fakes.machines import FAST, Fleet
 from tests.fakes.overlays import until
 

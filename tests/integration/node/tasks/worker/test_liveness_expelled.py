@@ -8,7 +8,7 @@ import trio
 
 from mesh.records.kinds import CERTIFICATE, EXPULSION
 from node.base.config.run_settings import RunSettings
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import MEMBERSHIP_KINDS
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until

@@ -8,7 +8,7 @@ import trio
 
 from node.base.messages.tasks import TASK_MESSAGES, Input
 from node.base.peers.purposes import PURPOSE_INPUT
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from tests.fakes.machines import Fleet
 from tests.integration.node.tasks.worker.test_server import Rogue
 

@@ -17,7 +17,7 @@ from node.base.messages.tasks import TASK_MESSAGES
 from node.base.messages.transfer import PackChunk
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.requester import send_pack
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.run_times import RunTimes
 from node.tasks.state.task import Task

@@ -14,7 +14,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import TaskSpec
 from node.tasks.launcher.executor_handle import ExitStatus, has_executor, has_started, prepare_folder
 from node.tasks.policy import Allow
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.events import CancelAsked, PolicyDecided
 from node.tasks.state.task import WORKED, Key, Task

@@ -16,7 +16,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.messages.agents import AgentSpec
 from node.base.system.open_at import open_folder
 from node.tasks.launcher.bwrap import Sandbox
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
 from node.tasks.worker.setup_cache import _move_into_place

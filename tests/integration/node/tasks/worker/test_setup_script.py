@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.base.messages.auto_setup import Install
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.worker.install_outcomes import InstallOutcome, parse_outcomes_untrusted
 from node.tasks.worker.setup_script import blob_id, lock_files, programs_in, setup_command
 from tests.fakes.launched import real_sandbox

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from node.inbox.notices.desktop import LINE_CHARS_MAX, notice_command
 from node.tasks.requester.notifier import WAITING_MAX, Notifier
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until
 

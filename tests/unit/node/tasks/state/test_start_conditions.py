@@ -14,7 +14,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.messages.hold import FLEET, Hold
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.terminals import TerminalSpec
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.holds import put_holds
 from node.tasks.state.start_conditions import NODE_STARTING, UNREADABLE, StartConditions, Wait, wait_for_hold

@@ -1,0 +1,156 @@
+"""A request to run something on another machine, and what it becomes on its way to a task."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from mesh.base.names import NodeId
+from node.base.git.history import History
+from node.base.git.snapshot import Snapshot
+from node.base.git.untracked import UntrackedFile
+from node.base.messages.access import DEFAULT_ACCESS, Access
+from node.base.messages.agent_config import ConfigFile
+from node.base.messages.agents import AgentSpec
+from node.base.messages.place import IN_TOP
+from node.base.messages.private_paths import USUAL_UMASK
+from node.base.messages.tasks import FOLDER_BYTES_MAX, TtySpec
+from node.base.messages.terminals import TerminalSpec
+from node.base.operations.caller import CallingAgent
+from node.tasks.requester.auto_setup import AutoSetupChoice
+from node.tasks.requester.whole_folder import Part, WholeFolder
+from node.tasks.state.differences import Files
+from node.tasks.state.task import Key, Task
+
+
+@dataclass(frozen=True, slots=True)
+class RunRequest:
+    """A user's request to run a command or an agent on another machine.
+
+    Attributes:
+        node: Machine that runs the task.
+        argv: Command and arguments; surrogates stand for bytes that are not UTF-8.
+        cwd: Absolute path of the user's current directory, or None.
+        tree: Send the tree of the repository that contains ``cwd``.
+        setup: Run the tree's setup script or automatic setup first.
+        setup_yes: The user agrees to the content of that setup script.
+        ref: Commit to send instead of the work tree; empty sends the work tree.
+        timeout_s: 1 second to 30 days, or None for this machine's default; the worker's own limit applies too.
+        yes: Send untracked files without asking.
+        detach: Wait for the machine for days instead of ten seconds.
+        env: Environment variables for the command, with their values.
+        takes_input: The command's standard input is sent while it runs.
+        agent: Specification of an agent task, which runs instead of a command.
+        artifacts: Patterns of further files to return, ignored ones included, relative to ``cwd``.
+        calling_agent: Agent that makes the request, whose limits apply; None for a user.
+        tty: Gives a command that takes input a pseudo-terminal.
+        terminal: Terminal to open; without ``tree``, the repository of ``cwd`` is only named.
+        cluster: Name of the cluster of ``node`` that runs it, or empty.
+        auto_setup: The request's part in the decision on automatic setup.
+        workspace: ``warm``, ``fresh``, or empty to follow the answer stored for the clone.
+        history: How much history goes with the tree.
+        access: The task's access to the worker.
+        with_paths: Further files and folders to send, absolute or from ``cwd``.
+        keep_dirty: Git on the worker shows the branch, index and uncommitted changes that it shows here.
+        umask: The person's; files with fewer rights than it gives stay private.
+        shard: With ``--split``, the number of this part, from 1, and the count of parts.
+        agreed_paths: Further files and folders that the clone's answers send, as absolute paths.
+        compares: The ignored files that are not sent are listed.
+        may_offer: A person at a terminal can be asked about new ones.
+        may_offer_auto: That person can be asked whether the clone's agents run with ``--auto``.
+        is_typed: A person typed the command, and no script reads its answer.
+        is_repeated: Several tasks follow each other on the machine, so they get a kept workspace without an option.
+        without_folder: Where the command starts if the worker lacks its folder.
+        declines: That person has said no to the untracked files that need a yes.
+        shell: Those of the caller's variables that describe its place.
+    """
+
+    node: NodeId
+    argv: Sequence[str]
+    cwd: Path | None = None
+    tree: bool = True
+    ref: str = ""
+    setup: bool = True
+    setup_yes: bool = False
+    timeout_s: int | None = None
+    yes: bool = False
+    detach: bool = False
+    env: Mapping[str, bytes] = field(default_factory=dict)
+    takes_input: bool = False
+    agent: AgentSpec | None = None
+    artifacts: tuple[str, ...] = ()
+    calling_agent: CallingAgent | None = None
+    tty: TtySpec | None = None
+    terminal: TerminalSpec | None = None
+    cluster: str = ""
+    auto_setup: AutoSetupChoice = field(default_factory=AutoSetupChoice)
+    workspace: str = ""
+    history: History = "auto"
+    access: Access = DEFAULT_ACCESS
+    with_paths: tuple[str, ...] = ()
+    keep_dirty: bool = False
+    umask: int = USUAL_UMASK
+    shard: tuple[int, int] | None = None
+    agreed_paths: tuple[str, ...] = ()
+    compares: bool = False
+    may_offer: bool = False
+    may_offer_auto: bool = False
+    is_typed: bool = False
+    is_repeated: bool = False
+    declines: bool = False
+    without_folder: int = IN_TOP
+    shell: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class SubmittedTask:
+    """A recorded task that is being sent.
+
+    Attributes:
+        untracked: Untracked files that are sent with it.
+        notes: Notes for the user, one line each.
+        left_out: The line, if any, that names what its agent has at home and not in the task.
+        unsent: The ignored files that it does not get; None if they were not listed.
+        declined: The untracked files that it does not get.
+        not_in_folder: If it gets its folder as it is, the reason for each path that is left out.
+    """
+
+    task: Task
+    untracked: tuple[UntrackedFile, ...]
+    notes: tuple[str, ...]
+    left_out: tuple[str, ...] = ()
+    unsent: Files | None = None
+    declined: tuple[str, ...] = ()
+    not_in_folder: Mapping[str, str] | None = None
+
+
+@dataclass(slots=True)
+class Draft:
+    """A request on its way to a task, with the clone's stored options.
+
+    Attributes:
+        task: The task, once it is prepared. It has a folder, and is not recorded.
+        parts: The ignored files of a typed run, if they were searched.
+        whole: Those that it gets, if it gets its folder as it is.
+    """
+
+    request: RunRequest
+    key: Key
+    command: tuple[bytes, ...]
+    timeout_s: int
+    attached: list[ConfigFile]
+    notes: tuple[str, ...]
+    unsent: Files | None = None
+    snapshot: Snapshot | None = None
+    task: Task | None = None
+    parts: list[Part] | None = None
+    whole: WholeFolder | None = None
+
+
+def folder_in(top: Path, cwd: Path) -> bytes:
+    """Return the user's current directory relative to the work tree; the top if that path is too long to send."""
+    inside = os.path.relpath(os.path.realpath(cwd), os.path.realpath(top))
+    folder = b"" if inside.partition("/")[0] in (".", "..") else os.fsencode(inside)
+    return folder if len(folder) <= FOLDER_BYTES_MAX else b""
