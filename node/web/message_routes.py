@@ -14,7 +14,7 @@ from node.base import replies
 from node.base.agents.prompt_text import COMPACT
 from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
 from node.web.route import Request, Route, pass_on
-from node.web.tokens import ORDINARY_ONLY, START
+from node.web.tokens import FULL, ORDINARY_ONLY, START
 
 FILE_BYTES_MAX = 20_000_000
 """Bytes of an attached file; a larger one is refused before any of it is sent."""
@@ -46,6 +46,7 @@ async def _say(request: Request) -> object:
     args["typed"] = may_type and not request.args.get("as_text")
     if START in request.rights and not may_type and not request.args.get("as_text"):
         args["phone"] = RELAYED_PHONE if ORDINARY_ONLY in request.rights else DIRECT_PHONE
+        args["full_control"] = FULL in request.rights
     return await request.call("session.say", args)
 
 

@@ -45,9 +45,17 @@ SPEND = "spend"
 """The right of a device to allow the further amount that a reached limit of its user proposes."""
 EDITS = "edits"
 """The right of a device to let an agent edit files without further prompts, for one session."""
-CONSENTS = ("say", "manage", ALLOW_ASKED, START, SPEND, EDITS)
+FULL = "full"
+"""Full control of the agents: the device's replies are the user's prompts, and it answers the agents' own dialogs. It
+is never in effect through a relay.
+"""
+CHOOSE = "choose"
+"""The right of a device to pick a choice of an agent's own question, to wait for a quota, and to end its own pause."""
+PART_OF_FULL = frozenset({"say", "manage", START, EDITS, CHOOSE})
+"""Rights that come with ``FULL``. Together they are less than it."""
+CONSENTS = ("say", "manage", ALLOW_ASKED, START, SPEND, EDITS, FULL, CHOOSE)
 """Rights that a device has only if a person gave them to it, each by the option of the same name."""
-PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach", "terminal", "manage", START})
+PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach", "terminal", "manage", START, FULL, CHOOSE})
 """Rights that speak for the user; they are not in effect on a connection that others can read."""
 DIRECT, ON_LAN, VIA_RELAY = "", "lan", "relay"
 """The ways by which a device connects, each the ``subject`` of its token; the first is a VPN or an own certificate."""
@@ -120,7 +128,11 @@ class Token:
         if self.kind != "device":
             return RIGHTS[self.kind]
         rights = RIGHTS["device"] | self.consents
-        return rights | {ORDINARY_ONLY} if self.subject == VIA_RELAY else rights
+        if self.subject == VIA_RELAY:
+            return (rights - {FULL}) | {ORDINARY_ONLY}
+        if FULL in rights:
+            return rights | PART_OF_FULL
+        return rights
 
     def json(self) -> dict[str, object]:
         """Convert the token to the JSON object that scripts rely on."""

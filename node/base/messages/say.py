@@ -29,6 +29,8 @@ class Say:
         typed: A person wrote it, so it is typed into the session's terminal if the sender may type there.
         phone: DIRECT_PHONE or RELAYED_PHONE, if a phone that may start agents wrote it. ``typed`` is then False, since
             versions up to 0.5.0 ignore this field, and would type the text unchecked.
+        full_control: That phone has full control of the agents. Versions up to 0.8.0 ignore this field, and treat it
+            as any DIRECT_PHONE.
     """
 
     agent: Annotated[str, Size(1, 16)]
@@ -36,6 +38,7 @@ class Say:
     text: Annotated[str, Size(1, TEXT_BYTES_MAX)]
     typed: bool = field(default=False, metadata=LATER)
     phone: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
+    full_control: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,7 +66,8 @@ class SayHandlers:
         check_text(text)
         member = find_machine(call.text("node", bytes_max=256), self._machines())
         phone = call.optional_text("phone", bytes_max=16) or ""
-        request = wire.Say(_name(call, "agent", 16), _name(call, "session", 64), text, call.flag("typed"), phone)
+        agent, session = _name(call, "agent", 16), _name(call, "session", 64)
+        request = wire.Say(agent, session, text, call.flag("typed"), phone, call.flag("full_control"))
         # The message comes first: a sender who may not write to the session is refused before anything goes on.
         message = (await self._ask(member, request))[0]
         if not call.flag("resume"):
