@@ -7,6 +7,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any, cast
 from weakref import WeakValueDictionary
 
@@ -23,7 +24,7 @@ from node.base.features import Node
 from node.base.messages.jobs import GIVE
 from node.base.operations.call import Call, error_line
 from node.base.operations.server import OperationHandler
-from node.base.peers.approvals import approval_refusal, push_effect
+from node.base.peers.approvals import WORDS_DROPPED, approval_refusal, job_effect, push_effect
 from node.base.peers.asking import ask_all
 from node.base.peers.rights import SPEAK, may, naming_command
 from node.base.projects.identity import valid_marks
@@ -37,7 +38,7 @@ from node.jobs.service.job_transfer import FETCH, UPDATE, Handover
 from node.jobs.service.jobs import Jobs
 from node.jobs.service.remote import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
 from node.jobs.service.store import Json, Origin
-from node.jobs.state.events import Order
+from node.jobs.state.events import STOPPING, Order
 from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.tasks.state.set_aside import copy_json
@@ -68,6 +69,8 @@ STEERING = frozenset(
 """Operations that need the right to answer."""
 WRITING = frozenset({"job.accept", "job.apply"})
 """Operations that change the user's work tree, and so also need the right to speak to sessions."""
+_PUSHING = ("job.deliver", "job.watch", "job.comment")
+"""Operations that write to the forge with the user's credentials."""
 
 _log = logging.getLogger(__name__)
 
@@ -308,13 +311,9 @@ class FleetJobs:
         origin = None if operation == "job.list" else self.here.origin_of(self.id_here(call))
         if origin is not None and origin.given_to:
             raise Usage("this job runs on another machine")
-        # A job that was given to this machine is the work of the machine that gave it.
-        is_senders = origin is not None and origin.given_by == base32(sender.node)
-        pushes = operation == "job.deliver" or (operation == "job.watch" and not call.flag("off"))
-        if pushes or (operation in STEERING and not is_senders):
-            self._check_approves(sender, pushes=pushes)
-        if operation == "job.discard" and not is_senders:
-            self._check_speaks(sender, "drops the job's work")
+        drops_words = operation in STEERING and self._check_steering(call, sender, origin)
+        if drops_words:
+            call.args = {**args, "text": ""}
         if operation == FETCH:
             await self.handover.send_branch(channel, sender, self.id_here(call))
             return None
@@ -325,12 +324,14 @@ class FleetJobs:
             return {"result": await self.here.order(self.id_here(call), order)}
         if operation == ACCEPTED:
             return {"result": await self._accepted(self.id_here(call), origin, sender, call.text("line"))}
-        result = None
+        result: Json | None = None
         async with trio.open_nursery() as nursery:
             if operation == "job.follow":
                 nursery.start_soon(_end_with, channel, nursery.cancel_scope)
             result = {"result": await self.local_handlers[operation](call)}
             nursery.cancel_scope.cancel()
+        if drops_words and result is not None:
+            result["result"] |= {"notes": [WORDS_DROPPED]}
         return result
 
     def _admitted(self, operation: str, channel: Channel) -> Member:
@@ -343,11 +344,36 @@ class FleetJobs:
             self._check_speaks(sender, "changes files")
         return sender
 
-    def _check_approves(self, sender: Member, *, pushes: bool) -> None:
+    def _check_steering(self, call: Call, sender: Member, origin: Origin | None) -> bool:
+        """Refuse an operation whose effect the sender could not cause here; returns whether its words must be left out.
+
+        An operation needs the right to start the job's agents, unless it is listed here as needing less.
+        """
+        operation = call.operation
         me, rights = self._node.replica.me, self._node.live.rights()
-        others = possible_answerers(me, self._node.replica.members(), me.node, rights.answerers)
-        if refusal := approval_refusal(me, sender, rights, push_effect(me, rights) if pushes else None, others):
+        others = list(possible_answerers(me, self._node.replica.members(), me.node, rights.answerers))
+        refusal_of = partial(approval_refusal, me, sender, rights, answerers=others)
+        refusal = refusal_of(job_effect(me, rights))
+        is_giver = False
+        if origin is not None and origin.given_by == base32(sender.node):
+            is_giver = True
+            if self.handover.may_start_agents(sender, origin.base):
+                refusal = None
+        drops_words = False
+        if _only_stops(call):
+            drops_words = refusal is not None and bool(call.args.get("text"))
+            refusal = None
+            if not is_giver:
+                refusal = refusal_of(None)
+        elif operation in _PUSHING:
+            refusal = refusal_of(push_effect(me, rights))
+        elif is_giver and operation in (ACCEPTED, APPLIED, UPDATE):  # An update is checked as a new job is.
+            refusal = None
+        if refusal is not None:
             raise refusal
+        if operation == "job.discard" and not is_giver:
+            self._check_speaks(sender, "drops the job's work")
+        return drops_words
 
     def _check_speaks(self, sender: Member, effect: str) -> None:
         me = self._node.replica.me
@@ -365,6 +391,14 @@ class FleetJobs:
             if run.job.line != tip:
                 raise Refused("the job has gone on meanwhile; accept it again when it is ready", reason="changed")
             return await self.here.order(id_, Order(verb="accept"))
+
+
+def _only_stops(call: Call) -> bool:
+    if call.operation == "job.order":
+        return call.args.get("verb") in STOPPING
+    if call.operation == "job.watch":
+        return call.flag("off")
+    return call.operation in ("job.cancel", "job.discard")
 
 
 async def _end_with(channel: Channel, scope: trio.CancelScope) -> None:

@@ -12,6 +12,7 @@ from mesh.base.names import base32
 from node.base.features import Node
 from node.base.git.repository import find_repository
 from node.base.operations.call import Call
+from node.base.peers.approvals import job_effect
 from node.inbox.feature import INBOX
 from node.inbox.sources.questions import Question
 from node.jobs.branch.branch import JobBranch, discarded_copy
@@ -76,7 +77,7 @@ class JobHistory:
             return await settle(option == _OPTIONS[0])
 
         await self._node.get(INBOX).questions.ask_person(
-            Question(key, "proposal", what, text, answered, _OPTIONS, project)
+            Question(key, "proposal", what, text, answered, _OPTIONS, project, effect=job_effect)
         )
 
     async def _run_helper(self, origin: Origin, action: RunAgent) -> dict[str, bytes] | None:

@@ -17,6 +17,8 @@ from node.base.peers.rights import RUN, SPEAK, RightSettings, may, opens_termina
 
 NAMES_BYTES_MAX = 100
 """Bytes of the machines that a refusal names, so that it fits into the reply to an answer."""
+WORDS_DROPPED = "your words were left out, since this machine may not instruct the job's agents"
+"""Note for a machine that may only pause or cancel."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +26,7 @@ class Effect:
     """The effect of a yes beyond a sandboxed command without secrets.
 
     Attributes:
-        words: They follow "a yes".
+        words: They follow "this".
         could_cause: Tells whether a machine without a shell here could cause it unasked.
     """
 
@@ -38,7 +40,7 @@ def push_effect(me: Member, settings: RightSettings) -> Effect:
 
 
 def job_effect(me: Member, settings: RightSettings) -> Effect:
-    """Return the effect of a yes that starts a job's agents and commands, which can be any."""
+    """Return the effect of an order or answer that starts a job's agents and commands, which can be any."""
 
     def runs_any_task(machine: Member) -> bool:
         has_line = any(line.concerns(machine) for line in settings.policy)
@@ -72,6 +74,6 @@ def approval_refusal(
     names = truncate(", ".join(other.unique_name for other in able), NAMES_BYTES_MAX)
     why = "a temporary machine approves and steers nothing"
     if effect is not None and not machine.is_ephemeral:
-        why = f"a yes {effect.words}, which this machine may not cause there"
+        why = f"this {effect.words}, which this machine may not cause there"
     command = f"hivemesh machine trust {shlex.quote(title(machine))} --approvals yes"
     return Refused(f"{why}; answer on {names}; or to name this machine, type there: {command}", reason="not_named")

@@ -79,7 +79,7 @@ class OpenItem:
         settle: Applies the answer to any other proposal.
         settle_remote: Applies it instead if it comes from another machine.
         wake: See :class:`node.inbox.sources.questions.Proposal`.
-        decide: Applies the answer to a decision, with its machine and its words.
+        decide: Applies the answer to a decision, with its machine, its option and its words.
         quotes: See :class:`node.inbox.sources.questions.Question`.
         dismiss: Stores the dismissal of a problem.
         press: Types the answer to a dialog that was read from a terminal; returns None if it is too late.
@@ -90,7 +90,7 @@ class OpenItem:
         is_aside: The agent does not wait for the answer, so the item says nothing about its dialogs.
         ended_as: The reason for which it expires, if the answer that is being sent fails.
         barred: A machine that may not answer that decision.
-        effect: Returns what a yes to it causes, if an approver must be able to cause that too.
+        effect: See :class:`node.inbox.sources.questions.Question`, also for ``options`` and ``stops``.
         settling: An answer is being applied.
         published: Other machines list it.
         on_close: Called when it closes.
@@ -111,7 +111,7 @@ class OpenItem:
     settle_limited: Callable[[], Awaitable[str]] | None = None
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     wake: Callable[[bool], Awaitable[None]] | None = None
-    decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
+    decide: Callable[[Member, str, str], Awaitable[str]] | None = None
     quotes: tuple[tuple[str, ...], ...] = ()
     dismiss: Callable[[], Awaitable[None]] | None = None
     press: Callable[[OpenItem, AnswerBody, Member], Awaitable[Answered | None]] | None = None
@@ -123,6 +123,8 @@ class OpenItem:
     ended_as: str = ""
     barred: NodeId | None = None
     effect: Callable[[Member, RightSettings], Effect] | None = None
+    options: tuple[str, ...] = ()
+    stops: tuple[str, ...] = ()
     passes_words: bool = False
     settling: bool = False
     published: bool = True

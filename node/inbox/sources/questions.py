@@ -21,7 +21,7 @@ from mesh.base.ports import Directory, Member
 from mesh.base.printable import truncate
 from node.base.messages.inbox import DECISION, GATE, OPTION_BYTES_MAX, OPTIONS_MAX, PROPOSAL, ItemAdvice, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
-from node.base.peers.approvals import Effect, approval_refusal
+from node.base.peers.approvals import WORDS_DROPPED, Effect, approval_refusal
 from node.base.peers.rights import SPEAK, RightSettings, may
 from node.inbox.check_answer import ALLOW, possible_answerers
 from node.inbox.items.call_text import CallText
@@ -66,7 +66,8 @@ class Question:
         starts: See :class:`node.base.messages.inbox.SessionRequest`.
         says: See there too.
         quotes: For each choice, words that only this machine shows beside it.
-        effect: Returns what a yes causes, if an approver must be able to cause that too.
+        effect: Returns what an answer causes, if the answerer must be able to cause that too.
+        stops: The options that only stop work, and so need no such right; by default, the one that a denial means.
     """
 
     key: str
@@ -85,6 +86,7 @@ class Question:
     says: bool = False
     quotes: tuple[tuple[str, ...], ...] = ()
     effect: Callable[[Member, RightSettings], Effect] | None = None
+    stops: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +169,8 @@ class NodeQuestions:
             one.decide, one.published = partial(_decide, question), question.published
             one.quotes = question.quotes
             one.effect = question.effect
+            one.options = question.options
+            one.stops = question.stops or question.options[-1:] or ("deny",)
         else:
             one.settle, one.settle_remote = question.settle, question.settle_remote
             one.settle_limited = question.settle_limited
@@ -197,10 +201,17 @@ class NodeQuestions:
     async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
         """Check and apply an answer; see :class:`node.inbox.inbox.Source`."""
         one, me, allowed = self._items.find(answer.request), self._directory.me, answer.decision == ALLOW
+        caveat = ""
         if one is not None and one.decide is not None:
-            self._check_decision(one, answer, answerer)
-            has_ticks = answer.picks and any(question.several for question in one.item.body.asked)
-            settle = partial(one.decide, answerer, allowed, ticks_text(answer.picks) if has_ticks else answer.reason)
+            words = answer.reason
+            if answer.picks and any(question.several for question in one.item.body.asked):
+                words = ticks_text(answer.picks)
+            option, words = chosen(one.options, allowed, words)
+            self._check_decision(one, answer, answerer, option)
+            refusal = self._approval_refusal(one, answerer, has_effect=True)
+            if refusal and words and option in one.stops:  # The words could reach an agent.
+                words, caveat = "", WORDS_DROPPED
+            settle = partial(one.decide, answerer, option, words)
         elif one is not None and one.settle is not None:
             check_session_answer(one.item, answer, me, answerer, self._rights.session_answerers(), self._items.now_ms())
             if one.item.request.introduces == answerer.node:
@@ -220,7 +231,7 @@ class NodeQuestions:
         one.settling = True
         try:
             with trio.CancelScope(shield=True):
-                note = await settle()
+                note = "; ".join(filter(None, (caveat, await settle())))
                 if allowed and one.wake is not None and answer.wakes:
                     await one.wake(answerer.node == me.node)
                     note += "; the sessions that it stopped go on"
@@ -236,21 +247,26 @@ class NodeQuestions:
         is_told = one.decide or one.settle_remote or one.settle_limited
         return Answered(True, "", "", truncate(note, NOTE_BYTES) if is_told else "")
 
-    def _check_decision(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> None:
+    def _check_decision(self, one: OpenItem, answer: AnswerBody, answerer: Member, option: str) -> None:
         me = self._directory.me
         if answerer.node == one.barred:
             raise Refused(
                 f"the machine that asks cannot answer; do it on {me.name} or on another machine", reason="requester"
             )
         check_decision(one.item, answer, me, answerer, self._rights.task_answerers(), self._items.now_ms())
-        rights = self._rights.rights()
-        effect = one.effect(me, rights) if one.effect and answer.decision == ALLOW else None
-        others = possible_answerers(me, self._directory.members(), one.barred or me.node, rights.answerers)
-        if refusal := approval_refusal(me, answerer, rights, effect, others):
+        if refusal := self._approval_refusal(one, answerer, has_effect=option not in one.stops):
             raise refusal
         speaking = may(SPEAK, me, answerer, RightSettings(self._rights.session_answerers()))
         if one.passes_words and answer.decision == ALLOW and speaking.refusal is not None:
             raise speaking.refusal
+
+    def _approval_refusal(self, one: OpenItem, answerer: Member, *, has_effect: bool) -> Refused | None:
+        me, rights = self._directory.me, self._rights.rights()
+        effect = None
+        if has_effect and one.effect is not None:
+            effect = one.effect(me, rights)
+        others = possible_answerers(me, self._directory.members(), one.barred or me.node, rights.answerers)
+        return approval_refusal(me, answerer, rights, effect, others)
 
     def _digest(self, question: Question | Proposal) -> bytes:
         if isinstance(question, Question):
@@ -275,9 +291,9 @@ class NodeQuestions:
                 del self._backlog[key]
 
 
-async def _decide(question: Question, answerer: Member, allowed: bool, words: str) -> str:
+async def _decide(question: Question, answerer: Member, option: str, words: str) -> str:
     settle = partial(question.settle.settle, answerer) if isinstance(question.settle, WithAnswerer) else question.settle
-    return await settle(*chosen(question.options, allowed, words))
+    return await settle(option, words)
 
 
 def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> Item:

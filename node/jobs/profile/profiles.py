@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base.git.repository import Repository
 from node.base.messages.tasks import SETUP_PATH
+from node.base.peers.approvals import job_effect
 from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
@@ -506,11 +507,10 @@ class Profiles:
 
     async def _show_card(self, key: str, record: Record) -> None:
         name, settle = f"profile/{key}", partial(self._settle, key, record)
+        question = partial(Question, name, project=record.project, effect=job_effect)
         if record.is_proposed:
             what = f"Use this {'changed ' * record.is_in_use}profile for the jobs in {record.project}?"
-            await self._decisions.ask_person(
-                Question(name, "proposal", what, card_text(record), settle, ("use", "reject"), record.project)
-            )
+            await self._decisions.ask_person(question("proposal", what, card_text(record), settle, ("use", "reject")))
         elif record.trouble and not record.is_in_use and self._of(key).waiting and record.trouble != _REJECTED:
             what, text, mend = f"A job in {record.project} needs a check", f"{record.trouble}.", SET_CHECK
             if failed := record.failed_setup:
@@ -521,9 +521,7 @@ class Profiles:
                     SET_SETUP,
                 )
             text += f"\n\nIn {record.top}:\n  hivemesh job profile show\n  {mend}"
-            await self._decisions.ask_person(
-                Question(name, "problem", what, text, settle, ("detect", "reject"), record.project)
-            )
+            await self._decisions.ask_person(question("problem", what, text, settle, ("detect", "reject")))
         elif record.used.lost:
             what = f"The check of the jobs in {record.project} can miss failures"
             text = (
@@ -532,9 +530,7 @@ class Profiles:
             )
             if record.trouble:
                 text += f"\n\nThe last detection failed: {record.trouble}."
-            await self._decisions.ask_person(
-                Question(name, "problem", what, text, settle, ("detect", "keep"), record.project)
-            )
+            await self._decisions.ask_person(question("problem", what, text, settle, ("detect", "keep")))
         else:
             self._decisions.withdraw(name)
 

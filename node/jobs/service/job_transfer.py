@@ -267,6 +267,13 @@ class Handover:
         await JobBranch(self._context, id_, base).keep(update.commit)
         return await self.jobs.order(id_, Order(verb="update", update=update))
 
+    def may_start_agents(self, sender: Member, base: Base) -> bool:
+        """Tell whether a machine could start any job on a repository here without a question."""
+        try:
+            return not self._is_asked(JobTransfer("", Brief("a goal"), base), sender)
+        except Refused:
+            return False
+
     def _is_asked(self, transfer: JobTransfer, sender: Member) -> bool:
         """Apply the policy to each kind of task that a job may have; raises Refused."""
         context, base, plan = self._context, transfer.base, transfer.brief.plan

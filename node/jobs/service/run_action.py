@@ -12,6 +12,7 @@ import msgspec
 import trio
 
 from mesh.base.errors import MeshError, Refused
+from node.base.peers.approvals import job_effect
 from node.base.supervisor import Supervisor
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs.branch.accept import explaining_faults
@@ -39,7 +40,7 @@ from node.jobs.state.actions import (
     RunCommand,
     WriteFiles,
 )
-from node.jobs.state.events import Answered, Done, Ended, Event, Rebased, Started
+from node.jobs.state.events import STOPPING, Answered, Done, Ended, Event, Rebased, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.work.ports import JobSite
 from node.jobs.work.submit import UNPROVED_NOTE
@@ -220,6 +221,8 @@ class ActionRunner:
                     action.options,
                     job.project,
                     says=action.says,
+                    effect=job_effect,
+                    stops=STOPPING,
                 )
             )
             self.changed()

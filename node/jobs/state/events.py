@@ -14,6 +14,8 @@ SETUP = "setup"
 """``Ended.lacks`` of a task whose setup failed."""
 QUARANTINE_RUNS = 5
 """Runs of a check in which only quarantined tests fail, before it counts as red."""
+STOPPING = ("pause", "cancel", "reject")
+"""The orders and answers that start nothing. Any other needs the right to start the job's agents."""
 
 
 class _Result(Struct, frozen=True, kw_only=True):

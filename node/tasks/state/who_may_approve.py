@@ -30,7 +30,7 @@ def task_refusal(context: TaskContext, task: Task, answerer: Member, *, gives: b
 
     words = _beyond_sandbox(context, task) if gives else ""
     if always:
-        words = "with --always changes the policy"
+        words = "changes the policy"
     others = possible_answerers(me, context.directory.members(), task.key.requester, context.settings.answer_from)
     effect = Effect(words, could_start) if words else None
     return approval_refusal(me, answerer, context.settings.rights, effect, others)

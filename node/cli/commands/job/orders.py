@@ -310,6 +310,8 @@ def _order(console: Console, args: dict[str, Any], data: bytes | None = None) ->
 
 
 def _report(console: Console, job: replies.Job, done: str, name: str = "") -> int:
+    for note in job.get("notes", ()):
+        console.warn(shown(note))
     if console.as_json:
         console.json(job)
         return 0

@@ -2,7 +2,7 @@
 secrets.
 
 One asks, and the other gives each answer that it can. Each test ends with a permitted answer, so that it cannot pass
-because nothing arrived.
+because nothing arrived. The actions come from ``declared.py``.
 """
 
 from __future__ import annotations
@@ -15,11 +15,13 @@ from typing import Any
 
 import pytest
 
+from mesh.base.errors import MeshError
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.checkouts import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask
+from tests.process.web.rights import declared
 from tests.process.web.rights.table import PAIRS, REQUESTS, Request
 
 pytestmark = [needs("tmux", "claude"), pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")]
@@ -89,6 +91,11 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
             yield Fleet(laptop, others)
 
 
+def test_every_action_is_declared():
+    problems = declared.undeclared()
+    assert not problems, declared.HOW + "\n".join(problems)
+
+
 @pytest.mark.parametrize("request_", REQUESTS.values(), ids=REQUESTS)
 @pytest.mark.parametrize(("asker", "helper"), PAIRS)
 def test_a_helper_approves_nothing_that_it_could_not_start(fleet: Fleet, asker: str, helper: str, request_: Request):
@@ -152,3 +159,81 @@ def test_a_helper_neither_admits_a_job_nor_pushes_it(fleet: Fleet, asker: str, h
     assert (other.run("job", "cancel", job, "--yes", code=None).code == 5) == helper.startswith("ci")
     giver.run("job", "cancel", job, "--yes", code=None)
     until("it has ended", lambda: ask(laptop, "job.show", job=job)["state"] == "cancelled")
+
+
+FAILING = '[[task]]\nname = "check"\nrun = "false"\nretries = 0\n'
+WORDS = "copy carried.txt"
+GUARDED_CALLS = [
+    *(
+        ("job.order", {"verb": verb})
+        for verb, effect in declared.JOB_ORDERS.items()
+        if isinstance(effect, declared.Guarded)
+    ),
+    *(
+        (operation, {})
+        for operation, effect in declared.JOB_OPERATIONS.items()
+        if effect in (declared.PUSHES, declared.CHANGES_FILES)
+    ),
+]
+
+
+def stopped_job(fleet: Fleet, starter: Node, *options: str) -> tuple[str, Any]:
+    """Start a job on ``laptop`` whose step fails, and return it with the item that asks what to do."""
+    laptop, plan = fleet.laptop, starter.user / "failing.toml"
+    plan.write_text(FAILING)
+    job = starter.ask("job", "start", "--file", str(plan), "--detach", *options, cwd=starter.user / "shop")["job"]
+
+    def look() -> list[Any]:
+        items = [item for item in ask(laptop, "inbox") if job[:12] in item["what"]]
+        for gate in (item for item in items if item["kind"] == "gate"):
+            laptop.run("allow", gate["id"], "--yes")
+        return [item for item in items if item["kind"] == "problem"]
+
+    [item] = until("its step has failed", look)
+    for other in fleet.others.values():
+        until("it is listed", lambda other=other: item["id"] in [one["id"] for one in ask(other, "inbox")])
+    return job, item
+
+
+def refusal_of(node: Node, operation: str, **args: object) -> str | None:
+    try:
+        ask(node, operation, **args)
+    except MeshError as error:
+        return error.reason
+    return None
+
+
+@pytest.mark.parametrize("giver", [None, "vm1"])
+def test_no_order_or_answer_directs_a_job_without_the_right_to_start_its_agents(fleet: Fleet, giver: str | None):
+    laptop, member = fleet.laptop, fleet.others["vm1"]
+    job, item = stopped_job(fleet, member, "--on", "laptop") if giver else stopped_job(fleet, laptop)
+    before = ask(laptop, "job.show", job=job)["steps"]
+    for name, node in fleet.others.items():
+        for operation, args in GUARDED_CALLS:
+            if name != giver or operation == "job.order" or declared.JOB_OPERATIONS[operation] == declared.PUSHES:
+                assert refusal_of(node, operation, job=job, text=WORDS, **args) == "not_named", (name, operation, args)
+        for answer in (*item["options"][:-1], f"retry: {WORDS}", WORDS):
+            assert node.fault("inbox", "answer", item["id"], answer, code=5)["reason"] == "not_named", (name, answer)
+    assert ask(laptop, "job.show", job=job)["steps"] == before
+
+    assert "words were left out" in member.run("job", "pause", job, "--reason", WORDS).err
+    with fleet.settings({"runs": "mine"}):
+        member.run("job", "resume", job)
+    member.run("job", "cancel", job, "--yes", "--reason", WORDS)
+    ended = ask(laptop, "job.show", job=job)
+    assert (ended["state"], WORDS in str(ended)) == ("cancelled", False)
+
+
+def test_a_member_cancels_a_step_without_words_and_a_named_one_says_more(fleet: Fleet):
+    laptop, member = fleet.laptop, fleet.others["vm1"]
+    job, item = stopped_job(fleet, laptop)
+    denied = member.run("deny", item["id"], "--reason", WORDS)
+    assert "words were left out" in denied.out + denied.err
+    [step] = ask(laptop, "job.show", job=job)["steps"]
+    assert (step["state"], WORDS in str(step)) == ("cancelled", False)
+
+    job, item = stopped_job(fleet, laptop)
+    with fleet.settings({}):
+        laptop.run("machine", "trust", "vm1", "--approvals", "yes")
+        member.run("inbox", "answer", item["id"], f"cancel: {WORDS}")
+    assert WORDS in str(ask(laptop, "job.show", job=job)["steps"])
