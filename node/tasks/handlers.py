@@ -237,9 +237,7 @@ class TaskHandlers:
                     "bytes": sum(one.size_bytes for one in begun.untracked),
                 }
             )
-        notes = self.notes(call).at_start(begun.task, begun.unsent, (*begun.notes, *begun.left_out))
-        if begun.not_in_folder is not None:
-            self.told.start_of(begun.task.key).not_in_folder = begun.not_in_folder
+        notes = self.notes(call).at_start(begun)
         if begun.declined:
             notes.append(f"not sent, as you answered: {some_paths(begun.declined)}; --ask-setup asks again")
         for note in (*notes, *await self.notes(call).of_variables(begun.task)):

@@ -6,21 +6,22 @@ import os
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from mesh.base.printable import escaped_exactly
 from node.base.git.repository import Repository
-from node.base.messages.extra_files import some_paths
+from node.base.messages.extra_files import NAMED_MAX, some_paths
 from node.tasks.requester.clone_answer import first_named
-from node.tasks.requester.whole_folder import BOUND, FOREIGN, INSTALLED, PARTIAL, WholeFolder, is_build_output
+from node.tasks.requester.whole_folder import BOUND, FOREIGN, INSTALLED, PARTIAL, WITHHELD, WholeFolder, is_build_output
 from node.tasks.state.differences import Difference
+from node.tasks.state.left_output import parents
 from node.tasks.state.store import TaskStore
 
 _SEARCHED_MAX = 1_000
 
 
-async def first_notes(store: TaskStore, repository: Repository, whole: WholeFolder) -> list[str]:
-    """Name the sent folders and the left-out paths that are new to a clone."""
+async def first_notes(store: TaskStore, repository: Repository, whole: WholeFolder) -> tuple[list[str], list[str]]:
+    """Name the sent and the left-out paths that are new to a clone; also returns the left-out ones that got a name."""
     notes = []
     roots = [part.root for part in whole.parts if part.root.endswith("/")]
     if sent := await first_named(store, repository, "sent", roots):
@@ -31,7 +32,7 @@ async def first_notes(store: TaskStore, repository: Repository, whole: WholeFold
         by_reason[whole.left_out[names[name]]].append(names[name])
     if by_reason:
         notes.append("not sent: " + "; ".join(f"{some_paths(paths)} ({why})" for why, paths in by_reason.items()))
-    return notes
+    return notes, [path for paths in by_reason.values() for path in paths[:NAMED_MAX]]
 
 
 def mentioned_hint(left_out: Mapping[str, str], output: str, start: str) -> str:
@@ -50,7 +51,13 @@ def mentioned_hint(left_out: Mapping[str, str], output: str, start: str) -> str:
     return ""
 
 
-def is_news_in_folder(difference: Difference) -> bool:
-    """Rule out what is named otherwise, and a build that the worker has kept up to date."""
-    is_rebuilt = difference.kind == "changed_there" and is_build_output(difference.path)
-    return difference.kind != "not_sent" and not is_rebuilt
+def is_news_in_folder(difference: Difference, left_out: Mapping[str, str]) -> bool:
+    """Rule out what the worker makes itself, and a build that it has kept up to date."""
+    if difference.kind == "not_sent":
+        return is_among(difference.path, {path for path, why in left_out.items() if why in WITHHELD})
+    return not (difference.kind == "changed_there" and is_build_output(difference.path))
+
+
+def is_among(path: str, listed: Collection[str]) -> bool:
+    """Check whether a path is listed, or a folder above it with a final slash."""
+    return path in listed or any(f"{folder}/" in listed for folder in parents(path))

@@ -115,6 +115,7 @@ class SubmittedTask:
         unsent: The ignored files that it does not get; None if they were not listed.
         declined: The untracked files that it does not get.
         not_in_folder: If it gets its folder as it is, the reason for each path that is left out.
+        named: Those of these paths that its notes name.
     """
 
     task: Task
@@ -124,6 +125,7 @@ class SubmittedTask:
     unsent: Files | None = None
     declined: tuple[str, ...] = ()
     not_in_folder: Mapping[str, str] | None = None
+    named: Sequence[str] = ()
 
 
 @dataclass(slots=True)

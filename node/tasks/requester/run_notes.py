@@ -24,7 +24,7 @@ from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
 from node.tasks.requester.clone_answer import is_first_note
-from node.tasks.requester.folder_notes import is_news_in_folder
+from node.tasks.requester.folder_notes import is_among, is_news_in_folder
 from node.tasks.requester.ignored_here import (
     artifact_test,
     find_unsent,
@@ -35,6 +35,7 @@ from node.tasks.requester.ignored_here import (
 from node.tasks.requester.older_builds import OlderBuild, find_older_builds, typed_command
 from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
+from node.tasks.requester.request import SubmittedTask
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.requester.unsent_variables import VARIABLES_MAX, find_unsent_variables
 from node.tasks.state.builds import is_configured_build
@@ -75,8 +76,14 @@ class RunNotes:
     memory: ToldNotes
     call: Call
 
-    def at_start(self, task: Task, unsent: Files | None, notes: Sequence[str]) -> list[str]:
+    def at_start(self, begun: SubmittedTask) -> list[str]:
         """Remember the start of a new task, and return those of its notes that are to be shown."""
+        task, unsent = begun.task, begun.unsent
+        notes = [*begun.notes, *begun.left_out]
+        if begun.not_in_folder is not None:
+            start = self.memory.start_of(task.key)
+            start.not_in_folder = begun.not_in_folder
+            start.named = begun.named
         if task.spec.workspace and task.spec.workspace.is_fresh:
             self.memory.forget(task)
         if unsent is not None:
@@ -133,10 +140,12 @@ class RunNotes:
         notes = list(start.held_back) if has_failed else []
         if differences is not None:
             if start.not_in_folder is not None:
-                differences = list(filter(is_news_in_folder, differences))
+                differences = [one for one in differences if is_news_in_folder(one, start.not_in_folder)]
             # What earlier parts have changed is named at the end of the whole run.
             new = [] if self.call.flag("later_part") else told.new_differences(differences)
-            notes += self._sentences(task, differences if has_failed else new)
+            due = differences if has_failed else new
+            due = [one for one in due if one.kind != "not_sent" or not is_among(one.path, start.named)]
+            notes += self._sentences(task, due)
         # Packages that only the install there has added say nothing about a success.
         is_relevant = not packages or any(package.here for package in packages)
         if of_packages and (has_failed or (is_relevant and told.is_new(tuple(packages or [of_packages])))):

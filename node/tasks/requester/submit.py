@@ -311,10 +311,14 @@ class TaskSubmitter:
             notes = (*notes, limits_note(task))
         if snapshot is None:
             return SubmittedTask(task, (), notes, left_out, draft.unsent)
+        named: list[str] = []
         if draft.whole and request.compares:
-            notes = (*notes, *await first_notes(context.store, snapshot.repository, draft.whole))
+            of_folder, named = await first_notes(context.store, snapshot.repository, draft.whole)
+            notes = (*notes, *of_folder)
         not_in_folder = draft.whole.left_out if draft.whole else None
-        return SubmittedTask(task, snapshot.untracked, notes, left_out, draft.unsent, snapshot.declined, not_in_folder)
+        return SubmittedTask(
+            task, snapshot.untracked, notes, left_out, draft.unsent, snapshot.declined, not_in_folder, named
+        )
 
     async def with_present_tree(self, spec: TaskSpec, request: RunRequest, folder: Path) -> tuple[TaskSpec, Snapshot]:
         """Give the specification of an earlier task the files of its work tree as they are now.

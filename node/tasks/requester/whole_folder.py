@@ -29,6 +29,8 @@ VERDICTS_MAX = 50_000
 INSTALLED, BOUND, NESTED, LARGE = "installed or cached", "absolute paths", "another repository", "too large"
 FOREIGN, SECRET, UNREADABLE, PARTIAL = "for another system", "may be private", "unreadable", "rest of that build"
 """Reasons for which a path is left out."""
+WITHHELD = (SECRET, UNREADABLE, PARTIAL)
+"""Those of them for which the worker has nothing in the path's place."""
 _PLAIN, _NATIVE = "", "native"
 _NATIVE_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"!<arch>")
 _INSTALLED = re.compile(

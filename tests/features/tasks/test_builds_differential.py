@@ -33,6 +33,8 @@ config.status: configure
 \t@echo configuring >&2; touch $@
 """
 _MAIN = '#include <stdio.h>\nextern int a, b, gen;\nint main(void) { printf("%d %d %d\\n", a, b, gen); }\n'
+_WITHHELD = {".env": "CHECKS=%s\n", "local.yml": "password: Walrus7Tusk\nchecks: %s\n", "secrets/flags": "%s\n"}
+"""Ignored files that stay at home; the word "no" in one of them makes the tests fail there."""
 _TSCONFIG = '{"compilerOptions": {"composite": true, "outDir": "lib", "types": []}, "include": ["*.ts"]%s}'
 
 
@@ -91,8 +93,9 @@ def test_each_run_has_the_result_of_a_clean_build(person: Person, tmp_path: Path
         pytest.skip(f"needs {name}")
     numbers = iter(range(100, 1000))  # A file keeps its size, by which some tools judge.
     sources = {path: text % next(numbers) for path, text in project.sources.items()}
-    top = person.project(f"{name}-{seed}", project.files | sources, project.ignored)
+    top = person.project(f"{name}-{seed}", project.files | sources, f"{project.ignored} {' '.join(_WITHHELD)}")
     (top / "slots/empty").mkdir(parents=True)
+    write(top, {path: text % "on" for path, text in _WITHHELD.items()})
     shell(project.command, top)
     clean = shutil.copytree(top, tmp_path / "clean", ignore=shutil.ignore_patterns(".git", "build"))
 
@@ -110,8 +113,19 @@ def test_each_run_has_the_result_of_a_clean_build(person: Person, tmp_path: Path
         assert "configuring" not in ran.err
         return ran.err
 
-    for step in ("partial", *chance.sample(["partial", "partial", "edit", "past", "future"], 5)):
-        if step == "past":  # As after a restore, or an edit with a slow clock.
+    def edit_withheld(path: str, word: str) -> None:
+        write(top, {path: _WITHHELD[path] % word})
+        check = f"! grep -qsw no {path}"
+        assert (subprocess.run(["sh", "-c", check], cwd=top, check=False).returncode == 0) == (word == "on")
+        said = person.sh(top, check).err
+        assert [one for one in _WITHHELD if one in said] == [path], "the run passes, so it must name the file"
+
+    for step in ("partial", *chance.sample(["partial", "partial", "edit", "past", "future", "withheld"], 6)):
+        if step == "withheld":
+            withheld = chance.choice(list(_WITHHELD))
+            for word in ("no", "on", "no"):
+                edit_withheld(withheld, word)
+        elif step == "past":  # As after a restore, or an edit with a slow clock.
             path = edit()
             if path.name == "gen.c":  # An ignored file counts as old here too.
                 path = top / "a.c"
