@@ -71,6 +71,12 @@ NOTE: Final = "note"
 """Stance of every unit that is no permission; versions that know only permissions ignore units with it."""
 NOTE_TOOL: Final = "Note"
 """Tool of a unit that is about no tool."""
+SAID, QUOTED = 1, 2
+"""Origins of a text: its owner's messages, or an agent or tool, whose words the owner has at most confirmed."""
+TYPED = "you typed: "
+"""Start of an example that quotes a message. It is shown only on this machine, and so is in no item's text."""
+NOT_TYPED = "You took this text over unedited."
+"""The example of a lesson that is stored as if it was typed, but has the words of an agent or a tool."""
 
 Outcome = Literal["", "ok", "failed", "undone"]
 BROKE: Final = ("failed", "undone")
@@ -241,6 +247,7 @@ class Unit:
         broke: The part of ``negative`` that counts approved calls that failed or were undone.
         repository: Marks of the repositories in which its content was learned, with spaces between them. Empty if
             that is unknown, as in older versions, and for other people.
+        origin: SAID or QUOTED for a lesson's text; 0 if that is unknown, as in older versions.
     """
 
     scope: Annotated[str, Size(1, 72)]
@@ -259,6 +266,12 @@ class Unit:
     )
     broke: Annotated[int, Range(0, COUNT_MAX)] = field(default=0, metadata=LATER)
     repository: Annotated[str, Size(0, REPOSITORY_CHARS_MAX)] = field(default="", metadata=LATER)
+    origin: Annotated[int, Range(0, 23)] = field(default=0, metadata=LATER)
+
+    @property
+    def is_in_own_words(self) -> bool:
+        """True for a lesson that its owner typed or edited, or that was found in the owner's messages alone."""
+        return self.category == LESSON and (self.origin == SAID or (self.by_hand and self.origin != QUOTED))
 
     @property
     def content_id(self) -> bytes:

@@ -10,7 +10,17 @@ from fnmatch import fnmatchcase
 from itertools import islice
 from typing import NamedTuple
 
-from hive.advice.curriculum_text import FRAME_CHARS, LINE_CHARS_MAX, accepted_claim, block, line_head, source_name
+from hive.advice.curriculum_text import (
+    INSTRUCTIONS,
+    LINE_CHARS_MAX,
+    NOTES,
+    accepted_claim,
+    block,
+    exported_note,
+    instruction_line,
+    line_head,
+    source_name,
+)
 from hive.knowledge.lessons import Contribution, Lesson, decay, mass
 from hive.unit import APPROVE, ARTIFACT, DENY, GLOBAL, LESSON, NOTE_TOOL, Unit, scope_of, short_id_of
 from mesh.base.names import NodeId, OwnerId
@@ -36,6 +46,7 @@ class Work:
         files: Files and folders from the top of the project, or bare names of files; none means the whole project.
         repository: Identity of the repository; empty outside one. None for a project that a person has only named.
         other_names: The project's names in its other clones.
+        loaded: The text of the instruction files that the agent loads by itself.
     """
 
     project: str = ""
@@ -43,6 +54,7 @@ class Work:
     files: tuple[str, ...] = ()
     repository: str | None = None
     other_names: tuple[str, ...] = ()
+    loaded: str = ""
 
     @property
     def scopes(self) -> dict[str, int]:
@@ -58,16 +70,18 @@ class Sources:
     Attributes:
         is_accepted: Tells if a person accepted a unit's content on a machine that may speak to the agent.
         may_tell: Tells if the agent may learn of a unit at all.
+        works: Tells by a lesson's id that the person has stopped repeating it, so that it must not age.
     """
 
     owner_name: Callable[[OwnerId], str]
     node_name: Callable[[NodeId], str]
     is_accepted: Callable[[Contribution], bool]
     may_tell: Callable[[Contribution], bool] = lambda _: True
+    works: Callable[[str], bool] = lambda _: False
 
 
 class Curriculum(NamedTuple):
-    """The text for a prompt, and the keys of its lessons; both are empty if there is nothing to say.
+    """The text for a prompt, and the keys of its lessons, with those that the agent's instruction files have.
 
     Attributes:
         left_out: The short ids of the lessons for which it has no room.
@@ -96,7 +110,9 @@ def build_curriculum(
     scopes = work.scopes
 
     def rank(one: _Candidate) -> tuple[bool, float, bytes]:
-        strength = scopes[one.lesson.scope] * (0.5 + mass(one.uses)) * decay(now_ms - one.lesson.last_observed)
+        strength = scopes[one.lesson.scope] * (0.5 + mass(one.uses))
+        if not sources.works(one.lesson.lesson):
+            strength *= decay(now_ms - one.lesson.last_observed)
         return not (work.files and _files_of(one.part.unit)), -strength, one.lesson.key
 
     found = (one for lesson in lessons if lesson.scope in scopes and (one := _candidate(lesson, sources)))
@@ -105,29 +121,38 @@ def build_curriculum(
         for one in sorted(found, key=rank)
         if touches(_files_of(one.part.unit), work.files) and sources.may_tell(one.part)
     )
-    lines: dict[bytes, str] = {}
-    told: list[frozenset[str]] = []
-    room = CURRICULUM_CHARS_MAX - FRAME_CHARS
+    sections: dict[str, list[str]] = {}
+    told: dict[bytes, frozenset[str]] = {}
     left_out: list[str] = []
     for lesson, part, _ in islice(wanted, CANDIDATES_MAX):
-        if len(lines) >= count_max:
+        gist = _gist(part.unit)
+        if work.loaded and f"(lesson {lesson.lesson}) {exported_note(part.unit)}" in work.loaded:
+            told[lesson.key] = gist
+            continue
+        if sum(map(len, sections.values())) >= count_max:
             left_out.append(lesson.lesson)
             continue
-        person, machine = (
-            source_name(sources.owner_name(part.owner), part.owner),
-            source_name(sources.node_name(part.author), part.author),
-        )
-        head = line_head(lesson, person, machine, min(part.unit.last_observed_ms, now_ms))
-        claim, gist = accepted_claim(part.unit, LINE_CHARS_MAX - len(head)), _gist(part.unit)
-        if not claim or any(_is_similar(gist, other) for other in told):
+        introduction, line = _line(lesson, part, sources, now_ms)
+        if not line or any(_is_similar(gist, other) for other in told.values()):
             continue
-        if len(head + claim) < room:
-            lines[lesson.key] = head + claim
-            told.append(gist)
-            room -= len(head + claim) + 1
+        longer = sections | {introduction: [*sections.get(introduction, ()), line]}
+        if len(block(longer)) <= CURRICULUM_CHARS_MAX:
+            sections = longer
+            told[lesson.key] = gist
         else:
             left_out.append(lesson.lesson)
-    return Curriculum(block(list(lines.values())), tuple(lines), tuple(left_out))
+    return Curriculum(block(sections), tuple(told), tuple(left_out))
+
+
+def _line(lesson: Lesson, part: Contribution, sources: Sources, now_ms: int) -> tuple[str, str]:
+    """Return a lesson's introduction and its line, which is empty if it tells an agent nothing."""
+    if part.owner == lesson.viewpoint.owner and part.unit.is_in_own_words:
+        return INSTRUCTIONS, instruction_line(part.unit)
+    person = source_name(sources.owner_name(part.owner), part.owner)
+    machine = source_name(sources.node_name(part.author), part.author)
+    head = line_head(lesson, person, machine, min(part.unit.last_observed_ms, now_ms))
+    claim = accepted_claim(part.unit, LINE_CHARS_MAX - len(head))
+    return NOTES, claim and head + claim
 
 
 def tellable(lessons: Iterable[Lesson], sources: Sources) -> list[Contribution]:

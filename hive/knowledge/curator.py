@@ -33,6 +33,7 @@ from hive.unit import (
     FAILURE,
     LESSON,
     LESSON_KIND,
+    NOT_TYPED,
     PERMISSION,
     Finding,
     Observation,
@@ -464,6 +465,8 @@ class Curator:
             for unit in units:
                 verdict: Verdict = DENY if unit.stance == DENY else APPROVE
                 raw = Evidence(secrets.token_bytes(SOURCE_BYTES), unit.topic, verdict, now_ms, text=unit.text)
+                if unit.category == LESSON and not unit.is_in_own_words:
+                    raw = replace(raw, subject=NOT_TYPED)
                 piece = cleaned(replace(raw, files=unit.files, class_=unit.class_, by_hand=True), now_ms)
                 if piece and mark_store.may_learn(connection, unit.topic.key, unit.last_observed_ms):
                     store.teach(connection, replace(piece, repository=unit.repository), now_ms)

@@ -36,8 +36,12 @@ from hive.unit import (
     FAILURE,
     KEY_BYTES,
     LESSON,
+    NOT_TYPED,
     PERMISSION,
+    QUOTED,
+    SAID,
     TIME_MS_MAX,
+    TYPED,
     Context,
     Outcome,
     OwnDecision,
@@ -404,9 +408,25 @@ def changed_units(connection: Connection, after: int) -> tuple[dict[bytes, Unit 
     rows: Any = connection.execute(
         f"SELECT * FROM {_VALID_UNITS} WHERE " + (f"serial>{after}" if after else f"place={_WARM}")
     )
-    return {row[0]: _own_unit(row).unit if row[20] == _WARM else None for row in rows}, _read_value(
-        connection, "serial"
-    )
+    units = {row[0]: _own_unit(row).unit if row[20] == _WARM else None for row in rows}
+    for key, found in units.items():
+        if found is not None and found.category == LESSON:
+            units[key] = replace(found, origin=_origin(connection, key))
+    return units, _read_value(connection, "serial")
+
+
+def _origin(connection: Connection, key: bytes) -> int:
+    """Tell from a lesson's examples whose words it has. A correction that was taken word for word has none."""
+    rows = connection.execute("SELECT DISTINCT agent, subject FROM observations WHERE unit=? AND verdict", (key,))
+    agents, examples = set(), set()
+    for agent, subject in rows:
+        agents.add(agent)
+        examples.add(subject)
+    if NOT_TYPED in examples:
+        return QUOTED
+    if any(example.startswith(TYPED) for example in examples) or (any(agents) and not any(examples)):
+        return SAID
+    return 0
 
 
 def archived_units(connection: Connection) -> list[Unit]:

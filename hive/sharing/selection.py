@@ -163,7 +163,7 @@ def for_others(offer: Offer) -> Unit | None:
 
     The signature of a failure is a line that a program printed, unless it is a single word such as the name of a test.
     """
-    unit = replace(offer.unit, repository="")  # A hash would confirm a guessed address.
+    unit = replace(offer.unit, repository="", origin=0)  # A hash would confirm a guessed address.
     if offer.text_approved:
         return unit
     if unit.category == LESSON or (unit.category == FAILURE and len(unit.pattern.split()) > 1):

@@ -35,6 +35,7 @@ from node.hooks.protocol import (
     SESSION_END,
     SESSION_START,
     STOP,
+    SUBAGENT_START,
     TEXT_CHARS_MAX,
     TRIAL_COMMAND,
     TRIGGERED,
@@ -233,6 +234,7 @@ class Hook:
         handlers = {
             SESSION_START: self._teach,
             USER_PROMPT: self._teach,
+            SUBAGENT_START: self._teach_subagent,
             PRE_TOOL_USE: self._before_call,
             PERMISSION_REQUEST: self._at_prompt,
             STOP: self._at_stop,
@@ -337,6 +339,15 @@ class Hook:
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
             lessons = f"{self._notice}\n\n{lessons}".strip()
         self._reply("teach" if lessons else "none", lessons)
+
+    def _teach_subagent(self) -> None:
+        """Wait longer than at a session's start, since no later prompt can make up for missing lessons."""
+        if not self._part.can(SUBAGENT_START, "teach"):
+            self._tell()
+            return
+        self._watchdog.stop()
+        if lessons := text_of(self._node.ask(self._report, taken_s=LESSONS_S, wait_s=GATE_S) or {}, "text"):
+            self._reply("teach", lessons)
 
     def _check_attachments(self) -> None:
         """Refuse a prompt by which the agent would send a denied file."""

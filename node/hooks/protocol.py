@@ -11,6 +11,7 @@ import os
 
 SESSION_START, USER_PROMPT = "SessionStart", "UserPromptSubmit"
 SESSION_END = "SessionEnd"
+SUBAGENT_START = "SubagentStart"
 PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"
 AFTER_CALL = ("PostToolUse", "PostToolUseFailure")
 IDLE = "Idle"
@@ -44,7 +45,9 @@ MISSED_COUNT = "missed_count"
 WITHIN_LIMITS = "within_limits"
 """Field of such a decision, with the one that holds if the count reaches no limit."""
 TRIGGERS_FILE = "triggers.json"
-"""File in the gate's folder with the calls and errors at which lessons are told."""
+"""File in the gate's folder with the calls and errors at which lessons are told. That of a task also has the
+texts, and under SUBAGENT_START the lessons for its sub-agents.
+"""
 OPEN_CALLS = "open"
 """Folder in the store of ``undo`` with a file for each call whose end is awaited."""
 DIALOG_WAIT = "codex_wait_s"

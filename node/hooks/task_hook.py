@@ -15,7 +15,7 @@ from node.base.system.fast_json import dumps, loads
 from node.hooks.count_before_limit import count_by_file, revalidate
 from node.hooks.gate.pauses import EVERY_SESSION, LIMITS, PAUSES
 from node.hooks.program import Hook, lock_session
-from node.hooks.protocol import BY_OWN_RULES, DECIDED, TRIGGERS_FILE
+from node.hooks.protocol import BY_OWN_RULES, DECIDED, SUBAGENT_START, TRIGGERS_FILE
 from node.hooks.task_socket import MAIL_MARK, fetch_mail, fetch_objections
 
 TYPE_CHECKING = False
@@ -125,6 +125,10 @@ class TaskHook(Hook):
             except OSError:
                 continue
             self._context = f"{self._context}\n\n{stored['texts'][key]}".strip()
+
+    def _teach_subagent(self) -> None:
+        stored = read_object(f"{self._home.gate_dir}/{TRIGGERS_FILE}") or {}
+        self._reply("teach", stored[SUBAGENT_START])
 
     def _after_call(self) -> None:
         self._add_lessons()

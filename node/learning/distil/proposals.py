@@ -16,7 +16,7 @@ from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator
 from hive.observation.corrections import is_lasting
 from hive.sharing.selection import reason_to_stay
-from hive.unit import LESSON, Unit, short_id_of
+from hive.unit import LESSON, TYPED, Unit, short_id_of
 from mesh.base.db import Connection
 from mesh.base.errors import Refused
 from node.base.messages.inbox import EDIT, PROPOSAL
@@ -40,8 +40,6 @@ WEEK_MS = 7 * store.DAY_MS
 EDIT_BYTES_MIN = 12
 """Bytes from which an answer is a new text; a shorter one, such as "yes", was not meant as that."""
 ACCEPT, REJECT = "accept", "reject"
-TYPED = "you typed: "
-"""Start of an example that quotes a message. It is shown only on this machine, and so is in no item's text."""
 
 LeftOut = Callable[[str, str], Awaitable[str]]
 """Says, given a project and its repository, which accepted lessons have no room in a prompt; else returns nothing."""

@@ -16,7 +16,7 @@ from hive.distil.recurring import Instruction, Message, instructions_in, prompt_
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
 from hive.observation.corrections import correction_untrusted
-from hive.unit import LESSON, NOTE_TOOL, Finding, text_pattern
+from hive.unit import LESSON, NOTE_TOOL, TYPED, Finding, text_pattern
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable
@@ -26,7 +26,7 @@ from node.learning.distil.consent import Readable
 from node.learning.distil.distiller import PAUSE_MS, RUNS_MAX, SessionDistiller
 from node.learning.distil.history import PastSessions, Project, mark_of
 from node.learning.distil.known_lessons import is_bare, known_lessons, lessons_for_model
-from node.learning.distil.proposals import TYPED, WEEK_MS, LessonProposals
+from node.learning.distil.proposals import WEEK_MS, LessonProposals
 from node.sessions.transcripts.failures_and_corrections import topic_key
 from node.sessions.transcripts.store import DAY_MS
 

@@ -26,7 +26,7 @@ from node.base.journal.journal import Journal
 from node.base.messages.tasks import ARGV_BYTES_MAX, LESSONS_BYTES_MAX, TaskSpec
 from node.base.projects.of_task import identity_of_task
 from node.base.storage.checksummed import store_object
-from node.hooks.protocol import TRIGGERS_FILE
+from node.hooks.protocol import SUBAGENT_START, TRIGGERS_FILE
 from node.learning.prompts.teacher import Teacher
 from node.learning.prompts.work import task_work
 from node.tasks.service import Tasks
@@ -50,11 +50,10 @@ def outcome_of(task: Task) -> bool | None:
 def _work_of(spec: TaskSpec, tree: Path) -> Callable[[], Work] | None:
     """Return the function that describes a task's work; None if it gets no lessons.
 
-    A continued conversation and a job's step have their own already, and a slash command would take them for its
-    arguments.
+    A job's step has its own already, and a slash command would take them for its arguments.
     """
     agent = spec.agent
-    if agent is None or agent.continues or spec.step is not None or _SLASH_COMMAND.match(agent.prompt):
+    if agent is None or spec.step is not None or _SLASH_COMMAND.match(agent.prompt):
         return None
     return partial(task_work, spec.project, str(tree), os.fsdecode(spec.folder), agent.prompt, identity_of_task(spec))
 
@@ -67,23 +66,34 @@ class TaskLessons:
         self._send, self._given = trio.open_memory_channel[tuple[Task, Sequence[str]]](0)
 
     async def text_for(self, task: Task, tree: Path) -> str:
-        """Return the lessons for a task that starts now, and leave those for its calls to its gate."""
+        """Return the lessons for a task that starts now, and leave those for its calls and sub-agents to its gate."""
         if (find_work := _work_of(task.spec, tree)) is None:
             return ""
+        assert task.spec.agent is not None
+        is_continued = bool(task.spec.agent.continues)
+        at_calls = {}
         if task.spec.lessons and self._tasks.context.is_mine(task.key.requester):
-            return task.spec.lessons.replace("\0", "")
-        curriculum = await self._teacher.curriculum(find_work, task.key.requester)
-        if lessons := curriculum.lessons:
-            self._record(GIVEN, task, lessons=lessons)
-            await self._journal.flush()
-            await self._send.send((task, lessons))
-        if found := await self._teacher.at_calls(find_work, task.key.requester):
+            text = task.spec.lessons.replace("\0", "")
+        else:
+            curriculum = await self._teacher.curriculum(find_work, task.key.requester)
+            text = curriculum.text
+            if curriculum.lessons and not is_continued:
+                self._record(GIVEN, task, lessons=curriculum.lessons)
+                await self._journal.flush()
+                await self._send.send((task, curriculum.lessons))
+            if not is_continued:
+                at_calls = await self._teacher.at_calls(find_work, task.key.requester)
+        if text or at_calls:
             fields = {
-                name: {key: one[at] for key, one in found.items()} for at, name in enumerate(("triggers", "texts"))
+                "triggers": {key: trigger for key, (trigger, _) in at_calls.items()},
+                "texts": {key: quoted for key, (_, quoted) in at_calls.items()},
+                SUBAGENT_START: text,
             }
             path = f"{self._tasks.context.folder_of(task.key)}/{TRIGGERS_FILE}"
             await trio.to_thread.run_sync(partial(store_object, path, fields, durable=False))
-        return curriculum.text
+        if is_continued:  # The conversation has its lessons, but a new sub-agent has none.
+            return ""
+        return text
 
     async def text_to_send(self, spec: TaskSpec, tree: Path) -> str:
         """Return the lessons that go with a task of this machine; none if its offer would become too large."""

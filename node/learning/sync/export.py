@@ -16,6 +16,7 @@ from mesh.base.errors import MeshError, Refused
 from node.base.agents.extras import LIBRARY
 from node.learning.observe.languages import languages_of
 from node.learning.sync import files, section, settings
+from node.learning.sync.hidden_instructions import RULES_FILE, SHARED, can_import, has_only_imports, with_imports
 from node.learning.sync.store import Store, key_of
 from node.learning.sync.translate import left_out, note_of, rule_of
 from node.sessions.transcripts.workspace import read_place
@@ -73,11 +74,12 @@ class Edit:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Edits, the reasons by lesson id why others are left out, and remarks for the person."""
+    """Edits, the reasons by lesson id why others are left out, remarks, and other files that could take the notes."""
 
     edits: list[Edit] = field(default_factory=list)
     skipped: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    alternatives: list[str] = field(default_factory=list)
 
 
 class Exports:
@@ -98,9 +100,12 @@ class Exports:
         agent_dir: Path,
         cwd: str,
         is_of_repository: Callable[[Lesson], bool] = lambda _: True,
+        hidden: Sequence[str] = (),
+        *,
+        into_shared: bool = False,
     ) -> Plan:
         """Plan an export as ``rules`` or ``md``, or by category: global lessons for the user, others for the project at
-        ``cwd``.
+        ``cwd``. A CLAUDE.md at its top would hide the files ``hidden``; ``into_shared`` takes AGENTS.md instead.
         """
         plan, place = Plan(), read_place(cwd)
         top = Path(os.path.realpath(place.top or cwd))
@@ -112,6 +117,14 @@ class Exports:
             if is_project
             else set()
         )
+        own_file = top / LIBRARY.instructions
+        if os.path.lexists(own_file) and not self.has_created(own_file):
+            hidden = ()
+        notes_file = LIBRARY.instructions
+        if into_shared:
+            notes_file = SHARED
+        elif not can_import(hidden) and not os.path.lexists(own_file):
+            notes_file = RULES_FILE
         wanted: dict[tuple[Path, bool], list[Copy]] = {}
         for lesson in lessons:
             in_project, as_rule = lesson.scope != GLOBAL, form == "rules" if form else lesson.category == PERMISSION
@@ -130,11 +143,29 @@ class Exports:
                 plan.notes.append(f"{text} has no *, because Claude Code's would allow more than the lesson does")
             rules = LIBRARY.project_rules if in_project else LIBRARY.rules
             name = rules if as_rule else LIBRARY.instructions
+            if in_project and not as_rule:
+                name = notes_file
             copy = Copy(lesson.key, kind, text, lesson.unit.content_id if lesson.accepted else b"", lesson.author)
             wanted.setdefault(((top if in_project else agent_dir) / name, in_project), []).append(copy)
         for (path, in_project), copies in wanted.items():
-            plan.edits.append(_edit(self.receipts.get(path) or Receipt(os.fsencode(path), in_project), copies, ()))
+            receipt = self.receipts.get(path) or Receipt(os.fsencode(path), in_project)
+            imports: Sequence[str] = ()
+            if path == own_file and hidden and can_import(hidden):
+                imports = hidden
+                plan.notes.append(f"{path.name} imports {', '.join(hidden)}, which Claude Code would otherwise ignore")
+            elif path == top / RULES_FILE:
+                plan.notes.append(f"no {own_file.name} is created, since Claude Code would then ignore {hidden[0]}")
+            plan.edits.append(_edit(receipt, copies, (), imports))
+        if SHARED in hidden and not os.path.lexists(own_file) and not os.path.islink(top / SHARED):
+            plan.alternatives.extend(SHARED for path, _ in wanted if path == top / notes_file)
         return plan
+
+    def has_created(self, path: Path) -> bool:
+        """Tell whether a project's CLAUDE.md exists because of an export."""
+        receipt = self.receipts.get(path)
+        if receipt is None or path.name != LIBRARY.instructions or os.path.islink(path):
+            return False
+        return receipt.in_project and "file" in receipt.created
 
     def plan_removal(self, copies: Collection[Copy]) -> Plan:
         """Plan to take copies out of all files; one that cannot be edited is skipped."""
@@ -183,7 +214,7 @@ def _edited(path: Path, copy: Copy) -> Refused:
     return files.unusable(path, f"has lesson {copy.lesson} in a line that was edited; delete that line by hand")
 
 
-def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy]) -> Edit:
+def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy], imports: Sequence[str] = ()) -> Edit:
     path = files.project_path(receipt.path) if receipt.in_project else files.own_path(receipt.path)
     before = files.read(path)
     text, created, keys = files.text_of(before, path), set(receipt.created), {copy.key for copy in added}
@@ -197,10 +228,13 @@ def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy]) -> Ed
         for copy in added:
             if copy.lesson in edited and (copy.lesson, copy.text) not in known and copy.text not in notes[copy.lesson]:
                 raise _edited(path, copy)
+        text = with_imports(text, imports)
         text, made = section.add_notes(text, {copy.lesson: copy.text for copy in added if copy.lesson not in edited})
         created |= made
         needed = {(copy.lesson, copy.text) for copy in old if copy not in gone}
         text = section.remove_notes(text, {(copy.lesson, copy.text) for copy in gone} - needed, created)
+        if "file" in created and has_only_imports(text):
+            text = ""
         settled = {name for name, _ in needed}
         stuck = [copy for copy in gone if copy.lesson not in settled and f"(lesson {copy.lesson})" in text]
         new = [*(copy for copy in old if copy not in gone and copy.key not in keys), *stuck, *added]

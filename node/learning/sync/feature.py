@@ -10,6 +10,7 @@ from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
 from node.learning.sync.handlers import SyncHandlers
+from node.tasks.feature import TASKS
 
 
 def _open(node: Node, nursery: Supervisor) -> SyncHandlers:
@@ -21,6 +22,7 @@ def _open(node: Node, nursery: Supervisor) -> SyncHandlers:
         node.replica,
         node.channels,
         proposals,
+        node.get(TASKS).context.own_git,
     )
     curator.on_forget.append(handlers.remove_ended)
     node.wrap(replies.HIVE_FORGET, handlers.forget)

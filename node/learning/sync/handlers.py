@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
@@ -16,16 +17,20 @@ from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channels, Member
 from mesh.replica.replica import Replica
 from node.base import replies
+from node.base.git.command import Git
 from node.base.home.paths import EXPORTS_FOLDER, Home
 from node.base.operations.call import Call
+from node.base.operations.checks import Check
 from node.base.operations.server import HandlerOf
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SYNC
 from node.base.peers.serving import serve
+from node.base.system.files import read_plain
 from node.inbox.sources.questions import NodeQuestions
 from node.learning.prompts.same_repository import RepositoryLessons
 from node.learning.sync.export import COPIES_MAX, Copy, Edit, Exports, Plan
-from node.learning.sync.files import fingerprint
+from node.learning.sync.files import FILE_BYTES_MAX, fingerprint
+from node.learning.sync.hidden_instructions import can_import, hidden_in, not_imported
 from node.learning.sync.offer import OFFERS_MAX, collect
 from node.learning.sync.propose_offers import OfferProposer
 from node.learning.sync.received import Received
@@ -47,7 +52,9 @@ class SyncHandlers:
         replica: Replica,
         channels: Channels,
         box: NodeQuestions,
+        git: Git,
     ) -> None:
+        self._git = git
         self._agent_dir = agent_dir
         self._curator = curator
         self._replica = replica
@@ -101,6 +108,23 @@ class SyncHandlers:
         )
         return tuple(_still_in(path, copy) for path, copy in left.items())
 
+    async def checks(self) -> list[Check]:
+        """Name the exports that hide a project's instructions from Claude Code, for ``doctor``."""
+        checks = []
+        for path, receipt in self._exports.receipts.items():
+            text = read_plain(path, FILE_BYTES_MAX)
+            if text is None or not self._exports.has_created(path):
+                continue
+            hidden = await hidden_in(self._git, path.parent)
+            if missing := not_imported(text.decode(errors="replace"), hidden):
+                lessons = " ".join(copy.lesson for copy in receipt.copies)
+                fix = f"hivemesh lesson export --claude {lessons} --as md"
+                if not can_import(hidden):
+                    fix = f"hivemesh lesson export --claude --undo {lessons} && {fix}"
+                found = f"Claude Code ignores {', '.join(missing[:3])} since an export created {path}"
+                checks.append(Check("lessons", "warn", found, f"cd {shlex.quote(str(path.parent))} && {fix}"))
+        return checks
+
     async def forget(self, forget: HandlerOf[replies.Changes], call: Call) -> replies.Changes:
         """Run ``hive forget``, and remove the lesson from the files that it was exported to."""
         before = self._exports.copies()
@@ -139,6 +163,7 @@ class SyncHandlers:
             "files": rows,
             "skipped": skipped,
             "notes": plan.notes,
+            "other_file": next(iter(plan.alternatives), None),
             "plan": shown,
             "written": bool(confirmed and rows),
         }
@@ -151,7 +176,9 @@ class SyncHandlers:
         lessons = list({lesson.key: lesson for lesson in chosen}.values())
         place = await trio.to_thread.run_sync(read_identified_place, cwd)
         own = RepositoryLessons(self._gate_dir, place.project or "", place.repository)
-        plan = await trio.to_thread.run_sync(self._exports.plan, lessons, form, self._agent_dir(), cwd, own.has)
+        hidden = await hidden_in(self._git, Path(await trio.Path(place.top or cwd).resolve()))
+        make_plan = partial(self._exports.plan, into_shared=call.flag("into_shared"))
+        plan = await trio.to_thread.run_sync(make_plan, lessons, form, self._agent_dir(), cwd, own.has, hidden)
         if named and plan.skipped:
             raise Refused(
                 "; ".join(f"{name} is not exported: {why}" for name, why in plan.skipped.items()),

@@ -7,9 +7,9 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
+from hive.advice.curriculum_text import BEGIN, END
 from node.learning.sync.files import line_end
 
-BEGIN, END = "<hivemesh-lessons>", "</hivemesh-lessons>"
 _INTRO = "Lessons that the user accepted, exported by HiveMesh:"
 _TAG = re.compile(r"^\ufeff?[ \t]*<(/?)hivemesh-lessons>[ \t]*\r?$\n?", re.MULTILINE)
 _NOTE = re.compile(r"^[-*+] +\(lesson ([a-z2-7]{8})\) ([^\r\n]*)\r?\n?", re.MULTILINE)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from hive.advice.curriculum_text import accepted_claim
+from hive.advice.curriculum_text import exported_note
 from hive.knowledge.lessons import Lesson
 from hive.redaction.redact import contains_secret
 from hive.shell.command_pattern import segments
 from hive.shell.pattern import WIDE_END, matches
-from hive.unit import APPROVE, GLOBAL, PERMISSION, TEXT_BYTES_MAX, Topic
+from hive.unit import APPROVE, GLOBAL, PERMISSION, Topic
 from mesh.base.errors import Refused
 from node.hooks.gate.learned import lesson_lines
 
@@ -28,14 +28,12 @@ def left_out(cause: str) -> Refused:
 
 
 def note_of(lesson: Lesson) -> str:
-    """Quote an accepted lesson on one line. No ``@`` stays, because Markdown can make an import of one
-    inside a word.
-    """
+    """Quote an accepted lesson on one line."""
     _check_accepted(lesson)
-    claim = accepted_claim(lesson.unit, 11 * TEXT_BYTES_MAX).removeprefix("accepted ")
+    claim = exported_note(lesson.unit)
     if not claim or contains_secret(lesson.unit.text):
         raise left_out("its text contains a secret" if claim else "it has no text")
-    return claim.replace("@", "\\u0040")
+    return claim
 
 
 def rule_of(lesson: Lesson) -> tuple[str, str]:

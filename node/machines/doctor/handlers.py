@@ -15,6 +15,7 @@ from node.base.operations.checks import Check
 from node.base.peers.machine_names import title
 from node.base.system.firewall import port_advice
 from node.base.system.launchd import LOCAL_NETWORK_MEND
+from node.learning.sync.feature import AGENT_FILES
 from node.machines.diagnosis import (
     judge_certificate,
     judge_clocks,
@@ -76,6 +77,7 @@ class DoctorHandler:
                 else Check("work", "ok", f"other machines can delegate to {agent} here")
             )
         checks += [*self.node.get(MACHINE_TRUST).checks(), *self._admins(), *self._root(), *self._lost_root()]
+        checks += await self.node.get(AGENT_FILES).checks()
         said = ("discovery is off", *_OF_HOOKS, *sandbox_warnings(self.node))
         checks += [judge_warning(text) for text in status["warnings"] if not text.startswith(said)]
         return [check._asdict() for check in checks]

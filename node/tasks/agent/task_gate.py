@@ -19,8 +19,10 @@ import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
+from pathlib import Path
 from typing import Any
 
+from hive.advice.curriculum_text import BEGIN, END
 from mesh.base.errors import Refused
 from node.base.agents.catalog import GATE, HOOK, JOB_AGENTS, QUESTIONS
 from node.base.agents.parts.task import TOOL_S, TaskTools
@@ -31,11 +33,11 @@ from node.base.config.sandbox_paths import is_below
 from node.base.projects.clones import read_clones
 from node.base.projects.of_task import identity_of_task
 from node.base.projects.owners import is_for_another, read_names
-from node.base.storage.checksummed import with_checksum
+from node.base.storage.checksummed import read_object, with_checksum
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.mentions import attachment_refusal
 from node.hooks.mcp.tools import COMMAND_S, SETUP_S
-from node.hooks.protocol import AFTER_CALL, TRIGGERS_FILE
+from node.hooks.protocol import AFTER_CALL, SUBAGENT_START, TRIGGERS_FILE
 from node.tasks.launcher.bundle import IMPORTER, collect
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
 from node.tasks.launcher.mounts import Bind
@@ -65,7 +67,7 @@ class TaskGate:
         files: Contents by path relative to the task's home.
         binds: Read-only mounts for the sandbox.
         tools: None if the task has none.
-        after_call: Handlers by event, if the task has lessons for its calls.
+        after_call: Handlers by event, if the task has lessons for its calls or its sub-agents.
     """
 
     hook: Mapping[str, str | int]
@@ -145,11 +147,14 @@ def build_task_gate(
         )
         files[name] = hook_start(server, "folder", _TOOLS_ENTRY).encode()
         tools = replace(tools, server=(PYTHON, "-I", "-S", f"{inside_home}/{GATE}/{name}"), call_s=call_s)
+    lessons = _take_lessons(folder, task)
     after_call = []
-    if (lessons := folder / TRIGGERS_FILE).exists():
-        files[f"gate/{TRIGGERS_FILE}"] = lessons.read_bytes()
-        lessons.unlink()  # The task's folder outlives its home, and a lesson may be forgotten.
+    if lessons.get("triggers"):
         after_call = [event for event in AFTER_CALL if event in hook_of(agent).events]
+    if lessons.get(SUBAGENT_START) and hook_of(agent).can(SUBAGENT_START, "teach"):
+        after_call.append(SUBAGENT_START)
+    if lessons:
+        files[f"gate/{TRIGGERS_FILE}"] = json.dumps(with_checksum(lessons)).encode()
     own = f"{folder}/home/{GATE}"
     python = (
         python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty")
@@ -163,6 +168,16 @@ def build_task_gate(
         tools,
         {event: {"type": "command", "command": f"{hook} {event}", "timeout": 30} for event in after_call},
     )
+
+
+def _take_lessons(folder: Path, task: Task) -> dict[str, Any]:
+    """Return the lessons for a task's calls and sub-agents. Those of a job's step end its prompt."""
+    if task.spec.step is not None and task.spec.agent is not None and task.spec.agent.prompt.endswith(END):
+        return {SUBAGENT_START: BEGIN + task.spec.agent.prompt.rpartition(BEGIN)[2]}
+    lessons = read_object(str(folder / TRIGGERS_FILE)) or {}
+    # The task's folder outlives its home, and a lesson may be forgotten.
+    (folder / TRIGGERS_FILE).unlink(missing_ok=True)
+    return lessons
 
 
 def _check_prompt(context: TaskContext, task: Task, agent: str, compiled: dict[str, Any]) -> None:

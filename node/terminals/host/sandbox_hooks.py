@@ -24,7 +24,7 @@ from node.base.system.process_table import process_table
 from node.base.system.processes import descendants, start_time
 from node.hooks.agent_process import find_agent_process
 from node.hooks.event import HookEvent, Report
-from node.hooks.protocol import IDLE, SESSION_START, STOP, TRIGGERED, USER_PROMPT
+from node.hooks.protocol import IDLE, SESSION_START, STOP, SUBAGENT_START, TRIGGERED, USER_PROMPT
 from node.hooks.server import Hooks
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_main_process
@@ -155,7 +155,7 @@ class SandboxHooks:
         return Report(
             confined,
             (process.pid,) if process else (),
-            report.waits and event.name not in (SESSION_START, USER_PROMPT, TRIGGERED),
+            report.waits and event.name not in (SESSION_START, USER_PROMPT, SUBAGENT_START, TRIGGERED),
         )
 
     def _claim(self, served: _Served, event: HookEvent) -> bool:

@@ -71,9 +71,10 @@ def test_only_accepted_text_reaches_a_prompt_and_no_secret_is_stored(pair: tuple
     lesson_with(tower, "REGION first", positive=2)
     assert hook(tower, there) == curriculum(tower, "shop") == curriculum(laptop, "shop") == ""
 
-    lesson, _ = accept(tower, "REGION first"), accept(tower, LOGGED)
+    _, lesson = accept(tower, "REGION first"), accept(tower, LOGGED)
     after = until("a session is taught", lambda: hook(tower, there, agent="codex"))
     assert all(text in after for text in (f"- {lesson}, from ", 'on "laptop", 2', "always set REGION first", LOGGED))
+    assert after.index("instructions") < after.index("REGION") < after.index("Notes from") < after.index(LOGGED)
     assert tower.run("hive", "curriculum", cwd=there).out == f"{after}\n"
     assert (
         hook(tower, there, source="resume") == hook(tower, there, "UserPromptSubmit") == curriculum(tower, "blog") == ""

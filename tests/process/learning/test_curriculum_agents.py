@@ -87,7 +87,7 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
     assert told("claude") == told("codex") == []
     tower.run("hive", "accept", *ids, "--yes")
     assert told("claude") == told("codex") == list(names)
-    assert curriculum(tower, "shop").count(' on "laptop", 2') == 3
+    assert curriculum(tower, "shop").count('\n- "') == 4
     for node in (laptop, tower):
         node.end()
         shutil.copytree(
@@ -116,7 +116,7 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
     until("its lessons are gone", lambda: not any("Ocelots" in curriculum(one, "shop") for one in (mini, tower)))
     laptop.end()
     restore(tower, tmp_path / "tower-backup")
-    until("they are gone again", lambda: "laptop" not in curriculum(tower, "shop"))
+    until("they are gone again", lambda: "Ocelots" not in curriculum(tower, "shop"))
     assert told("claude") == told("codex") == []
 
 
@@ -198,6 +198,48 @@ def test_a_delegated_codex_gets_the_lessons_for_its_files(machines: Machines) ->
     laptop.run("delegate", "tower", "--agent", "codex", "SAY prices.py", cwd=repository(laptop))
     prompt = requests(agents, "SAY prices.py")[0]
     assert [prompt.count(text) for text in (OPENING, "Pelicans", "Walruses")] == [1, 1, 0]
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_a_sub_agent_gets_the_lessons_of_its_session_or_task(machines: Machines, agent: str) -> None:
+    laptop, tower, agents = machines
+    verb(tower, "hive.teach", text="Pelicans are counted in cents.", project="shop")
+    verb(laptop, "hive.teach", text="Walruses need a review.", project="shop")
+    lesson_with(tower, "Walruses")
+
+    def told_to_helper(name: str) -> list[bool]:
+        (request, *_) = (text for text in requests(agents, f"SAY {name}") if "AGENT SAY" not in text)
+        return [lesson in request for lesson in ("Pelicans", "Walruses")]
+
+    assert agents.headless(agent, tower.user / "shop", "AGENT SAY first helper\nDO sleep 3\nSAY done").code == 0
+    # The laptop lacks the right `sessions`, so its acceptance counts only for its own tasks.
+    assert told_to_helper("first helper") == [True, False]
+    prompt = "AGENT SAY second helper\nDO sleep 3\nSAY done"
+    laptop.run("delegate", "tower", "--agent", agent, prompt, cwd=repository(laptop))
+    assert told_to_helper("second helper") == [True, True]
+
+
+def test_an_export_hides_no_instructions_and_is_told_once(machines: Machines) -> None:
+    _, tower, agents = machines
+    shop = tower.user / "shop"
+    (shop / "api").mkdir()
+    (shop / "AGENTS.md").write_text("Feed the ocelot.\n")
+    (shop / "api/AGENTS.md").write_text("Feed the walrus.\n")
+    for text in ("Pelicans are counted in cents.", "Be brief."):
+        lesson = verb(tower, "hive.teach", text=text, project="shop")["lesson"]
+    tower.run("lesson", "export", "--claude", lesson, "--yes", cwd=shop)
+    for agent in AGENTS:
+        prompt = first_prompt(agents, agent)
+        assert [prompt.count(text) for text in ("the ocelot", "Pelicans", "Be brief.")] == [1, 1, 1]
+        assert ("the walrus" in prompt) == (agent == "claude")
+
+    (shop / "CLAUDE.md").write_text((shop / "CLAUDE.md").read_text().partition("\n\n")[2])  # As 0.8.0 wrote it.
+    (check,) = (row for row in verb(tower, "doctor") if "an export created" in str(row))
+    assert check["mend"] == f"cd {shop} && hivemesh lesson export --claude {lesson} --as md"
+    tower.run("lesson", "export", "--claude", lesson, "--as", "md", "--yes", cwd=shop)
+    assert "an export created" not in str(verb(tower, "doctor"))
+    tower.run("lesson", "export", "--claude", "--undo", "--yes", cwd=shop)
+    assert not (shop / "CLAUDE.md").exists()
 
 
 def test_no_lesson_crosses_to_another_person_unshared(machines: Machines) -> None:

@@ -22,6 +22,7 @@ class _Hook(HookPart):
     acts = {
         "SessionStart": ("teach", "stop"),
         "UserPromptSubmit": ("teach", "stop"),
+        "SubagentStart": ("teach",),
         "PreToolUse": ("deny", "end_turn", "ask", "allow"),
         "PermissionRequest": ("deny", "allow"),
         "Stop": ("continue",),
@@ -86,6 +87,16 @@ class _Hook(HookPart):
     def is_headless(self, words: Sequence[str]) -> bool:
         has_prompt_tool = any(word.startswith("--permission-prompt-tool") for word in words)
         return ("-p" in words or "--print" in words) and not has_prompt_tool
+
+    def instruction_files(self, top: str, transcript: str) -> list[str]:
+        from node.base.system.files import read_plain
+
+        own_folder = transcript.rpartition("/projects/")[0]
+        paths = [f"{top}/CLAUDE.md", f"{own_folder}/CLAUDE.md"]
+        # Without the import, its version and its provider decide whether it reads that file.
+        if b"@AGENTS.md" in (read_plain(paths[0], 1 << 20) or b"").splitlines():
+            paths.append(f"{top}/AGENTS.md")
+        return paths
 
     def provider(self, environ: Mapping[str, str], cwd: str, transcript: str) -> object:
         from node.base.agents.claude.provider import provider_facts

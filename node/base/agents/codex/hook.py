@@ -5,6 +5,8 @@ Codex ignores ``ask``, and a denial with any further field; then it runs the cal
 
 from __future__ import annotations
 
+import os
+
 from node.base.agents.parts.hook import HookPart, Reply, common_form
 
 TYPE_CHECKING = False
@@ -26,6 +28,7 @@ class _Hook(HookPart):
     acts = {
         "SessionStart": ("teach",),
         "UserPromptSubmit": ("teach", "stop"),
+        "SubagentStart": ("teach",),
         "PreToolUse": ("deny",),
         "PermissionRequest": ("deny", "allow", "advise"),
         "Stop": ("continue",),
@@ -74,6 +77,11 @@ class _Hook(HookPart):
             if program.rpartition("/")[2].startswith("codex"):
                 return pid if self.is_headless(words) else 0
         return 0
+
+    def instruction_files(self, top: str, transcript: str) -> list[str]:
+        if os.path.lexists(f"{top}/AGENTS.override.md"):
+            return []
+        return [f"{top}/AGENTS.md"]
 
     def provider(self, environ: Mapping[str, str], cwd: str, transcript: str) -> object:
         from node.base.agents.codex.provider import provider_facts

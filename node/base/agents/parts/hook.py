@@ -137,6 +137,10 @@ class HookPart:
         """
         return None
 
+    def instruction_files(self, top: str, transcript: str) -> list[str]:
+        """List the files with exported lessons that a session in a work tree loads by itself. Blocks."""
+        return []
+
     def can(self, event: str, act: str) -> bool:
         """Check that the agent obeys an act at an event."""
         return act in self.acts.get(event, ())

@@ -67,9 +67,12 @@ def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
             quotes=True,
         )
     console.confirm(f"Tell this to every new session in {shown(project)}?", "nothing was changed", reason="needs_yes")
-    lesson: Any = call(
-        console.home, "hive.teach", {"text": found["text"], "project": project, "folder": working_folder()}
-    )
+    args = {"text": found["text"], "project": project, "folder": working_folder()}
+    if found["by"] != "person":
+        from hive.unit import NOT_TYPED
+
+        args["subject"] = NOT_TYPED
+    lesson: Any = call(console.home, "hive.teach", args)
     return console.show(
         lesson, lambda *_: console.text(f"learned {shown(lesson['lesson'])} ({shown(lesson['scope'])})")
     )

@@ -60,6 +60,11 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
     named = [*arguments.into_agent, *(arguments.undo or ()), *filter(None, [arguments.file])]
     request = {"lessons": named, "form": arguments.form, "undo": undo, "cwd": cwd}
     found: Any = call(console.home, _EXPORT, request, timeout_s=_SLOW_S)
+    other_file = found.get("other_file")
+    if other_file and not arguments.dry_run and console.asks_person():
+        question = f"This project has {other_file}, which Codex reads too. Write the lessons there?"
+        request["into_shared"] = console.ask(question, default=True)
+        found = call(console.home, _EXPORT, request, timeout_s=_SLOW_S)
     if not console.as_json:
         _print_plan(console, found)
     count = counted(len(found["files"]), "file")

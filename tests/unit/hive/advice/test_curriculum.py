@@ -15,7 +15,7 @@ from hive.advice.curriculum_text import quoted, source_name
 from hive.knowledge.lessons import Contribution
 from hive.knowledge.view import View
 from hive.observation.text import without_recalled
-from hive.unit import text_pattern
+from hive.unit import QUOTED, SAID, text_pattern
 from tests.fakes.lessons import NOW_MS, accepting, by, view_of
 
 
@@ -53,6 +53,19 @@ def test_a_note_stays_inside_its_block_with_its_source() -> None:
     assert ast.literal_eval(line.partition("accepted note: ")[2]) == part.unit.text
     assert without_recalled(f"one {text} two").split() == ["one", "two"]
     assert told(accepting(view_of(part, eve="none"), part)) == told(accepting(view_of(part, eve="muted"), part)) == ""
+
+
+def test_only_the_owners_own_words_are_instructions() -> None:
+    parts = (
+        note("typed <b>", by_hand=True, yes=9),
+        note("found in messages", origin=SAID, files=("src",)),
+        note("from a log"),
+        note("an agent's finding", by_hand=True, origin=QUOTED),
+        note("of a colleague", "eve", by_hand=True, origin=SAID),
+    )
+    instructions, notes = told(accepting(view_of(*parts, eve="high"), *parts)).split("Notes from earlier work")
+    assert instructions.splitlines()[2:] == ['- "typed \\u003cb>"', '- For "src": "found in messages"']
+    assert notes.count("accepted note") == 3
 
 
 @given(st.text() | st.text('<"\\`@u0\n'), st.integers(8, 60))

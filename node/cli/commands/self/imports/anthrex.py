@@ -14,7 +14,7 @@ from typing import Any
 
 from hive.knowledge.by_hand import Statement, evidence_of
 from hive.redaction.redact import redact
-from hive.unit import FILES_MAX, TEXT_BYTES_MAX, path_problem
+from hive.unit import FILES_MAX, NOT_TYPED, TEXT_BYTES_MAX, path_problem
 from mesh.base.errors import Usage
 from node.base.config.settings import load_settings
 from node.base.home.lock import lock_holder
@@ -292,7 +292,7 @@ class _Repository:
             taken = evidence_of(Statement(text, project=self._name, files=files), 1)
         except Usage as error:
             return Item("lesson", f"{self._name} {lesson.id}", note=error.message)
-        args = {"text": taken.text, "project": self._name, "files": list(taken.files)}
+        args = {"text": taken.text, "project": self._name, "files": list(taken.files), "subject": NOT_TYPED}
         words = ["hive", "learn", taken.text, "--project", self._name, *["--files"] * bool(files), *taken.files]
         item = self._item("lesson", lesson.id, taken.text, "hive.teach", args, words)
         note = "; ".join(

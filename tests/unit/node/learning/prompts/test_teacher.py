@@ -31,7 +31,7 @@ async def test_lessons_reach_each_context_once_and_no_task_of_another_person(tmp
         reply = await responders[name](HookEvent("claude", name, "one", 0, str(tmp_path), reason=reason))
         if reply.on_taken:
             reply.on_taken(taken)
-        return reply.text.count("accepted note")
+        return reply.text.count('\n- "')
 
     with closing(Database(tmp_path / "hive.db", SCHEMA)) as database:
         async with open_curator(
