@@ -81,7 +81,7 @@ class ProcessFamily:
             if not ignores_signal(shell.pid, signal.SIGTERM):
                 _send(shell, signal.SIGCONT)
         kill_s = trio.current_time() + TERM_S
-        while members := await trio.to_thread.run_sync(self.find_members):
+        while members := await trio.to_thread.run_sync(self._find_survivors):
             if trio.current_time() >= kill_s + KILL_S:
                 return False
             if trio.current_time() >= kill_s:
@@ -89,6 +89,10 @@ class ProcessFamily:
                     _send(process, signal.SIGKILL)
             await trio.sleep(LOOK_S)
         return True
+
+    def _find_survivors(self) -> list[ProcessKey]:
+        """List the running members. One empty look proves nothing: a member may have forked and ended during it."""
+        return self.find_members() or self.find_members()
 
     def _suspend_shells(self) -> list[ProcessKey]:
         """Keep the shells from their next command, which they would start after a child that handles SIGINT."""

@@ -17,8 +17,9 @@ import trio
 
 from mesh.base.errors import MeshError
 from node.base.operations.caller import ProcessKey
-from node.base.system.processes import start_time
+from node.base.system.processes import parents, start_time
 from node.limits.hold.stop import stop_all
+from node.sessions.processes import family
 from node.sessions.processes.family import ProcessFamily
 from tests.fakes.windows import open_window
 from tests.features.cli.test_names import AGENT, end, is_paused, row_of
@@ -243,6 +244,28 @@ def test_a_child_that_a_command_starts_as_it_ends_is_ended_too(tmp_path: Path) -
     with subprocess.Popen(["sh", "-c", line], cwd=tmp_path, stdout=subprocess.PIPE, start_new_session=True) as shell:
         assert shell.stdout is not None
         shell.stdout.readline()
+        assert trio.run(ProcessFamily(ProcessKey(shell.pid, start_time(shell.pid))).end)
+    assert (tmp_path / "late").exists()
+    assert not is_alive(tmp_path, "late")
+
+
+def test_a_child_that_starts_during_the_last_look_is_ended_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    line = "trap 'touch trapped; read go; sleep 20 & echo $! > late; exit' TERM; echo ready; sleep 20 & wait"
+    pipe = subprocess.PIPE
+    with subprocess.Popen(["sh", "-c", line], cwd=tmp_path, stdin=pipe, stdout=pipe, start_new_session=True) as shell:
+        assert shell.stdin is not None
+        assert shell.stdout is not None
+        shell.stdout.readline()
+
+        def fork_after_the_listing() -> dict[int, int]:
+            listed = parents()
+            if (tmp_path / "trapped").exists() and not shell.stdin.closed:
+                shell.stdin.close()
+                os.waitid(os.P_PID, shell.pid, os.WEXITED | os.WNOWAIT)
+            return listed
+
+        monkeypatch.setattr(family, "parents", fork_after_the_listing)
+        monkeypatch.setattr(family, "TERM_S", 5)
         assert trio.run(ProcessFamily(ProcessKey(shell.pid, start_time(shell.pid))).end)
     assert (tmp_path / "late").exists()
     assert not is_alive(tmp_path, "late")
