@@ -31,7 +31,7 @@ from node.tasks.apply.apply import on_disk
 from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
 from node.tasks.apply.ignored_at_home import move_away_hint
 from node.tasks.apply.plan import check_plan, name_some
-from node.tasks.apply.receive_files import Received
+from node.tasks.apply.receive_files import Received, confirm_written
 from node.tasks.requester.resume import newest_task
 from node.tasks.service import Tasks
 from node.tasks.state.set_aside import copy_json
@@ -245,8 +245,13 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
                 received, notes = await gather_artifacts(
                     context, task, patterns, folder / _RECEIVED, may_fetch=may_fetch
                 )
+                fetched_count = len(received.files)
                 async with results.lock:
-                    return await _write_received(tasks, call, gate, task, repository, top, received) | {"notes": notes}
+                    reply = await _write_received(tasks, call, gate, task, repository, top, received)
+                # A file that was dropped, to keep the person's version, is still only on the worker.
+                if len(received.files) == fetched_count:
+                    await confirm_written(context, task, received)
+                return reply | {"notes": notes}
         finally:
             with trio.CancelScope(shield=True):
                 await remove_parts(folder, (_RECEIVED,))

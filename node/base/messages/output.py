@@ -12,6 +12,8 @@ OUTPUT_REVISION = 5
 """First presence revision of machines that know these messages."""
 RUNNING_REVISION = 8
 """First presence revision of machines that send the files of a running task."""
+WRITTEN_REVISION = 9
+"""First presence revision of machines that wait for ``are_written`` before they count files as fetched."""
 NAMED_MAX = 8
 """Entries of each list in a report."""
 NAME_BYTES_MAX = 256
@@ -105,13 +107,15 @@ class LeftOutput:
 class WantFiles:
     """Request for the files in a task's workspace that match patterns, which begin at the top of the tree.
 
-    With ``while_running``, the task need not have ended, and a file may be sent half written.
+    With ``while_running``, the task need not have ended, and a file may be sent half written. With ``are_written``,
+    nothing is sent: the requester confirms that it has written all of these files to its disk.
     """
 
     task: Annotated[bytes, Size(16, 16)]
     attempt: Annotated[int, Range(1, 100)]
     patterns: Annotated[tuple[Annotated[bytes, Size(1, PATH_BYTES_MAX)], ...], Count(ARTIFACTS_MAX)]
     while_running: bool = field(default=False, metadata=LATER)
+    are_written: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -94,8 +94,8 @@ class SavedOutput(TypedDict):
     reason: Annotated[
         str,
         "Why the files left the workspace: `artifact`, `returned`, `fresh`, `changed`, `replaced`, `unusable`, "
-        "`killed`, `evicted`, `agent` or `outside`. With the last two, the files were outside the project or had "
-        "secret-looking names, and each path begins with `home`, `tmp` or `tree`.",
+        "`killed`, `evicted`, `detached`, `agent` or `outside`. With the last two, the files were outside the project "
+        "or had secret-looking names, and each path begins with `home`, `tmp` or `tree`.",
     ]
     task: Annotated[str | None, "The last task that had the files."]
     replaced_files: Annotated[int, "The number of files whose earlier saved version a worker of 0.5.0 deleted."]

@@ -5,25 +5,27 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import PeerFault, Refused, Unreachable
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.ports import KEPT_S_MAX
 from mesh.base.printable import one_line
 from node.base.git.tree_check import is_git_name
 from node.base.messages.output import (
     FILES_MAX,
     OUTPUT_MESSAGES,
+    WRITTEN_REVISION,
     DeletedOutput,
     FileChunk,
     FilesEnd,
     FileStart,
     WantFiles,
 )
-from node.base.peers.asking import open_request
+from node.base.peers.asking import ask, open_request
 from node.base.peers.channels import Conversation, expected
 from node.base.peers.purposes import PURPOSE_OUTPUT
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
@@ -33,6 +35,8 @@ from node.tasks.state.task import Task
 
 MESSAGE_S = KEPT_S_MAX + 120.0
 """Longest wait for the worker's next message, which may follow a gap."""
+CONFIRM_S = 5.0
+"""Longest time for which a confirmation delays ``apply``."""
 
 
 @dataclass(slots=True)
@@ -45,6 +49,7 @@ class Received:
         older: Those that were written before its start, with that time in ms by this machine's clock.
         left_out: Number of matches that the worker cannot send, such as links.
         deleted: The task's files that the worker has deleted.
+        patterns: Those for which the worker was asked.
     """
 
     files: dict[bytes, Path] = field(default_factory=dict)
@@ -52,6 +57,7 @@ class Received:
     older: dict[bytes, int] = field(default_factory=dict)
     left_out: int = 0
     deleted: DeletedOutput | None = None
+    patterns: tuple[bytes, ...] = ()
 
 
 def check_path(path: bytes, matches: Callable[[str], bool]) -> None:
@@ -74,7 +80,7 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
     request = WantFiles(
         task.key.task, task.key.attempt, tuple(map(os.fsencode, patterns)), while_running=not task.final
     )
-    received, matches, total_bytes = Received(), matcher(patterns), 0
+    received, matches, total_bytes = Received(patterns=request.patterns), matcher(patterns), 0
     lack = "that cannot send files from a workspace"
     async with open_request(
         context.channels, worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, wait_s=math.inf, lack=lack, bulk=True
@@ -99,6 +105,21 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
     received.left_out = message.left_out
     received.deleted = message.deleted
     return received
+
+
+async def confirm_written(context: TaskContext, task: Task, received: Received) -> None:
+    """Tell the worker that a detached run's files are on this disk, so that it need not save them before the next run.
+
+    A confirmation that does not arrive only costs the worker a copy.
+    """
+    worker = context.directory.member(task.worker)
+    if worker is None or (worker.revision or 0) < WRITTEN_REVISION:
+        return
+    if not (task.final and task.spec.place.is_detached and received.patterns) or received.left_out:
+        return
+    request = WantFiles(task.key.task, task.key.attempt, received.patterns, are_written=True)
+    with trio.move_on_after(CONFIRM_S), suppress(MeshError):
+        await ask(context.channels, worker.node, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, FilesEnd)
 
 
 async def _receive_file(conversation: Conversation, worker: str, start: FileStart, copy: Path) -> None:

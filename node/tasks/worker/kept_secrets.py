@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 
 from mesh.base.known_secrets import holds_login, is_home_secret
@@ -33,6 +33,16 @@ def logins_and_settings(sizes: Mapping[str, int]) -> set[str]:
     groups = group_files(in_home, SHARED_IN_HOME)
     small = {f"home/{os.fsdecode(group.path)}".rstrip("/") for group in groups if group.size_bytes < HOME_BYTES_MIN}
     return {path for path in sizes if is_home_secret(path) or not small.isdisjoint((path, *parents(path)))}
+
+
+def deleted_logins_note(paths: Collection[str]) -> str:
+    """Name the logins and settings that are deleted with a task's folder, those of its home by their folders."""
+    if not paths:
+        return ""
+    in_home = {path.removeprefix("home/"): 0 for path in paths if path.startswith("home/")}
+    names = [f"home/{os.fsdecode(group.path)}" for group in group_files(in_home, SHARED_IN_HOME)]
+    names += sorted(path.removeprefix("tree/") for path in paths if not path.startswith("home/"))
+    return f"deleted as a login or setting: {_some(names)}. "
 
 
 def secret_forms(variables: Mapping[str, bytes]) -> list[bytes]:

@@ -2,7 +2,7 @@
 
 Those of the tree become one copy, from which ``apply --artifact`` fetches them; a kept workspace does that itself.
 Those outside the tree and those that look secret become another, which never leaves the worker. A run's logins and
-the settings in its home are not saved.
+the settings in its home are not saved, but named.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import RESULT_INDEX, STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
-from node.tasks.worker.kept_secrets import HOLDS_SECRET, in_copy_note, logins_and_settings
+from node.tasks.worker.kept_secrets import HOLDS_SECRET, deleted_logins_note, in_copy_note, logins_and_settings
 from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files, with_whole_folders
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
@@ -82,8 +82,11 @@ async def keep_left_files(
             note += _some("deleted, since the disk was full", await run_sync(_make_room, folder, inside, outside))
         for name in await run_sync(secret_paths, list(inside)):
             outside[f"tree/{name}"] = inside.pop(name)
-        for name in () if spec.agent else logins_and_settings(sizes_since(outside)):
-            del outside[name]
+        if not spec.agent:
+            logins = logins_and_settings(sizes_since(outside))
+            note += deleted_logins_note(logins)
+            for name in logins:
+                del outside[name]
         in_tree = await run_sync(files_with, folder / "tree", sizes_since(inside), secrets or [])
         beside = await run_sync(files_with, folder, sizes_since(outside), secrets or [])
         set_aside = partial(_set_aside, context, task, event)

@@ -262,6 +262,41 @@ def test_a_detached_runs_output_is_shown_can_be_fetched_early_and_outlasts_the_n
     assert "6B of output" not in laptop.run("inbox").out
 
 
+def test_a_fetch_counts_only_once_the_files_are_written_at_home(person: Person):
+    laptop = person.laptop
+    top = person.project("refused", {}, "out")
+    task = person.sh(top, "mkdir out; echo 1 >out/model; echo {} >out/package.json", "-d").out.strip()
+    laptop.run("wait", task)
+    assert laptop.fault("apply", task, "--artifact", "out", cwd=top, code=5)["reason"] == "runs_later"
+    assert f"apply {task[:12]} --artifact out" in person.sh(top, "echo 2 >out/model").err
+    laptop.run("apply", task, "--artifact", "out/model", cwd=top)
+    assert (top / "out/model").read_text() == "1\n"
+
+    shutil.rmtree(top / "out")
+    task = person.sh(top, "echo 3 >out/written; echo 3 >out/unasked", "-d").out.strip()
+    laptop.run("wait", task)
+    laptop.run("apply", task, "--artifact", "out/written", cwd=top)
+    shutil.rmtree(top / "out")  # Else the file would go along, and replace the worker's.
+    person.sh(top, "echo 4 | tee out/written out/unasked")
+    saved = [path.name for path in person.mini.home.glob("undo/**/out/*") if path.read_text() == "3\n"]
+    assert saved == ["unasked"]
+
+
+def test_the_logins_that_a_run_wrote_are_deleted_and_named(person: Person):
+    top = person.project("keys", {}, "")
+    script = "mkdir -p ~/.ssh ~/.pulumi/stacks ~/.cache/x; cd; echo 1 | tee .ssh/deploy .pulumi/stacks/prod .cache/x/y"
+    lines = [line for line in person.sh(top, script).err.splitlines() if "login" in line]
+    assert len(lines) == 1
+    assert "deleted as a login or setting: ~/.pulumi/, ~/.ssh/" in lines[0]
+    assert ".cache" not in lines[0]
+    assert not list(person.mini.home.glob("undo/**/deploy"))
+    assert "login" not in person.sh(top, "mkdir -p ~/.cache/x; echo 1 >~/.cache/x/y").err
+
+    person.is_typing = False
+    top = person.project("script-keys", {}, ".npmrc")
+    assert "deleted as a login or setting: .npmrc" in person.sh(top, "echo token >.npmrc").err
+
+
 def test_no_fetch_gives_a_later_runs_file_without_a_word(person: Person, tmp_path: Path):
     top = person.project("later", {}, "runs")
     person.sh(top, "mkdir runs; echo first | tee runs/last runs/own")

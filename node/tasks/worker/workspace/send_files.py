@@ -88,6 +88,10 @@ class FileSender:
         await self.workspaces.wait_at_rest(name)
         with ExitStack() as stack:
             found = await run_sync(self._find, stack, task, name, list(map(os.fsdecode, request.patterns)))
+            if request.are_written:
+                if name:
+                    await run_sync(note_fetched, place_of(context, name), task.text_id, list(map(os.fsdecode, found)))
+                return FilesEnd(0)
             if len(found) > FILES_MAX:
                 raise Refused(f"more than {FILES_MAX} files match; name fewer", reason="too_large")
             deleted = task.left.deleted if task.left else None
@@ -106,8 +110,6 @@ class FileSender:
                     await _send_file(conversation, top, path, listed, task)
                 else:
                     left_out += 1
-            if name and task.final:
-                await run_sync(note_fetched, place_of(context, name), task.text_id, list(map(os.fsdecode, found)))
             return FilesEnd(left_out, deleted=deleted)
 
     def _shared_in_copies(self, task: Task, name: str) -> set[int]:
