@@ -83,10 +83,7 @@ async def keep_left_files(
         for name in await run_sync(secret_paths, list(inside)):
             outside[f"tree/{name}"] = inside.pop(name)
         if not spec.agent:
-            logins = logins_and_settings(sizes_since(outside))
-            note += deleted_logins_note(logins)
-            for name in logins:
-                del outside[name]
+            note += _drop_logins(outside)
         in_tree = await run_sync(files_with, folder / "tree", sizes_since(inside), secrets or [])
         beside = await run_sync(files_with, folder, sizes_since(outside), secrets or [])
         set_aside = partial(_set_aside, context, task, event)
@@ -116,6 +113,14 @@ async def keep_left_files(
     elif other:
         _tell(context, task, other)
     return replace(event, left=None if left == NOTHING_LEFT else left, note=note + event.note)
+
+
+def _drop_logins(found: Found) -> str:
+    """Take a run's logins and settings off the files to save, and return the note that names them."""
+    logins = logins_and_settings(sizes_since(found))
+    for name in logins:
+        del found[name]
+    return deleted_logins_note(logins)
 
 
 def _secrets_note(task: Task, copy: OutputCopy | None, paths: list[str], secrets: list[bytes] | None) -> str:
