@@ -30,6 +30,7 @@ from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
 from tests.fakes.ports import free_port
 from tests.process import preloaded
+from tests.process.settle import settle
 from tests.queue.time_out import TimedOut
 
 ROOT = Path(__file__).parents[2]
@@ -380,6 +381,7 @@ class Network:
             joiner.ask("join", nodes[0].ask("invite")["link"])
         for node in nodes:
             until(f"{node.name} sees the others", lambda node=node: node.sees(*(o for o in nodes if o is not node)))
+        settle(nodes)
         return nodes
 
     def close(self) -> None:

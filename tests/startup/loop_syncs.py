@@ -31,6 +31,20 @@ def _reported(blocking):
     return call
 
 
+def _add_probe(node):
+    """Let an open node answer ``settle``."""
+    list_peers = node.handlers["peers"]
+
+    async def answer(call):
+        if not call.flag("at_rest"):
+            return await list_peers(call)
+        from tests.startup.at_rest import report  # Late, since some tests check what a node loads.
+
+        return await report(node)
+
+    node.handlers["peers"] = answer
+
+
 def watched(open_node):
     """Wrap ``node.app.open_node``, once in a process."""
     os.fsync = _reported(os.fsync)
@@ -41,6 +55,7 @@ def watched(open_node):
     @asynccontextmanager
     async def open_watched(*args):
         async with open_node(*args) as inside:
+            _add_probe(inside.node)
             _thread.is_serving = True
             try:
                 yield inside

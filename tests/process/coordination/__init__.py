@@ -29,6 +29,7 @@ from tests.fakes import light_agent
 from tests.fakes.agents import Agents, open_agents
 from tests.fakes.transcripts import Claude, Codex, process_note, start_of
 from tests.process.nodes import NEAR_S, Network, Node, Ran, until
+from tests.process.settle import settle
 from tests.process.terminals import open_terminal_network
 
 MACHINES = ("laptop", "mini", "tower")
@@ -271,6 +272,10 @@ class Fleet:
             self.wait_known(session)
         return sessions
 
+    def settle(self) -> None:
+        """Wait until all running nodes have caught up."""
+        settle(self.nodes)
+
     def wait_known(self, session: Session, role: str = "") -> None:
         """Wait until all running machines list a session as running on its machine, with a role if one is given."""
 
@@ -345,4 +350,5 @@ def open_fleet(
             if real:
                 node.run("init", "--yes")
                 fleet.agents[node.name].trust_hooks()
+        fleet.settle()
         yield fleet

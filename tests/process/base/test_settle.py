@@ -1,0 +1,56 @@
+"""After ``settle``, one look at any node is enough."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from mesh.base.names import NodeId
+from mesh.replica.replica import MergeResult, Replica
+from tests.features import fleet as in_process
+from tests.process import coordination
+from tests.process.coordination import operate
+from tests.process.nodes import repository
+from tests.process.settle import settle
+from tests.queue.time_out import TimedOut
+
+
+@pytest.mark.parametrize("is_in_process", [True, False])
+def test_another_machine_shows_each_change_at_the_first_look(tmp_path: Path, is_in_process: bool) -> None:
+    opening = coordination.open_fleet(tmp_path, "laptop", "mini")
+    if is_in_process:
+        opening = in_process.open_fleet(tmp_path)
+    with opening as fleet:
+        laptop, mini = fleet.nodes
+        session = fleet.session(mini, repository(mini))
+
+        def shown() -> dict[str, object]:
+            fleet.settle()
+            [row] = operate(laptop, "fleet", all=True)
+            return row
+
+        for number in range(5):
+            # No hook tells the node of these lines, and a change of details is published late.
+            session.transcript.title(f"step {number}")
+            session.save()
+            assert shown()["title"] == f"step {number}"
+            mini.run("lesson", "add", f"Write the word number{number} in each commit")
+            fleet.settle()
+            assert len(operate(laptop, "hive.lessons")) == number + 1
+        session.kill()
+        assert shown()["status"] == "ended"
+
+
+def test_a_time_out_says_what_was_busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    take = Replica.take_untrusted
+
+    async def take_nothing(replica: Replica, wires: object, source: NodeId) -> MergeResult:
+        return await take(replica, [], source)
+
+    with in_process.open_fleet(tmp_path) as fleet:
+        fleet.settle()
+        monkeypatch.setattr(Replica, "take_untrusted", take_nothing)
+        fleet.nodes[1].run("lesson", "add", "Write short commit subjects")
+        with pytest.raises(TimedOut, match=r"laptop and mini differ in records of the kind lesson"):
+            settle(fleet.nodes, time_s=2)

@@ -1,0 +1,99 @@
+"""A node's half of ``settle`` (``tests/process/settle.py``). It is put into the nodes of tests only.
+
+The operation ``peers`` gets the argument ``at_rest``. With it, the node reads its transcripts, lets its tasks finish
+what they have begun, and replies with its records and with what is still busy.
+"""
+
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from mesh.records.kinds import KINDS, SESSION, Role
+from node.sessions.feature import WATCHER
+from node.sessions.publishing.session_records import register_key
+from node.sessions.status.summary import body_untrusted, published
+
+SHORT_SLEEP_S = 0.5
+"""A shorter sleep gathers changes before a loop acts on them. A longer one is a period, and no pending work."""
+POLLS = 3
+"""A task that begins a short sleep this often in one place is polling for something outside the node."""
+LOOK_S = 0.01
+ROUND_S = 3.0
+"""Time after which the node names its busy tasks instead of waiting for them."""
+
+
+async def report(node):
+    """Catch up, and describe the node's state."""
+    busy = []
+    watcher = node.find(WATCHER)
+    if watcher is not None:
+        # Without this, the pass would check the processes only if their period is over.
+        watcher._due.set()
+        if (await watcher.scan_once()).more:
+            busy.append("reading transcripts")
+    busy += await _wait_for_tasks()
+    if watcher is not None and _has_unpublished_sessions(node, watcher):
+        busy.append("publishing sessions")
+    replica = node.replica
+    linked = [member for member in replica.members() if member.mine and member.linked]
+    return {
+        "node": replica.me.node.hex(),
+        "linked": [member.node.hex() for member in linked],
+        "busy": busy,
+        "records": {
+            rule.name: sorted(entry.record_id.hex()[:16] for entry in replica.entries(kind))
+            for kind, rule in KINDS.items()
+        },
+    }
+
+
+def _has_unpublished_sessions(node, watcher):
+    """The publisher holds back the details of a session for up to some seconds."""
+    if not node.replica.may(Role.MEMBER):
+        return False
+    stored = {}
+    for entry in node.replica.entries(SESSION, node.replica.me.node):
+        if plain := node.sealer.unseal(entry.body, entry.author):
+            stored[entry.key] = body_untrusted(plain)
+    listed = [*published(watcher.listed()), *watcher.of_tasks()]
+    return stored != {register_key(state.body): state.body for state in listed}
+
+
+async def _wait_for_tasks():
+    """Wait until no task can run, waits for a thread or for git, or is in a short sleep; else name those that do."""
+    sleeps = {}
+    busy = ["tasks that never block"]
+    with trio.move_on_after(ROUND_S):
+        while busy:
+            await trio.sleep(LOOK_S)
+            await wait_all_tasks_blocked()
+            busy = [place for task in _all_tasks(trio.lowlevel.current_root_task()) if (place := _work(task, sleeps))]
+    return busy
+
+
+def _all_tasks(task):
+    yield task
+    for nursery in task.child_nurseries:
+        for child in nursery.child_tasks:
+            yield from _all_tasks(child)
+
+
+def _work(task, sleeps):
+    """Name the place at which a blocked task has work pending, if it has."""
+    if task is trio.lowlevel.current_task():
+        return ""
+    place = ""
+    for frame, line in task.iter_await_frames():
+        module, function = frame.f_globals["__name__"], frame.f_code.co_name
+        if module == "node.base.git.command" and function == "run":
+            return f"git for {place}"
+        if not module.startswith("trio."):
+            place = f"{module}:{line}"
+        elif function == "to_thread_run_sync":
+            return f"a thread for {place}"
+        elif function == "sleep" and frame.f_locals["seconds"] <= SHORT_SLEEP_S:
+            # The frames are kept, so that no later one has the identity of an earlier one.
+            begun = sleeps.setdefault((task, place), set())
+            begun.add(frame)
+            if len(begun) < POLLS:
+                return f"a short sleep at {place}"
+    return ""
