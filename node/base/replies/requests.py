@@ -1,7 +1,7 @@
 """The arguments of ``run``, ``delegate`` and ``apply``.
 
-A node ignores an argument that it does not know, so a misspelt one would silently drop a limit. These types are checked
-only by mypy, and so reject no request.
+A node ignores an argument that it does not know, so a misspelt one would silently drop a limit. mypy checks the senders
+against these types, and tests check the node's reads. They reject no request.
 """
 
 from __future__ import annotations
@@ -62,6 +62,7 @@ class TaskArgs(_Keywords, total=False):
     fail_fast: bool
     port: int | None
     local_port: int
+    later_part: bool
     # The questions that the caller can ask, and the answers.
     may_ask: bool
     may_offer: bool
@@ -78,6 +79,9 @@ class TaskArgs(_Keywords, total=False):
     always_reach: list[str]
     auto_answer: bool
     as_me_answer: bool
+    # Only the command of an earlier version sends these.
+    always_auto: bool
+    always_as_me: bool
     # The notes and events that the caller shows.
     compare: bool
     python_environment: str

@@ -158,17 +158,16 @@ class Starter:
             "detach": True,
         }
         *preferred, last = await self._agents(one, order, member)
+        delegate = self.node.handler(replies.DELEGATE)
         for agent in preferred:
+            args["agent"] = agent
             try:
-                return await self.node.handler(replies.DELEGATE)(
-                    Call("delegate", {**args, "agent": agent}, agent=one.caller, on_event=note)
-                )
+                return await delegate(Call("delegate", args, agent=one.caller, on_event=note))
             except Refused as refused:
                 if refused.reason != "no_machine":
                     raise
-        return await self.node.handler(replies.DELEGATE)(
-            Call("delegate", {**args, "agent": last}, agent=one.caller, on_event=note)
-        )
+        args["agent"] = last
+        return await delegate(Call("delegate", args, agent=one.caller, on_event=note))
 
     async def _agents(self, one: Submission, order: Order, member: Member | None) -> list[str]:
         """List the agents to try: one that can keep a budget if there is one, else the caller's own kind first."""

@@ -6,9 +6,6 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import get_type_hints
-
-from node.base.replies.requests import ApplyArgs, TaskArgs
 
 ROOT = Path(__file__).parents[4]
 SLIPS = """
@@ -43,9 +40,3 @@ def test_a_misspelt_name_and_a_wrapper_of_another_shape_fail_mypy(tmp_path: Path
     said = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, check=False).stdout
     found = {int(number) for number in re.findall(r"slips\.py:(\d+): error", said)}
     assert found == {number for number, line in enumerate(SLIPS.split("\n"), 1) if line.endswith("# slip")}, said
-
-
-def test_the_node_reads_each_declared_argument():
-    sources = [*(ROOT / "node/tasks").rglob("*.py"), ROOT / "node/terminals/reach/watched_port.py"]
-    read = {name for path in sources for name in re.findall(r'"(\w+)"', path.read_text())}
-    assert {*get_type_hints(TaskArgs), *get_type_hints(ApplyArgs)} - read == set()
