@@ -115,7 +115,9 @@ _CORE_MACHINES: tuple[Feature[Any], ...] = (
     INTRODUCTIONS, PROMOTION, UNCLAIMED, HOLE_PUNCH, QUERY_SERVER, SERVER_SETUP, INDEX_HOST, INDEX_SOURCE,
 )  # fmt: skip
 CORE = (*_CORE_WORK, *_CORE_MACHINES)
-"""Sessions, tasks, lessons, membership and outsiders. None of them needs a feature that is not in this list."""
+"""Sessions, tasks, lessons, membership and outsiders. They open alone, but no task starts until its brakes are
+filled, which ``node.limits`` does.
+"""
 
 _ON_WORK: tuple[Feature[Any], ...] = (
     TERMINALS, WORKTREES, SANDBOX_HOOKS, HOST, KEY_GUARD, PANES, NEW_TERMINAL, ATTACH, SCREEN, REACH, MOVE, GIT_STATE,

@@ -175,8 +175,9 @@ def test_three_failed_tests_whose_files_pass_are_flaky_and_go_first_next_time():
     report = report_of(Result(passed=1, failed=["a::1", "a::2", "b::1"], tests_left={"a": 0, "b": 0}))
     assert report.files_to_rerun() == ["a", "b"]
     report.add_rerun(Result(passed=3, tests_left={"a": 0, "b": 0}))
+    report.result.tracebacks = {"a::1": "a.py:3\nE late", "a::2": "E early", "b::1": ""}
     assert not report.is_red
-    assert "FLAKY a::1\nFLAKY a::2\nFLAKY b::1\n" in report.text(Memory(), 0)
+    assert "FLAKY a::1\n    a.py:3\n    E late\nFLAKY a::2\n    E early\nFLAKY b::1\n" in report.text(Memory(), 0)
     known = Memory()
     report.remember(known)
     assert known.of("a").has_failed

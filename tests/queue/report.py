@@ -60,7 +60,10 @@ class Report:
         lines = ["slowest files:"]
         lines += [f"{time_s:7.1f} s  {file}" for file, time_s in result.files_s.most_common(files_max)]
         lines += [f"UNFINISHED {test}" for test in result.unfinished()]
-        lines += [f"FLAKY {test}" for test in self.flaky]
+        for test in self.flaky:
+            # The rerun's pass proves little: such a test may have found a race in the product.
+            lines.append(f"FLAKY {test}")
+            lines += [f"    {line}" for line in result.tracebacks[test].splitlines()]
         lines += [f"FAILED {test}" for test in result.failed]
         lines += [f"ERROR {problem}" for problem in result.problems]
         lines += [f"ERROR {file} checks a promise, and did not finish" for file in self.unchecked_promises()]

@@ -2,5 +2,6 @@
 
 from tests.reference.pages import BLOCKS, REFERENCE, generated
 
-for name in BLOCKS:
-    (REFERENCE / name).write_text(generated(name), "utf-8")
+if __name__ == "__main__":
+    for name in BLOCKS:
+        (REFERENCE / name).write_text(generated(name), "utf-8")
