@@ -36,7 +36,7 @@ _JOB_ACTIONS: Final = (
 _STEP_ACTIONS: Final = (
     ("say", "Tell its agent", "text"),
     ("retry", "Retry", None),
-    ("override", "Accept as it is", "confirm"),
+    ("override", "Override", "confirm"),
     ("pause", "Pause", None),
     ("resume", "Resume", None),
     ("refresh", "Merge the newest work into it", None),

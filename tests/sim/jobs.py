@@ -435,13 +435,13 @@ class World:
         step, tree = self.job.steps[step_of(action)], self.commits[action.new][0]
         assert not any(MARKER in text for text in tree.values())
         passed = self.passed.get(json.dumps(tree, sort_keys=True), [])
-        needed = [one.text for one in step.plan.verify if one.kind == "run" and "verify" not in step.waived]
+        needed = [one.text for one in step.plan.verify if one.kind == "run" and f"run: {one.text}" not in step.waived]
         needed += [self.job.profile.check] if self.job.is_planned and "check" not in step.waived else []
         assert all(any(one in command for command in passed) for one in needed if one), (
             f"{step.plan.name} is merged unchecked"
         )
         is_written = not step.is_documents and (step.update is None or step.commit != step.start)
-        if self.job.is_planned and "verify" not in step.waived and is_written:
+        if self.job.is_planned and "review" not in step.waived and is_written:
             assert [one.passed for one in step.results if one.kind == "review"][-1], (
                 f"{step.plan.name} is merged without approval"
             )

@@ -139,7 +139,8 @@ def _of_done(job: Job, step: Step) -> Iterator[Caution]:
     name, results = step.plan.name, [one for one in step.results if one.attempt == step.attempt]
     if _is_overridden(step):
         failed = dict.fromkeys(one.text or one.kind for one in results if not one.passed)
-        yield Caution("overridden", f"{name}: {_line(listed(failed)) or 'merged without its checks'}")
+        yield Caution("overridden", f"{name}: {_line(listed(failed) or listed(step.waived))}")
+        yield from _of_skipped(step)
     elif step.merged and not (results or profile_of(job).check or step.is_documents or step.update):
         yield Caution("unchecked", f"{name}: it has no check")
     for line in step.changed_tests:
@@ -155,6 +156,15 @@ def _of_done(job: Job, step: Step) -> Iterator[Caution]:
         yield Caution("ignored", f"{name}: {escaped(step.left_out)}")
     for finding in step.findings:
         yield _of_finding(f"{name}: ", finding)
+
+
+def _of_skipped(step: Step) -> Iterator[Caution]:
+    """Name the overridden checks that gave no verdict on a step."""
+    if "verify" in step.waived:
+        yield Caution("unchecked", f"{step.plan.name}: its remaining checks and reviews did not run")
+    for key in step.skipped:
+        if key in step.waived:
+            yield Caution("unchecked", f"{step.plan.name}: did not run: {_line(key)}")
 
 
 def _of_updates(job: Job) -> Iterator[Caution]:

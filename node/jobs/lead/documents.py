@@ -26,7 +26,7 @@ _DOCUMENTS: Final = ("spec", "brainstorm")
 _VERBS: Final = {
     "retry": "Try {} again",
     "cancel": "Cancel {}",
-    "override": "Merge {} as it is",
+    "override": "Waive the failed check of {}",
     "plan": "Change the plan",
 }
 

@@ -26,13 +26,13 @@ def _check(job: Job, job_branch: JobBranch, paths: Sequence[str], until_ms: int)
 
 
 async def check_step(job: Job, origin: Origin, job_branch: JobBranch, merge: Merge) -> None:
-    """Check a step's result before it enters the job's branch, unless a person has accepted it as it is.
+    """Check a step's result before it enters the job's branch, unless a person has overridden this check.
 
     Raises:
         Refused: It changes a path that another holds, or has held since this machine did.
     """
     step = next((job.steps[one.step] for one in job.train if one.state == "merging"), None)
-    if (step is not None and "verify" in step.waived) or not job_branch.context.brakes.has_claims():
+    if (step is not None and {"verify", "merge"} & set(step.waived)) or not job_branch.context.brakes.has_claims():
         return
     paths = [str(one["path"]) for one in await job_branch.changes(merge.old, merge.new)]
     check = replace(

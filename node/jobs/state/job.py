@@ -83,6 +83,7 @@ class Failure(Struct, frozen=True, omit_defaults=True):
         source: The command or the agent that produced ``output``.
         signature: Equal for the same failure.
         paths: The files in conflict.
+        check: The ``Check.key`` of the check that failed.
     """
 
     kind: str
@@ -91,6 +92,7 @@ class Failure(Struct, frozen=True, omit_defaults=True):
     source: str = ""
     signature: str = ""
     paths: tuple[str, ...] = ()
+    check: str = ""
 
 
 class Check(Struct, frozen=True, omit_defaults=True):
@@ -123,9 +125,20 @@ class Check(Struct, frozen=True, omit_defaults=True):
     lacks: str = ""
     failure: Failure | None = None
 
+    @property
+    def key(self) -> str:
+        """Its name among a step's waived checks. A step can have several verifiers of one kind."""
+        if self.kind in ("run", "red_before", "model", "agent"):
+            return f"{self.kind}: {self.text}"
+        return self.kind
+
 
 class Result(Struct, frozen=True, omit_defaults=True):
-    """The verdict of one check in one attempt."""
+    """The verdict of one check in one attempt.
+
+    Attributes:
+        commit: The step's work at that time.
+    """
 
     kind: CheckKind
     text: str
@@ -136,6 +149,7 @@ class Result(Struct, frozen=True, omit_defaults=True):
     cost_usd: float | None = None
     task: str = ""
     is_flaky: bool = False
+    commit: str = ""
 
 
 class Obstacle(Struct, frozen=True, omit_defaults=True):
@@ -146,6 +160,7 @@ class Obstacle(Struct, frozen=True, omit_defaults=True):
         lacks_usd: The amount by which the job's budget is too small.
         cause: For a fault of the environment, what it lacks; the steps with one cause share an inbox item.
         text: The diagnosis, with the quoted output and the agent's words.
+        check: The ``Check.key`` of the check that could not run, or ``merge``.
     """
 
     reason: str
@@ -153,6 +168,7 @@ class Obstacle(Struct, frozen=True, omit_defaults=True):
     lacks_usd: float = 0
     cause: str = ""
     text: str = ""
+    check: str = ""
 
 
 class Attempt(Struct, frozen=True, omit_defaults=True):
@@ -197,7 +213,9 @@ class Step(Struct, omit_defaults=True):
         has_markers: A merge has left conflict markers in its work.
         without_cache: Its last turn met a fault of the environment, so the next one has its setup run anew.
         words: Words of the person or the lead for its next turn; ``told`` is the part that a running turn has.
-        waived: Kinds of failure that a person has accepted for this attempt.
+        waived: Kinds of failure and keys of checks that a person has accepted for this attempt. Up to 0.8.0,
+            ``verify`` stood for all checks but the profile's.
+        skipped: The waived checks that could not run.
         losses: Tasks lost or limited in a row.
         letters: Times that its report was asked for again in this attempt.
         objections: Reviews that asked for changes.
@@ -265,6 +283,7 @@ class Step(Struct, omit_defaults=True):
     words: str = ""
     told: str = ""
     waived: list[str] = []
+    skipped: tuple[str, ...] = ()
     avoid: list[str] = []
     losses: int = 0
     letters: int = 0

@@ -78,8 +78,14 @@ def run(turn: Turn, name: str, stage: str, check: Check, prefer: str = "") -> No
 
 def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obstacle | None:
     """Judge the end of a check's task; None if it runs again."""
-    check = pending.check
-    assert check is not None
+    assert pending.check is not None
+    found = _judge(turn, pending, pending.check, event)
+    if isinstance(found, Obstacle):
+        return replace(found, check=pending.check.key)
+    return found
+
+
+def _judge(turn: Turn, pending: Pending, check: Check, event: Ended | Failed) -> Result | Obstacle | None:
     avoid = (*check.avoid, pending.node) if pending.node else check.avoid
     if isinstance(event, Failed) or event.outcome in NO_VERDICT:
         if isinstance(event, Failed) or event.outcome in HOPELESS or check.tries + 1 >= TRIES_MAX:
@@ -197,12 +203,12 @@ def failure_of(check: Check, event: Ended) -> Failure:
     if check.failure is not None:
         return check.failure
     mark = escalation.signature(check.text, event.outcome) + (event.signature or escalation.signature(event.tail))
-    return Failure(check.kind, _reason(check, event), event.tail[-4096:], brief(check.text, 200), mark)
+    return Failure(check.kind, _reason(check, event), event.tail[-4096:], brief(check.text, 200), mark, check=check.key)
 
 
 def keep(turn: Turn, step: Step, result: Result) -> None:
     """Keep a verdict with its step, and log it."""
-    step.results = [*step.results[-RESULTS_MAX + 1 :], replace(result, attempt=step.attempt)]
+    step.results = [*step.results[-RESULTS_MAX + 1 :], replace(result, attempt=step.attempt, commit=step.commit)]
     turn.log(step.plan.name, describe(result))
 
 

@@ -121,7 +121,18 @@ def checks_of(job: Job, step: Step) -> list[Check]:
     todo += [one for kind in ("model", "agent") for one in own if one.kind == kind]
     if (job.is_planned or job.settings.is_reviewed) and step.commit != step.start and not step.is_documents:
         todo.append(Check("review", "", step.commit))
-    return todo
+    return [one for one in todo if not is_waived(step, one) and not _has_passed(step, one)]
+
+
+def is_waived(step: Step, check: Check) -> bool:
+    """Tell whether a person has overridden a check of a step."""
+    return "verify" in step.waived or check.key in step.waived
+
+
+def _has_passed(step: Step, check: Check) -> bool:
+    """Tell whether a check passed on the same work before another was overridden, so that nobody pays for it twice."""
+    passed = [(one.kind, one.text, one.commit) for one in step.results if one.passed]
+    return bool(step.waived) and (check.kind, check.text, step.commit) in passed
 
 
 def merge_checks(job: Job, step: Step, onto: str, merged: Merged) -> list[Check]:
@@ -132,8 +143,9 @@ def merge_checks(job: Job, step: Step, onto: str, merged: Merged) -> list[Check]
     own = [
         Check("run", one.text, commit, cwd=step.plan.cwd, timeout_s=one.timeout_s)
         for one in step.plan.verify
-        if one.kind == "run" and "verify" not in step.waived
+        if one.kind == "run"
     ]
+    own = [one for one in own if not is_waived(step, one)]
     check = [] if "check" in step.waived else _affected(job, step, commit)
     # An update that needed no agent comes here without any check.
     is_same_tree = onto == step.start and (step.update is None or step.attempt > 0)

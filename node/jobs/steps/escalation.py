@@ -273,17 +273,19 @@ def _retry(turn: Turn, step: Step, words: str, *, by_lead: bool) -> None:
 
 
 def override(turn: Turn, step: Step) -> None:
-    """Take a step's result as it is, on a person's word. The profile's check still runs unless it was the one that
-    failed.
-    """
+    """Waive the one check or objection at which a step has stopped, on a person's word. All others still apply."""
     kind = _kind(step)
     if kind == "full":
         turn.job.checked, turn.job.fixes = len(turn.job.landings), 0
         graph.cancel_step(turn, step, "a person accepts the line without a green full check", is_replaced=True)
         return
+    cause = step.obstacle or step.failure
+    if waiver := (cause and cause.check) or kind:
+        step.waived = sorted({*step.waived, waiver})
+    if step.obstacle and waiver not in ("", "merge", *step.skipped):
+        step.skipped += (waiver,)
     graph.stop(turn, step)
     step.obstacle, step.is_paused = None, False
-    step.waived = sorted({*step.waived, kind or "verify", kind if kind in _GRANTS else "verify"})
     turn.move(step, "checking", "queue" if kind == "control" else "inspect", "accepted by a person")
     if kind == "control":
         turn.job.queue.append(step.plan.name)
@@ -327,7 +329,7 @@ def _explain(step: Step, options: tuple[str, ...]) -> str:
             "`cancel` drops the step."
         )
     meanings = {
-        "accept": "`accept` takes its result as it is",
+        "accept": "`accept` waives this failure; the other checks still run",
         "retry": "`retry` tries again",
         "resume": "`resume` has it undo that change",
         "cancel": "`cancel` drops it and the steps after it",

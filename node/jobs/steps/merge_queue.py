@@ -43,7 +43,8 @@ def advance(turn: Turn) -> None:
 def on_merged(turn: Turn, step: Step, event: Merged | Failed) -> None:
     """Take a candidate's commit, and begin its checks."""
     if isinstance(event, Failed):
-        escalation.park(turn, step, Obstacle(f"Its result could not be merged: {event.reason}", is_written=True))
+        reason = f"Its result could not be merged: {event.reason}"
+        escalation.park(turn, step, Obstacle(reason, is_written=True, check="merge"))
         return
     candidate = _candidate(turn.job, step)
     candidate.commit, candidate.steering = event.commit, event.steering[:20]

@@ -228,6 +228,7 @@ def _conclude(turn: Turn, step: Step, result: Result) -> None:
         output,
         "the reviewer" if is_review else "the verifier",
         escalation.signature(reason, output),
+        check=check.key,
     )
     escalation.fail(turn, step, failure, is_final=is_review and step.objections >= escalation.REVIEWS_MAX)
 
@@ -243,4 +244,5 @@ def _without_verdict(turn: Turn, step: Step, pending: Pending, why: str, *, may_
     checks.keep(
         turn, step, Result(check.kind, brief(check.text, 200), False, reasons=(brief(why, 300),), task=pending.task)
     )
-    escalation.park(turn, step, Obstacle(f"{checks.label(check)} gave no verdict: {brief(why, 300)}", is_written=True))
+    reason = f"{checks.label(check)} gave no verdict: {brief(why, 300)}"
+    escalation.park(turn, step, Obstacle(reason, is_written=True, check=check.key))

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from node.jobs.plan.patterns import owns_overlap
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job, Obstacle, Step
 from node.jobs.steps import (
@@ -153,4 +155,7 @@ def _ask_for_money(turn: Turn, starved: list[tuple[Step, float]]) -> None:
         f"The job's budget of ${job.budget_usd:.2f} has ${max(left, 0):.2f} left, which is too little for this step."
     )
     reason += budget.lost_note(job)
-    escalation.park(turn, step, Obstacle(reason, is_written=step.state == "checking", lacks_usd=max(lack, budget.CENT)))
+    obstacle = Obstacle(reason, lacks_usd=max(lack, budget.CENT))
+    if step.state == "checking":
+        obstacle = replace(obstacle, is_written=True, check=step.todo[0].key)
+    escalation.park(turn, step, obstacle)

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from node.jobs.plan.patterns import matches
 from node.jobs.plan.plan import StepPlan, Verifier
 from node.jobs.state.actions import Rebase
-from node.jobs.state.job import STEP_ENDED, Failure, Job, Step
+from node.jobs.state.job import STEP_ENDED, Check, Failure, Job, Step
 from node.jobs.state.update import Update
 from node.jobs.steps import commands, graph
 from node.jobs.steps.turn import Turn, listed
@@ -107,7 +107,8 @@ def own_checks(job: Job) -> StepPlan:
         plan = step.plan
         runs = [Verifier("run", one.text, timeout_s=one.timeout_s) for one in plan.verify if one.kind == "run"]
         is_in_place = not found.verify or (plan.cwd, plan.on, plan.where) == (found.cwd, found.on, found.where)
-        if runs and is_in_place and later.isdisjoint(step.changed) and "verify" not in step.waived:
+        runs = [one for one in runs if not commands.is_waived(step, Check("run", one.text, step.commit))]
+        if runs and is_in_place and later.isdisjoint(step.changed):
             runs = [replace(one, timeout_s=one.timeout_s or plan.timeout_s) for one in runs]
             verify = tuple(dict.fromkeys((*runs, *found.verify)))
             found = StepPlan("", cwd=plan.cwd, on=plan.on, where=plan.where, verify=verify)

@@ -70,7 +70,7 @@ def _on_result(turn: Turn, step: Step, event: Inspected) -> None:
         _begin(turn, step)
     elif commands.must_prove(job, step) and not event.red:
         _begin(turn, step)  # The inspection was begun for another profile, or by an older version.
-    elif not commands.must_prove(job, step) or not commands.is_paired(job, step) or not step.red:
+    elif not (commands.must_prove(job, step) and commands.is_paired(job, step) and step.red) or "pair" in step.waived:
         _list_checks(turn, step)
     elif step.pair_files or step.is_proved:
         _inspect(turn, step, "inspect-pair", step.red, step.commit)
@@ -128,7 +128,7 @@ def _with_strays(step: Step, failure: Failure) -> Failure:
     step.commit, step.whole = step.whole, ""
     reason = f"{failure.reason} It ran without the changes to files that the step does not own: {listed(step.strays)}."
     step.strays = ()
-    return replace(failure, kind="unowned", reason=reason)
+    return replace(failure, kind="unowned", reason=reason, check="")
 
 
 def _begin(turn: Turn, step: Step) -> None:
@@ -137,7 +137,7 @@ def _begin(turn: Turn, step: Step) -> None:
         return
     step.changed, step.weakened, step.changed_tests, step.tests_only = (), (), (), ""
     must_change = turn.job.is_planned and step.plan.owns != () and not step.plan.run and step.update is None
-    if must_change and "verify" not in step.waived:
+    if must_change and not step.waived:
         escalation.fail(turn, step, _failure("agent", "The attempt changed no file."))
     else:
         _list_checks(turn, step)
@@ -200,7 +200,7 @@ def _fail(turn: Turn, step: Step, failure: Failure) -> None:
 
 
 def _list_checks(turn: Turn, step: Step) -> None:
-    step.todo = [] if "verify" in step.waived else commands.checks_of(turn.job, step)
+    step.todo = commands.checks_of(turn.job, step)
     turn.move(step, "checking", "verify")
 
 
