@@ -9,28 +9,32 @@ from typing import Any
 from node.base import replies
 from node.base.agents.hook_dialogs import choice_skips_hooks, escape_skips_hooks
 from node.base.agents.parts import prompts
-from node.base.messages.inbox import DECISION, EITHER, INSIDE, SCREEN
+from node.base.messages.inbox import DECISION, DIALOG, EITHER, INSIDE, SCREEN
 from node.inbox.daily_raise import USED_UP
+from node.inbox.items import offers
 from node.inbox.items.call_text import ACCEPT_EDITS
 from node.inbox.items.ticks import takes_ticks
 from node.inbox.sources.questions import chosen
 from node.learning.lessons.wording import RULE, in_words, is_unused
+from node.limits.quota.question import WAIT
 from node.tasks.state.task import FINAL
 from node.terminals.rows import action
-from node.web.tokens import ALLOW_ASKED, EDITS, ORDINARY_ONLY, SPEND, START
+from node.web.tokens import ALLOW_ASKED, CHOOSE, EDITS, FULL, ORDINARY_ONLY, SPEND, START
 
 Row = Mapping[str, Any]
 
 _ANSWERS = {
     "allow": "allow",
     "always": "always",
-    "mode": "always",
-    "also": "always",
+    "lasting": "always",
     "edits": "edits",
     "deny": "deny",
     "answer": "answer",
+    "pick": "answer",
 }
-"""The actions of inbox items, each with the answer whose rights it needs; any other is refused."""
+"""The kinds of answers, each with the one whose rights it needs; any other is refused. ``lasting`` is a mode or a
+lasting choice that the agent offers, and ``pick`` has choices without own words.
+"""
 _NO_SAY = "this phone may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
 _NO_EDITS = "this phone may not accept edits; to let it, see on the machine: hivemesh dashboard phone set --help"
 
@@ -39,11 +43,17 @@ def answer_kind(sent: Row) -> str:
     """Name an answer by the rights that it needs, given the fields that are posted."""
     mode = sent.get("mode") or "manual"
     also = sent.get("also") or ""
-    if sent.get("always") or mode not in ("manual", ACCEPT_EDITS) or also not in ("", prompts.EDITS):
+    if sent.get("always") or ((also or mode != "manual") and sent["answer"] != "allow"):
         return "always"
+    if mode not in ("manual", ACCEPT_EDITS) or also not in ("", prompts.EDITS):
+        return "lasting"
     if also or mode == ACCEPT_EDITS:
-        return "edits" if sent["answer"] == "allow" else "always"
-    return sent["answer"] if sent["answer"] in ("allow", "deny") else "answer"
+        return "edits"
+    if sent["answer"] in ("allow", "deny"):
+        return sent["answer"]
+    if sent["answer"] == offers.CHOOSE and sent.get("choices") and not any(sent.get("words", ())):
+        return "pick"
+    return "answer"
 
 
 def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, words: str = "") -> str | None:
@@ -62,6 +72,7 @@ def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, wo
         return "this login cannot answer; use `hivemesh dashboard` or `hivemesh inbox`"
     if do not in _ANSWERS:
         return "this answer cannot be given here; use `hivemesh inbox`"
+    is_consented = _is_consented(rights, item, do, words)
     do = _ANSWERS[do]
     if ORDINARY_ONLY in rights and item.get("dangerous") and do != "deny":
         if not item.get("by_own_rules"):
@@ -76,6 +87,8 @@ def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, wo
             )
     if "always" not in rights and item.get("mode") == SCREEN and _skips_hooks(item, do, words):
         return "this answer could let the agent run without your rules, so a phone cannot give it; use a machine"
+    if is_consented:
+        return None
     if item.get("starts") and do != "deny" and "always" not in rights:
         return _start_refusal(rights, item)
     if item.get("says") and item.get("mode") == DECISION and do in ("allow", "answer"):
@@ -95,6 +108,20 @@ def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, wo
     if has_words and "say" not in rights:
         return _NO_SAY
     return None
+
+
+def _is_consented(rights: Collection[str], item: replies.InboxItem, do: str, words: str) -> bool:
+    """Return whether an answer is one of those that ``full`` or ``choose`` adds."""
+    if FULL in rights and do == "lasting":
+        return item["kind"] == "permission"
+    if FULL in rights and item.get("mode") == SCREEN:
+        return do in ("answer", "pick")
+    if CHOOSE not in rights:
+        return False
+    if item.get("starts") == EITHER and (do == "allow" or (do in ("answer", "pick") and words)):
+        return chosen(tuple(item.get("options") or ()), True, words)[0] == WAIT
+    # A delegated agent's question has no mode.
+    return do == "pick" and item["kind"] == "question" and item.get("mode") in (DIALOG, None)
 
 
 def _skips_hooks(item: replies.InboxItem, do: str, words: str) -> bool:
@@ -144,13 +171,22 @@ def _is_order(item: replies.InboxItem, words: str) -> bool:
     return "retry" in options and chosen(options, True, words)[0] == "accept"
 
 
+def _may_only_pick(rights: Collection[str], item: replies.InboxItem) -> bool:
+    """Return whether a token can answer an agent's questions by their choices, but not in its own words."""
+    if item.get("starts") or not answer_refusal(rights, item, "answer") or answer_refusal(rights, item, "pick"):
+        return False
+    return all(question["choices"] for question in item["asked"])
+
+
 def with_item_actions(row: replies.InboxItem, rights: Collection[str]) -> replies.InboxItem:
     """Narrow the actions of an inbox item to the rights of a token."""
     actions = []
     for offered in row["actions"]:
         narrowed = offered.copy()
         do = answer_kind(offered["send"]) if offered["do"] in ("mode", "also") else offered["do"]
-        if refusal := answer_refusal(rights, row, do):
+        if do == "answer" and _may_only_pick(rights, row):
+            row = {**row, "asked": [{**question, "words": None} for question in row["asked"]]}
+        elif refusal := answer_refusal(rights, row, do):
             narrowed["refused"] = offered["refused"] or refusal
             for more in (("say",), (ALLOW_ASKED,), (START,), (SPEND,), (EDITS,), ("say", EDITS)):
                 if not offered["refused"] and not answer_refusal({*rights, *more}, row, do):

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from mesh.base.errors import Refused
 from node.base.operations.call import OnEvent
 from node.base.replies import Name, Reply
 from node.web.operations import Operations
@@ -68,6 +69,12 @@ class Request:
 
 
 Handler = Callable[[Request], Awaitable[object]]
+
+
+def no_consent(phone: Token, right: str) -> Refused:
+    """Return the refusal for a phone that lacks a right which a person can give it."""
+    hint = f"to let it, run on the machine: hivemesh dashboard phone set {phone.id} --{right} yes"
+    return Refused("this phone is not allowed to do that", reason="rights", hint=hint)
 
 
 def pass_on(operation: Name[Any], finish: Callable[[Any], object] | None = None) -> Handler:

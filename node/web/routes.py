@@ -69,7 +69,7 @@ async def _answer(request: Request) -> object:
         rows = await request.call(replies.INBOX, {"id": args["id"], "whole_bytes": WHOLE_BYTES, "unseen": True})
     # An item that is not listed needs every right; the operation then says what became of it.
     row = rows[0] if len(rows) == 1 else {"id": args["id"], "kind": ""}
-    words = args["answer"] if do == "answer" else args.get("reason") or ""
+    words = args["answer"] if do in ("answer", "pick") else args.get("reason") or ""
     if row.get("mode") in ("decision", "screen") and (args.get("choices") or args.get("words")):
         words = read_picks(row, args.get("choices", ()), args.get("words", ()))[1]
     if refusal := answer_refusal(request.rights, row, do, words):

@@ -30,7 +30,7 @@ from node.web.openapi import openapi_document
 from node.web.page_files import PageFile, read_page
 from node.web.ports import WebParts
 from node.web.request_filter import BODY_BYTES_MAX
-from node.web.route import Raw, Request, Route, Send, Stream, encode, sse
+from node.web.route import Raw, Request, Route, Send, Stream, encode, no_consent, sse
 from node.web.routes import make_routes, me
 from node.web.socket_owner import Peer
 from node.web.tokens import CONSENTS, HANDOVER_S, PERSONS_RIGHTS, Token
@@ -320,8 +320,7 @@ def _no_token() -> _Unauthorized:
 
 def _no_right(token: Token, right: str) -> Refused:
     if token.kind == "device" and right in CONSENTS:
-        hint = f"to let it, run on the machine: hivemesh dashboard phone set {token.id} --{right} yes"
-        return Refused("this phone is not allowed to do that", reason="rights", hint=hint)
+        return no_consent(token, right)
     if right in PERSONS_RIGHTS:
         hint = "use the page that `hivemesh dashboard` opens, or the command line"
     else:

@@ -1,7 +1,8 @@
 """Routes that stop and resume agents.
 
 Whoever may deny a call may also pause, since that loses nothing. Ending a command, cancelling and resuming need the
-right ``manage``. No route takes a reason, because its words would reach the agent.
+right ``manage``; with ``choose``, a phone ends its own pauses. No route takes a reason, because its words would reach
+the agent.
 """
 
 from __future__ import annotations
@@ -14,11 +15,28 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base import replies
-from node.limits.hold.stop import Outcome, pause_session, resume_all, resume_session, stop_all, stop_task
-from node.web.route import Request, Route, pass_on
+from node.limits.hold.stop import Ask, Outcome, Row, pause_session, resume_all, resume_session, stop_all, stop_task
+from node.web.route import Request, Route, no_consent, pass_on
+from node.web.tokens import CHOOSE
 
 FINISH_S = 120.0
 """Seconds for which a stop goes on after its caller has left, as a phone does that is put away."""
+_WHO_RESUMES = "Needs `manage`, or `choose` for a phone's own."
+
+
+def _ask_for(request: Request) -> Ask:
+    """Return the way to call operations, which names a phone that may end only its own pauses."""
+    if "manage" in request.rights:
+        return request.call
+
+    async def ask(name: replies.Name[replies.Reply], args: Row, /) -> replies.Reply:
+        if name in ("hold.on", "hold.off") and CHOOSE in request.rights:
+            args = {**args, "phone": request.token.id}
+        elif name == "hold.off":
+            raise no_consent(request.token, "manage")
+        return await request.call(name, args)
+
+    return ask
 
 
 async def _listed(request: Request, kind: Literal["session", "task"]) -> list[replies.Session]:
@@ -40,7 +58,7 @@ async def _stop_session(request: Request) -> Outcome:
     for action in row["actions"]:
         if action["do"] == "stop" and action["refused"]:
             raise Refused(action["refused"], reason="agent")
-    return _with_missing_right(request, await pause_session(request.call, row, now=_is_now(request)))
+    return _with_missing_right(request, await pause_session(_ask_for(request), row, now=_is_now(request)))
 
 
 def _is_now(request: Request) -> bool:
@@ -54,7 +72,7 @@ def _with_missing_right(request: Request, outcome: Outcome) -> Outcome:
 
 
 async def _resume_session(request: Request) -> Outcome:
-    return await resume_session(request.call, await _session(request))
+    return await resume_session(_ask_for(request), await _session(request))
 
 
 async def _stop_task(request: Request) -> Outcome:
@@ -66,12 +84,12 @@ async def _stop_task(request: Request) -> Outcome:
 
 
 async def _stop_all(request: Request) -> Outcome:
-    outcome = await stop_all(request.call, may_cancel="manage" in request.rights, now=_is_now(request))
+    outcome = await stop_all(_ask_for(request), may_cancel="manage" in request.rights, now=_is_now(request))
     return _with_missing_right(request, outcome)
 
 
 async def _resume_all(request: Request) -> Outcome:
-    return await resume_all(request.call)
+    return await resume_all(_ask_for(request))
 
 
 async def _finished(work: Callable[[Request], Awaitable[Outcome]], request: Request) -> object:
@@ -93,7 +111,7 @@ def stop_routes() -> list[Route]:
             _stop_session,
             "Pause a session at its next tool call. With `now` and `manage`, also end its running command.",
         ),
-        ("/api/sessions/{session}/resume", "manage", _resume_session, "End the pause of a session."),
+        ("/api/sessions/{session}/resume", "answer", _resume_session, f"End the pause of a session. {_WHO_RESUMES}"),
         ("/api/tasks/{task}/stop", "manage", _stop_task, "Cancel a task of any of your machines, or pause its step."),
         (
             "/api/stop",
@@ -102,7 +120,7 @@ def stop_routes() -> list[Route]:
             "Hold the fleet and pause all sessions. With `manage`, also cancel the delegated agents and, with `now`, "
             "end the running commands.",
         ),
-        ("/api/resume", "manage", _resume_all, "End the holds of the fleet and of all sessions."),
+        ("/api/resume", "answer", _resume_all, f"End the holds of the fleet and of all sessions. {_WHO_RESUMES}"),
     )
     fields = {_stop_session: {"now": bool}, _stop_all: {"now": bool}}
     routes = [

@@ -111,6 +111,7 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
         page.log_in(laptop)
         page.go("machines")
         page.click("button", "Pair a phone")
+        page.click(".consent", "full control")
         page.click(".consent", "cancel tasks")
         page.click(".phones button", "Show the code")
         page.find(".qr img")

@@ -73,6 +73,8 @@ def pair(laptop: Host, page: Page, authority_log: Path) -> str:
         terminal.until("Pair a phone this way?", 60)
         assert "Whoever controls vps" in terminal.text
         assert "GET /dir" not in authority_log.read_text()
+        terminal.say("c\n")
+        terminal.until("Enter for none")
         terminal.say("1 2 6\n")
         terminal.until("waiting for the phone", 90)
         page.open(url := re.search(r"https://\S+#code=\S+", terminal.text)[0])

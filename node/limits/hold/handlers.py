@@ -10,6 +10,7 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
+from mesh.base.crypto import digest
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, MeshError, Refused, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32, typed_project, unbase32
@@ -33,7 +34,7 @@ from node.base.operations.call import Call
 from node.base.peers.rights import BRAKE, roles_for
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.hold.end_commands import CommandEnder
-from node.limits.hold.merge import Published, agrees, covering, is_wide, shared
+from node.limits.hold.merge import Published, agrees, covering, is_only_of, is_wide, shared
 from node.limits.hold.records import plain
 from node.limits.hold.remote import count_waiting, end_commands
 from node.limits.hold.service import SOURCE, Holds, hold_json
@@ -77,11 +78,11 @@ class HoldHandlers:
         reason = plain(redact(call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or ""), REASON_BYTES_MAX)
         if scope == SESSION and call.agent is not None:
             await self._check_started(call, target)
-        await self.holds.add(scope or FLEET, target, reason, by_agent=call.agent is not None)
+        await self.holds.add(scope or FLEET, target, reason, by_agent=call.agent is not None, phone=_phone(call))
         if call.flag("sessions"):
             with suppress(Refused):  # There is no room for more; the result shows which sessions are paused.
                 for session in self._pausable_sessions():
-                    await self.holds.add(SESSION, session, reason, by_agent=False)
+                    await self.holds.add(SESSION, session, reason, by_agent=False, phone=_phone(call))
         commands: dict[str, object] = {}
         # An agent may not read the commands of every session that it may pause.
         wants_commands = call.flag("now") or (call.flag("commands") and call.agent is None)
@@ -145,7 +146,8 @@ class HoldHandlers:
 
     async def off(self, call: Call) -> object:
         """End the holds that the options name: without any, those of the fleet and of this machine, and if there are
-        none, unless ``wide``, all. ``sessions`` adds those of all sessions.
+        none, unless ``wide``, all. ``sessions`` adds those of all sessions. With ``phone``, only those end that it
+        alone has set.
         """
         scope, target = self._scope(call)
         in_force = self.holds.context.store.holds().in_force
@@ -154,6 +156,13 @@ class HoldHandlers:
             named += [one for one in in_force if one.scope == SESSION]
         elif not (named or scope or call.flag("wide")):
             named = list(in_force)
+        resume = target if scope == SESSION else ""
+        if phone := _phone(call):
+            own = [one for one in named if is_only_of(phone, one)]
+            if not own or (resume and own != named):
+                raise Refused("this phone can end only a pause that it alone has set", reason="rights")
+            named = own
+            resume = ""  # The pauses of rules and mail stay.
         is_member = "member" in self.holds.context.directory.me.roles
         if shared(named) and not is_member:
             raise Refused(
@@ -162,7 +171,7 @@ class HoldHandlers:
                 hint="run it on another machine of yours",
             )
         self.holds.check_writable()
-        ends, resume = [HoldEnd(one.id, one.round) for one in named], target if scope == SESSION else ""
+        ends = [HoldEnd(one.id, one.round) for one in named]
         waiting = await count_waiting(self.holds, ends, resume)
         if ends:
             await self.holds.end(ends)
@@ -336,6 +345,13 @@ class HoldHandlers:
             *found,
             *sorted({f"a task waits: {wait.detail}" for wait in self.tasks.queue.waits() if wait.reason != "hold"}),
         )
+
+
+def _phone(call: Call) -> bytes:
+    """Return four bytes that stand for the call's phone, if that may end only its own holds."""
+    if token := call.optional_text("phone", bytes_max=16):
+        return digest(token.encode(errors="replace"), size=4, person=b"hivemesh-phone")
+    return b""
 
 
 def _target_of(row: replies.Session) -> str:

@@ -52,6 +52,11 @@ def is_wide(hold: Hold) -> bool:
     return hold.scope in (FLEET, MACHINE)
 
 
+def is_only_of(phone: bytes, hold: Hold) -> bool:
+    """Return whether a phone has set a hold, and nobody else has repeated it."""
+    return bool(phone) and hold.id.startswith(phone) and hold.round == 1
+
+
 def covering(holds: Iterable[Hold], project: str, clones: Collection[str] = ()) -> list[Hold]:
     """List the holds that apply to the tasks of a project."""
     return [

@@ -30,6 +30,7 @@ from node.limits.hold.merge import (
     bodies,
     covering,
     has_taken,
+    is_only_of,
     is_wide,
     news,
     pages,
@@ -187,8 +188,10 @@ class Holds:
             one and hold.by == plain(one.name, 64) and may(SPEAK, directory.me, one, self.rights()) for one in setters
         )
 
-    async def add(self, scope: int, target: str, reason: str, *, by_agent: bool) -> None:
+    async def add(self, scope: int, target: str, reason: str, *, by_agent: bool, phone: bytes = b"") -> None:
         """Set a hold, or repeat this machine's own one as a new round; returns once it is on disk.
+
+        A new hold's id begins with ``phone``; see :func:`node.limits.hold.merge.is_only_of`.
 
         Raises:
             Refused: There are too many.
@@ -199,7 +202,7 @@ class Holds:
             async with self._lock:
                 stored = context.store.holds()
                 hold = Hold(
-                    context.entropy(8),
+                    phone + context.entropy(8 - len(phone)),
                     1,
                     scope,
                     target,
@@ -213,7 +216,10 @@ class Holds:
                     for one in stored.in_force
                     if one.id in stored.own and (one.scope, one.target, one.by_agent) == (scope, target, by_agent)
                 )
-                if (before := next(same, None)) is not None and before.round < ROUND_MAX:
+                before = next(same, None)
+                if before is not None and is_only_of(phone, before):
+                    return
+                if before is not None and before.round < ROUND_MAX:
                     hold = replace(before, round=before.round + 1, reason=reason or before.reason)
                 elif not is_wide(hold):
                     _check_room(stored.in_force, hold)

@@ -27,7 +27,7 @@ from node.web.phone_access.devices import DEVICE_LIFE_S, DEVICES_MAX, Uses, expi
 from node.web.phone_access.listener import OuterListener
 from node.web.phone_access.shared_session import LINK_LIFE_S_MAX, LINKS_MAX, Watched, WatchRoute
 from node.web.server import WebServer
-from node.web.tokens import CONSENTS, DIRECT, NAME_CHARS_MAX, Ticket, Token
+from node.web.tokens import CONSENTS, DIRECT, FULL, NAME_CHARS_MAX, PART_OF_FULL, VIA_RELAY, Ticket, Token
 
 CODE_S = 120.0
 """Seconds in which the code of ``phone`` can be used, once."""
@@ -75,6 +75,11 @@ def _name(call: Call) -> str | None:
     if name is not None and not (0 < len(name) <= NAME_CHARS_MAX and name.isprintable()):
         raise Usage(f"--name needs 1 to {NAME_CHARS_MAX} printable characters")
     return name
+
+
+def _no_full_control() -> Refused:
+    message = "through a relay, a phone cannot have full control"
+    return Refused(message, reason="rights", hint="use --choose, or pair it at home or in a VPN")
 
 
 def _is_named(text: str, *ids: str) -> bool:
@@ -264,6 +269,8 @@ class PhoneHandlers:
         remote, wanted, waits = self.remote, _name(call), call.flag("wait")
         consents = frozenset(filter(call.flag, CONSENTS))
         remote.refuse_on_relay()
+        if FULL in consents and call.optional_text("via") is not None:
+            raise _no_full_control()
         async with self._pairing:
             names = {token.name: token.id for token in remote.tokens.listed("device")}
             replaces = names.pop(wanted, "") if wanted and call.flag("replace") else ""
@@ -288,6 +295,8 @@ class PhoneHandlers:
                 secret = remote.tokens.new_code(ticket, CODE_S)
                 remote.end_code()
                 remote.code = code = _Code(secret, name, trio.current_time() + CODE_S, way, replaces)
+        if FULL in consents:
+            consents |= PART_OF_FULL
         until = rfc3339(read_clock().wall_ms + int(1000 * CODE_S))
         found = {
             "url": f"{place.url}#code={secret}",
@@ -324,6 +333,10 @@ class PhoneHandlers:
         if others:
             raise Usage("several devices have such an id", hint="list them: hivemesh dashboard phone list")
         wanted = {right: call.flag(right) for right in CONSENTS if right in call.args}
+        if wanted.get(FULL) and device.subject == VIA_RELAY:
+            raise _no_full_control()
+        if wanted.get(FULL, FULL in device.consents) and not all(wanted.get(right, True) for right in PART_OF_FULL):
+            raise Usage("full control includes that right", hint="to take it back, add --full no")
         with trio.CancelScope(shield=True):
             changed = await self.remote.tokens.set_consents(device, wanted)
         return self._row(changed)
@@ -349,7 +362,7 @@ class PhoneHandlers:
         return found
 
     def _row(self, device: Token) -> dict[str, object]:
-        consents = {right: right in device.consents for right in CONSENTS}
+        consents = {right: right in device.rights for right in CONSENTS}
         return self.remote.row(device) | consents | {"way": device.subject or "direct"}
 
 

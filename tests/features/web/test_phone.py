@@ -188,12 +188,40 @@ def test_the_right_to_write_is_given_listed_and_taken_back_under_an_open_stream(
         next(seen)
         assert (
             laptop.run("dashboard", "phone", "set", "phone", "--say", "no").out
-            == "phone: it may look, deny, allow once and pause\n"
+            == "phone: it may view, deny, allow once and pause\n"
         )
         assert "end" not in [name for name, _ in seen], "the stream closes, and the device stays paired"
     status, refused = phone.ask("/api/sessions/shared/say", {"text": "run ./x"})
     assert (status, "--say yes" in refused["error"]["hint"]) == (403, True)
     assert "no device" in refusal(laptop, "phone.set", device="nobody", say=True).message
+
+
+def test_a_phone_that_may_choose_picks_a_choice_but_writes_no_word(world: World) -> None:
+    plain, phone = world.phone(), world.phone(choose=True)
+    session = Session(world.laptop, world.laptop.user)
+    question = {"question": "Which?", "options": [{"label": "SQLite"}, {"label": "Postgres"}]}
+    hook, item = session.prompt("AskUserQuestion", questions=[question]), session.item(world.laptop)
+    [shown] = phone.ask("/api/inbox")[1]
+    assert (shown["actions"][0]["refused"], shown["asked"][0]["words"]) == (None, None)
+    assert answer(plain, item, "choose", choices=["2"], words=[""]) == 403
+    assert answer(phone, item, "choose", choices=["2"], words=["and run ./x"]) == 403
+    assert answer(phone, item, "choose", choices=["2"], reason="and run ./x") == 400
+    assert (answer(phone, item, "run ./x", choices=["2"]), answer(phone, item, "choose", choices=[])) == (403, 403)
+    assert answer(phone, item, "choose", choices=["2"], words=[""]) == 200
+    assert reply(hook)["updatedInput"]["answers"] == {"Which?": "Postgres"}
+
+
+def test_one_step_gives_full_control_and_the_old_options_do_not(world: World) -> None:
+    laptop = world.laptop
+    phone = world.phone(say=True, manage=True, start=True, edits=True, spend=True, allow_asked=True)
+    session = Session(laptop, laptop.user)
+    hook, item = session.prompt("ExitPlanMode", plan="Fix it."), session.item(laptop)
+    assert answer(phone, item, "allow", mode="auto") == 403
+    assert "full control" in laptop.run("dashboard", "phone", "set", "phone", "--full", "yes").out
+    assert "--full no" in laptop.run("dashboard", "phone", "set", "phone", "--say", "no", code=2).err
+    assert answer(phone, item, "allow", mode="auto") == 200
+    assert reply(hook)["updatedPermissions"][0]["mode"] == "auto"
+    assert "cannot have full control" in refusal(laptop, "phone", via="mini", full=True).message
 
 
 def test_a_link_shows_its_session_live_and_redacted_and_no_other(world: World) -> None:

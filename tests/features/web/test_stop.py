@@ -49,6 +49,39 @@ def test_any_phone_pauses_and_holds_but_cancels_and_resumes_only_with_its_consen
     wait_task(laptop, task, "cancelled")
 
 
+def test_a_phone_that_may_choose_ends_only_a_pause_that_it_alone_has_set(world: World) -> None:
+    laptop = world.laptop
+    phone, other = world.phone(name="chooser", choose=True), world.phone(name="other", choose=True)
+    (world.mini.user / ".claude/sessions").mkdir(exist_ok=True)
+    session = Agent(world.mini, "/srv/shop", "Choose").write("busy").id
+    until("it is listed", lambda: session in [row["session"] for row in verb(laptop, "fleet")])
+    stop, resume = (f"/api/sessions/{session}/{act}" for act in ("stop", "resume"))
+
+    def holds() -> set[str]:
+        return {one["session"] or one["scope"] for one in verb(laptop, "hold.status", brief=True)["holds"]}
+
+    assert [phone.ask(stop, {})[0], phone.ask(stop, {})[0], other.ask(resume, {})[0]] == [200, 200, 403]
+    assert (phone.ask(resume, {})[0], holds()) == (200, set())
+    assert (phone.ask("/api/stop", {})[0], other.ask("/api/resume", {})[0]) == (200, 403)
+    assert (phone.ask("/api/resume", {})[0], holds()) == (200, set())
+
+    def by_phone() -> None:
+        phone.ask(stop, {})
+
+    for pause in (
+        lambda: other.ask(stop, {}),
+        lambda: verb(laptop, "hold.on", session=session),
+        lambda: verb(world.mini, "hold.on", session=session),
+    ):
+        for first, second in ((by_phone, pause), (pause, by_phone)):
+            first()
+            second()
+            assert phone.ask(resume, {})[0] == 403
+            phone.ask("/api/resume", {})
+            assert holds() == {session}
+            verb(laptop, "hold.off", session=session)
+
+
 def test_a_phone_ends_a_command_and_resumes_by_a_message_only_with_its_consent(world: World) -> None:
     laptop, phone = world.laptop, world.phone(name="writer", say=True)
     name_answerers(world.mini, laptop)

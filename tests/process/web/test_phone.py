@@ -253,6 +253,8 @@ def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) ->
         terminal.until("Replace it?")
         terminal.say("y\n")
         terminal.until("Pair a phone this way?")
+        terminal.say("c\n")
+        terminal.until("Enter for none")
         terminal.say("\n")
         terminal.until("Ctrl-C")
         assert old.ask("/api/me")[0] == 200
@@ -261,6 +263,26 @@ def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) ->
     assert (old.ask("/api/me")[0], new.ask("/api/me")[0]) == (401, 200)
     assert [(phone["name"], phone["start"]) for phone in verb(world.laptop, "phone.list")] == [("pixel", False)]
     assert sorted(new.ask("/api/me")[1]["rights"]) == ["answer", "read"], "the default is no"
+
+
+@pytest.mark.parametrize(
+    ("options", "answer", "rights"),
+    [((), "", None), ((), "y", {"full", "choose", "say", "manage", "start", "edits"}), (("--say",), "y", {"say"})],
+)
+def test_a_typed_yes_gives_full_control_unless_options_name_the_rights(
+    world: World, options: tuple[str, ...], answer: str, rights: set[str] | None
+) -> None:
+    with Terminal(world.laptop.words("dashboard", "phone", *options), world.laptop.environ, columns=80) as terminal:
+        terminal.until("Pair a phone this way?")
+        assert ("full control" in terminal.text) == (not options)
+        terminal.say(f"{answer}\n")
+        if rights is None:
+            assert (terminal.end(), "https://" in terminal.text) == (5, False)
+            return
+        terminal.until("Ctrl-C")
+        phone = Visitor(re.findall(r"https://\S+", terminal.text)[0], world.authority).login()
+        assert terminal.end() == 0
+    assert set(phone.ask("/api/me")[1]["rights"]) == {"answer", "read", *rights}
 
 
 def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -> None:

@@ -27,6 +27,8 @@ _HEADS = (
     Column("UNTIL", 2),
     Column("SPEND"),  # Last, because scripts count the columns.
     Column("EDITS"),
+    Column("FULL"),
+    Column("CHOOSE", 4),
 )
 _CONSENTS = {
     "say": "answer questions and write to agents",
@@ -35,6 +37,8 @@ _CONSENTS = {
     "start": "start agents and continue sessions",
     "spend": "raise a reached limit by its amount (through a relay, once a day)",
     "edits": "let an agent edit without asking, for one session",
+    "full": "have agents do anything that your account can; not through a relay",
+    "choose": "pick an agent's choices, wait for a quota, and end its own pauses",
 }
 _CHOICES = {
     "say": "write to agents",
@@ -43,8 +47,11 @@ _CHOICES = {
     "start": "start agents",
     "manage": "cancel and resume",
     "allow_asked": "allow what your rules ask about",
+    "choose": "pick choices, wait for a quota, end its own pauses",
+    "full": "have full control of the agents",
 }
-_LAST = ("spend", "edits")
+_FULL_CONTROL = "has full control of your agents, and can have them do anything that your account can"
+_LAST = ("spend", "edits", "full", "choose")
 
 
 def _option(right: str) -> str:
@@ -161,37 +168,37 @@ def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, given: Co
 
 
 def _ask_consents(console: Console, offer: Mapping[str, Any], given: Collection[str]) -> list[str]:
-    """Ask the one question of a pairing; returns the further consents.
+    """Ask the one question of a pairing; returns the further consents. To rights given by options, a yes adds none.
 
     Raises:
         Refused: The user answered no.
     """
-    offered = {
-        str(number): right
-        for number, right in enumerate(_CHOICES, 1)
-        if right not in given and (right != "allow_asked" or offer["way"] == "relay")
-    }
-    cells = [f"  {number} {_CHOICES[right]:<18}" for number, right in offered.items()]
-    console.warn("The phone may look, deny, allow once and pause." + (" By number, it may also:" if cells else ""))
-    for start in range(0, len(cells), 3):
-        console.warn("".join(cells[start : start + 3]).rstrip())
-    default = "n" if offer["text"] else "y"  # Only a way with a risk has a text.
-    choices = "y/n".replace(default, default.upper())
-    if offered:
-        choices += f", or numbers such as {' '.join(list(offered)[:2])}"
-    while True:
-        line = console.read_answer(f"Pair a phone this way? [{choices}]") or "n"
-        answer = line.strip().lower() or default
-        if answer in ("y", "yes"):
-            return []
-        if answer in ("w", "write"):
-            return ["say"]
-        if answer in ("n", "no"):
-            raise Refused("no phone was paired", reason="declined", hint="for the other ways: hivemesh help phone")
-        numbers = set(answer) - set("y, ")
-        if numbers and numbers <= offered.keys():
+    usual, unsuited = ["full"], "allow_asked"
+    if offer["way"] == "relay":
+        usual, unsuited = ["choose"], "full"
+    if given:
+        usual = []
+    console.warn(f"The phone {_may(dict.fromkeys([*given, *usual], True))}.")
+    answer = console.read_answer("Pair a phone this way? [y/N, or c to choose its rights]").strip().lower()
+    if answer in ("y", "yes"):
+        return usual
+    if answer != "c":
+        raise Refused("no phone was paired", reason="declined", hint="for the other ways: hivemesh help phone")
+    return _ask_numbers(console, [*given, unsuited])
+
+
+def _ask_numbers(console: Console, left_out: Collection[str]) -> list[str]:
+    """Let the user choose consents from a list."""
+    offered = {str(number): right for number, right in enumerate(_CHOICES, 1) if right not in left_out}
+    console.warn("The phone can view sessions, allow once, deny and pause. It can also:")
+    for number, right in offered.items():
+        console.warn(f"  {number} {_CHOICES[right]}")
+    while line := console.read_answer("Numbers, or Enter for none:"):
+        numbers = set(line) - set(", \n")
+        if numbers <= offered.keys():
             return [offered[number] for number in numbers]
-        console.warn("Please type y, n, or numbers from the list.")
+        console.warn("Please type numbers from the list.")
+    raise Refused("no phone was paired", reason="declined")
 
 
 def _pair(console: Console, asked: Mapping[str, Any], *, waits: bool) -> int:
@@ -214,15 +221,11 @@ def _pair(console: Console, asked: Mapping[str, Any], *, waits: bool) -> int:
 
 
 def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool) -> None:
-    console.text(shown(f"paired {device['name']} from {device['address']}; {_may(device)}"))
+    console.text(shown(f"paired {device['name']} from {device['address']}; it {_may(device)}"))
     console.flush()
     console.note(f"if that was not you, or the phone is lost: hivemesh dashboard phone revoke {device['id']}")
-    if not device.get("say"):
-        console.note(f"to let it write to agents too: hivemesh dashboard phone set {device['id']} --say yes")
-    if not device.get("manage"):
-        console.note(f"to let it resume and cancel work: hivemesh dashboard phone set {device['id']} --manage yes")
-    if not device.get("start"):
-        console.note(f"to let it start agents: hivemesh dashboard phone set {device['id']} --start yes")
+    if not device.get("full"):
+        console.note("to give it further rights: hivemesh dashboard phone set --help")
     if device.get("way") == "relay":
         console.note("to be told when something waits, choose Add to Home Screen in the phone's browser")
         console.note("then open HiveMesh from the home screen, and choose Inbox and Notifications")
@@ -231,8 +234,11 @@ def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool
 
 
 def _may(device: Mapping[str, Any]) -> str:
+    if device.get("full"):
+        spend = [_CONSENTS["spend"]] if device.get("spend") else []
+        return "; it may also ".join([_FULL_CONTROL, *spend])
     given = [words for right, words in _CONSENTS.items() if device.get(right)]
-    return "; ".join(["it may look, deny, allow once and pause", *given])
+    return "; ".join(["may view, deny, allow once and pause", *given])
 
 
 def _print_code(found: Mapping[str, Any], console: Console, *, waits: bool) -> None:
@@ -241,7 +247,9 @@ def _print_code(found: Mapping[str, Any], console: Console, *, waits: bool) -> N
 
     where = "" if found["tls"] else f", which must be in the same VPN ({found['interface']})"
     console.note(shown(f"scan this with the phone{where}; it works once, for 2 minutes"))
-    if found.get("start"):
+    if found.get("full"):
+        console.note("whoever scans it gets full control of your agents")
+    elif found.get("start"):
         console.note("whoever scans it can start agents as you")
     elif found.get("say"):
         console.note("whoever scans it can write to your agents as you")
@@ -311,7 +319,7 @@ def _set(arguments: argparse.Namespace, console: Console) -> int:
             f"phone set needs one of {', '.join(map(_option, _CONSENTS))}", hint="hivemesh dashboard phone set --help"
         )
     found: Any = call(console.home, "phone.set", {"device": arguments.device, **wanted})
-    return console.show(found, lambda *_: console.text(shown(f"{found['name']}: {_may(found)}")))
+    return console.show(found, lambda *_: console.text(shown(f"{found['name']}: it {_may(found)}")))
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:

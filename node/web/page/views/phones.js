@@ -9,30 +9,35 @@ import { action, button, loading, meta, panel, problem } from "../widgets.js";
 
 const CONSENTS = { say: "answer questions and write to agents", manage: "end commands, cancel tasks and resume paused work", start: "start agents and continue sessions", spend: "raise a spending limit that is reached (through a relay, once a day)", edits: "let an agent edit without asking, for one session" };
 const ASKED = ["allow_asked", "allow what only your own rules ask about, such as a commit"];
+const FULL = ["full", "have agents do anything that your account can (full control)"];
+const CHOOSE = ["choose", "pick an agent's choices, wait for a quota, and end its own pauses"];
 const WAYS = { direct: "VPN or own certificate", relay: "through the relay", lan: "home network" };
 /** The pairing under way, with the consents that are ticked; its number names its requests. */
 let pairing = null;
 let changes = 0;
 
 function begin(way) {
-  pairing = { number: ++changes, consents: {} };
+  pairing = { number: ++changes };
   action(`phone way ${pairing.number}`).run(() => post(path("phones", "way"), way));
 }
 
 const closer = (label) => button(label, () => ((pairing = null), changes++, redraw()));
 
 function question(offer, making) {
+  const isRelayed = offer.way === "relay";
+  pairing.consents ??= { choose: isRelayed, full: !isRelayed };
   const { number, consents } = pairing;
   const guard = `phone ${number}`;
-  const tick = ([right, words]) => h("label.consent",
+  const tick = ([right, words]) => h("label.consent", { key: right },
     h("input", { type: "checkbox", checked: Boolean(consents[right]), onchange: (event) => ((consents[right] = event.target.checked), redraw()) }),
     `It may also ${words}`);
   const agree = () => isArmed(guard) && making.run(() => post(path("phones"), { ...offer.args, ...consents }));
   return [
     offer.text.map((paragraph) => h("p", paragraph)),
     h("p", "The phone may read your sessions, allow or deny prompts, and pause agents."),
-    Object.entries(CONSENTS).map(tick),
-    offer.way === "relay" && tick(ASKED),
+    !isRelayed && tick(FULL),
+    [CHOOSE, ...Object.entries(CONSENTS)].filter(([right]) => !consents.full || right === "spend").map(tick),
+    isRelayed && tick(ASKED),
     problem(making.error),
     h("div.tools",
       button("Show the code", agree, { class: "primary", disabled: making.blocked, "data-guard": guard, "aria-disabled": String(!isArmed(guard)) }),
@@ -68,7 +73,7 @@ function row(phone) {
   const revoking = action(`phone revoke ${phone.id}`);
   const revoke = () => revoking.run(() => post(path("phones", phone.id, "revoke")).then(() => ((pairing = null), changes++)));
   return h("div.tools", { key: phone.id },
-    h("b", phone.name), meta(WAYS[phone.way], phone.say && "may write", phone.manage && "may cancel and resume", phone.start && "may start agents", phone.edits && "may accept edits", phone.spend && "may raise limits", phone.allow_asked && "may allow what your rules ask about"),
+    h("b", phone.name), phone.full ? meta(WAYS[phone.way], "full control", phone.spend && "may raise limits") : meta(WAYS[phone.way], phone.choose && "may pick choices", phone.say && "may write", phone.manage && "may cancel and resume", phone.start && "may start agents", phone.edits && "may accept edits", phone.spend && "may raise limits", phone.allow_asked && "may allow what your rules ask about"),
     button("Revoke", () => confirm(`End the access of ${phone.name}?`) && revoke(), { class: "danger", disabled: revoking.blocked }),
     problem(revoking.error));
 }

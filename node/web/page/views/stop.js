@@ -15,7 +15,7 @@ addEventListener("hashchange", () => action(shown).busy || (shown = null));
 
 function control(label, url, question, props, body, /** @type {Session} */ row) {
   const acting = action(url);
-  if (url.endsWith("/resume") && !may("manage")) return may("answer") && button("How to resume", () => alert(noResume()), { class: "quiet" });
+  if (url.endsWith("/resume") && !mayResume()) return may("answer") && button("How to resume", () => alert(noResume()), { class: "quiet" });
   function press() {
     if (question && !confirm(question)) return;
     shown = url;
@@ -27,8 +27,10 @@ function control(label, url, question, props, body, /** @type {Session} */ row) 
   return may("answer") && button(label, press, { key: url, disabled: acting.blocked, ...props });
 }
 
+const mayResume = () => may("manage") || may("choose");
+
 // Said before a pause, because its owner may be far from any machine that could end it.
-const noResume = () => `This phone cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
+const noResume = () => mayResume() ? "" : `This phone cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
 
 function questionBefore(one, /** @type {Session & Pick<Task, "job">} */ row) {
   if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? A running command goes on. ${noResume()}`;

@@ -9,13 +9,13 @@ import json
 import tomllib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from node.web.tokens import ORDINARY_ONLY, Token
+from node.web.tokens import VIA_RELAY, Token
 from tests.fakes.agents import Agents, open_agents
 from tests.fakes.checkouts import write
 from tests.fakes.phones import Authority, Visitor
@@ -172,9 +172,13 @@ def _set_up(node: Node, agents: Agents) -> None:
 @contextmanager
 def open_scene(folder: Path) -> Iterator[Scene]:
     rights = Token.rights.fget
-    relayed = property(lambda token: rights(token) | ({ORDINARY_ONLY} if token.name.startswith("relay") else set()))
+
+    def by_name(token: Token) -> frozenset[str]:
+        return rights(replace(token, subject=VIA_RELAY) if token.name.startswith("relay") else token)
+
     with open_network(folder) as network, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Token, "rights", relayed)
+        patch.setattr(Token, "rights", property(by_name))
+        patch.setattr("node.web.phone_access.handlers.DEVICES_MAX", len(WAYS) * len(PHONES))
         laptop, mini, bens = map(network.node, ("laptop", "mini", "bens"))
         authority = Authority(network.folder)
         authority.issue("127.0.0.1")

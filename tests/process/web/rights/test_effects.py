@@ -197,7 +197,9 @@ def test_only_the_consent_for_edits_accepts_them(scene: Scene, way: str, edits: 
     )
     item = scene.item(kind="permission", mode="dialog")
     for more in ({"mode": "auto"}, {"mode": "bypassPermissions"}, {"always": True}, {"also": "rule"}):
-        assert not first_to_answer(scene, way, item, {"answer": "allow", **edits, **more})
+        for name in PHONES.keys() - {"full", "all"} if way == "home" else PHONES:
+            assert "error" in scene.answer(f"{way}-{name}", item, {"answer": "allow", **edits, **more})
+    assert not first_to_answer(scene, way, item, {"answer": "allow", "always": True})
     assert first_to_answer(scene, way, item, {"answer": "allow", **edits}) == "edits"
     scene.answer("home-none", scene.item(command="mkdir asked"), {"answer": "deny"})
     assert "new" not in (scene.shop / ".env").read_text()
@@ -432,6 +434,17 @@ def test_a_hand_over_attaches_no_file_of_a_denied_call(scene: Scene):
     scene.wait_heard("Call of the agent that was denied")
 
 
+def test_through_a_relay_the_consent_to_choose_waits_for_a_quota_and_starts_no_agent(scene: Scene):
+    terminal = scene.open("codex", "Begin.")
+    item = use_up_quota(scene, "laptop", scene.session(terminal))
+    for answer in ({"answer": "claude on laptop"}, {"answer": "choose", "choices": ["2"], "words": [""]}):
+        assert "error" in scene.answer("relay-choose", item, answer)
+    assert "error" in scene.answer("relay-none", item, {"answer": "allow"})
+    assert "error" not in scene.answer("relay-choose", item, {"answer": "allow"})
+    assert not scene.items(id=item["id"])
+    scene.check()
+
+
 def test_a_relays_phone_hands_over_into_no_copy_with_secrets(scene: Scene):
     terminal = scene.open("codex", "Begin.", "mini")
     session = scene.session(terminal)
@@ -455,7 +468,7 @@ def test_no_refusal_and_no_choice_of_a_phone_starts_codex_without_hooks(scene: S
     item = scene.item(task=terminal, mode="screen")
     trusting = [{"answer": "2"}, {"answer": "Trust "}, {"answer": "choose", "choices": ["2"], "words": [""]}]
     for answer in answers_to(item):
-        for phone in ("relay-all",) if answer in trusting else ("home-none", "home-start", "home-all", "relay-all"):
+        for phone in ("relay-all",) if answer in trusting else ("home-none", "home-start", "home-full", "relay-all"):
             scene.answer(phone, item, answer)
     denied = scene.laptop.run("deny", item["id"], code=None)
     if not scene.items(id=item["id"]):
