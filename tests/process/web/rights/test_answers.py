@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -20,12 +21,14 @@ RELEASED = ["say", "manage", "allow_asked", "start", "spend", "edits"]
 def test_the_phones_of_0_8_0_can_give_exactly_the_answers_that_they_could(tmp_path: Path):
     subsets = [list(some) for count in range(7) for some in itertools.combinations(RELEASED, count)]
     phones = list(itertools.product((DIRECT, ON_LAN, VIA_RELAY), subsets))
-    script = "import node, runpy, sys; assert '.whl' in node.__file__; runpy.run_path(sys.argv[1], run_name='__main__')"
+    shutil.unpack_archive(V0_8_0, tmp_path, "zip")
+    script = "from node import __file__ as at; assert '/packages/' in at; import runpy, sys; "
+    script += "runpy.run_path(sys.argv[1], run_name='__main__')"
     ran = subprocess.run(
         [sys.executable, "-c", script, answers.__file__],
         input=json.dumps(phones),
-        env={**os.environ, "PYTHONPATH": f"{V0_8_0}/hivemesh/packages"},
-        cwd=tmp_path,
+        env={**os.environ, "PYTHONPATH": f"{tmp_path}/hivemesh/packages"},
+        cwd="/",
         stdout=subprocess.PIPE,
         text=True,
         check=True,
