@@ -8,11 +8,12 @@ from __future__ import annotations
 import os
 import sys
 
-from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, Usage, outside
+from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, Usage
 from node import VERSION
 from node.cli.client import NodeError, call
 from node.cli.commands import FIRST_WORDS, WITH_OPERAND, command_parser, may_be_operand, parse_line
-from node.cli.console import Console, OutputLost, shown
+from node.cli.console import Console, OutputLost
+from node.cli.error_report import report_error
 from node.cli.outdated_node import refuse_dropped_options
 from node.cli.parser import HELP_OPTIONS, GlobalOptions, masked
 
@@ -70,7 +71,7 @@ def _run(given: GlobalOptions, console: Console) -> int:
     except MeshError as error:
         if error.reason == "agent_caller":
             error.hint = _with_own_command(error.hint or "ask your user", given)
-        code = _report(error, console)
+        code = report_error(error, console)
         return EXIT_OF_RUN_FAULT if given.belongs_to_remote else code
     return code
 
@@ -105,20 +106,6 @@ def _with_own_command(hint: str, given: GlobalOptions) -> str:
     command = shlex.join(["hivemesh", *sys.argv[1:]])
     is_secret = given.head[:1] == ["join"] or (given.head[:1] in (["rules"], ["config"]) and masked(command) != command)
     return f"{hint}: {command}" if not is_secret and len(command) <= COMMAND_CHARS_MAX else hint
-
-
-def _report(error: MeshError, console: Console) -> int:
-    """Print an error, as JSON on stdout or as lines on stderr, and return its exit code."""
-    if console.as_json:
-        found = {"kind": error.kind, "message": error.message, "hint": console.advice(error.hint)}
-        if error.reason:
-            found["reason"] = error.reason
-        console.json({"error": found})
-    else:
-        console.warn(f"hivemesh: {shown(error.message)}")
-        if error.hint:
-            console.warn(f"  {shown(error.hint)}")
-    return error.exit_code if isinstance(error, NodeError) else outside(error).exit_code
 
 
 def _dispatch(given: GlobalOptions, console: Console) -> int:

@@ -119,11 +119,11 @@ def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
     node.live.on_reload(tasks.queue.settings_changed.set)
     node.warnings.append(tasks.context.warnings)
     nursery.keep_running("notifications", notifier.run)
-    given_up = GivenUpTasks(tasks.context, node.get(INBOX).questions)
-    tasks.context.store.on_state = given_up.observe
+    given_up = GivenUpTasks(tasks.context, node.get(INBOX).questions, tasks.retry)
+    tasks.context.store.on_state.append(given_up.observe)
     nursery.keep_running("the inbox", given_up.run)
     return TaskHandlers(
-        node.replica, tasks, notifier, watcher.listed, EditGate(node.home.gate_dir, watcher, node.journal)
+        node.replica, tasks, notifier, given_up, watcher.listed, EditGate(node.home.gate_dir, watcher, node.journal)
     )
 
 

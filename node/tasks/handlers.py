@@ -11,7 +11,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused, Usage
-from mesh.base.names import NodeId, unbase32
+from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
@@ -30,12 +30,14 @@ from node.base.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
 from node.base.messages.terminals import CELLS_MAX
 from node.base.operations.call import Call
 from node.base.operations.protocol import TREE_QUESTIONS
+from node.base.operations.task_command import why_moved
 from node.base.peers.machine_names import find_other, title
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions, LaterOption
 from node.tasks.requester.clone_question import offers_json, store_sent
+from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.live_runs import LiveRuns
 from node.tasks.requester.notifier import Notifier
 from node.tasks.requester.place import way_to_make_folder
@@ -44,6 +46,7 @@ from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.run_notes import RunNotes
 from node.tasks.requester.told_notes import ToldNotes
+from node.tasks.requester.tracker import CANCEL_WAIT_S
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change
 from node.tasks.service import Tasks, may_read_task
@@ -77,6 +80,7 @@ class TaskHandlers:
     """Handlers of the commands for tasks.
 
     Attributes:
+        given_up: Names in the inbox the detached tasks whose failure nobody has seen.
         sessions: Returns this machine's agent sessions.
         gate: Checks the files that an agent applies; without it agents apply nothing.
         named: Untracked files that were already reported to the user.
@@ -87,6 +91,7 @@ class TaskHandlers:
     replica: Replica
     tasks: Tasks
     notices: Notifier
+    given_up: GivenUpTasks
     sessions: Callable[[], Iterable[SessionState]] = tuple
     gate: EditGate | None = None
     named: ReportedFiles = field(default_factory=ReportedFiles)
@@ -210,10 +215,14 @@ class TaskHandlers:
         takes_input: bool = False,
         tty: TtySpec | None = None,
     ) -> replies.Task:
-        member, cluster = await self.find_worker(call, call.text("node", bytes_max=256), agent, takes_input=takes_input)
-        check_strangers(call, [member], agent)
-        wanted = request_of(call, argv, member, cluster, agent)
-        begun = await self.tasks.start(replace(wanted, takes_input=takes_input, tty=tty))
+        name = call.text("node", bytes_max=256)
+        with self.tasks.placement.choosing(id(call)):
+            member, cluster = await self.find_worker(call, name, agent, takes_input=takes_input, is_counted=True)
+            check_strangers(call, [member], agent)
+            wanted = request_of(call, argv, member, cluster, agent)
+            if id(call) in self.tasks.placement.chosen and not takes_input:
+                wanted = replace(wanted, where=tuple(call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256)))
+            begun = await self.tasks.start(replace(wanted, takes_input=takes_input, tty=tty))
         await self.tell_sent(call, begun)
         await self._tell_task(call, begun.task)
         if call.flag("detach"):
@@ -247,10 +256,16 @@ class TaskHandlers:
         await call.event({"kind": "task", "task": self.tasks.json(task), "top": os.fsdecode(task.origin)})
 
     async def find_worker(
-        self, call: Call, name: str, agent: AgentSpec | None = None, *, takes_input: bool = False
+        self,
+        call: Call,
+        name: str,
+        agent: AgentSpec | None = None,
+        *,
+        takes_input: bool = False,
+        is_counted: bool = False,
     ) -> tuple[Member, str]:
         """Find a machine by its name, or a cluster's gateway and that name; for ``any`` choose a machine, and send a
-        note with the reasons.
+        note with the reasons. With ``is_counted``, later choices count that one, under the call's ``id``.
         """
         has_where = bool(call.args.get("where"))
         if not has_where and (gateway := self.tasks.context.clusters.gateway_of(name, self.replica)):
@@ -261,6 +276,8 @@ class TaskHandlers:
                 raise Usage("--where needs `any` as the machine", hint="hivemesh run any --where ... -- CMD")
             return find_other(name, self.replica.me, self.replica.members(), prefer_live=True), ""
         choice = await self.pick(call, agent, takes_input=takes_input)
+        if is_counted:
+            self.tasks.placement.chosen[id(call)] = choice.node
         others = f"; not {', '.join(choice.others)}" if choice.others else ""
         await call.event({"kind": "note", "text": f"chose {choice.why}{others}"})
         member = self.replica.member(choice.node)
@@ -305,11 +322,28 @@ class TaskHandlers:
                 yield task.created_ms, task.spec.project, task.spec.agent.agent
 
     async def follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> replies.Task:
-        """Send events about a task until it is finished; the caller can cancel the task with a signal."""
-        with self.notices.watching(key):
-            return await self._follow_watched(call, key, offset, output=output)
+        """Send events about a task until it is finished, also across moves; the caller can cancel it with a signal."""
+        while True:
+            with self.notices.watching(key), self.given_up.awaiting([base32(key.task)]):
+                task = await self._follow_attempt(call, key, offset, output=output)
+                if not task.has_moved:
+                    await self._mark_seen(call, task)
+                    return await self._with_advice(call, task)
+            self.told.move(key)
+            key = key.next_attempt
+            await self._tell_move(call, task)
 
-    async def _follow_watched(self, call: Call, key: Key, offset: int, *, output: bool) -> replies.Task:
+    async def _mark_seen(self, call: Call, task: Task) -> None:
+        if call.agent is None or self.tasks.submitted_by(task, call.agent):
+            await self.given_up.mark_seen(task)
+
+    async def _tell_move(self, call: Call, moved: Task) -> None:
+        if (task := self.tasks.context.store.get(moved.key.next_attempt)) is not None:
+            before, now = self.tasks.machine_name(moved.worker), self.tasks.machine_name(task.worker)
+            await call.event({"kind": "note", "text": f"moved to {now} from {before} ({why_moved(moved.reason)})"})
+            await self._tell_task(call, task)
+
+    async def _follow_attempt(self, call: Call, key: Key, offset: int, *, output: bool) -> Task:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._take_signals, call, key)
             nursery.start_soon(self._tell_states, call, key)
@@ -322,6 +356,9 @@ class TaskHandlers:
             task = await self.tasks.wait_final(key)
             self.notices.mark_seen(key)
             nursery.cancel_scope.cancel()
+        return task
+
+    async def _with_advice(self, call: Call, task: Task) -> replies.Task:
         not_in_folder = self.told.start_of(task.key).not_in_folder
         shown = await self.notes(call).at_end(task, self.tasks.json(task))
         if task.reason == NO_FOLDER and task.origin:
@@ -393,13 +430,17 @@ class TaskHandlers:
     async def _take_signals(self, call: Call, key: Key) -> None:
         async for word in call.signals:
             if word == "cancel":
-                await self.tasks.cancel(key)
+                # The attempt may end by a move meanwhile, and the signal is for the task.
+                with trio.CancelScope(deadline=trio.current_time() + 2 * CANCEL_WAIT_S, shield=True):
+                    await self.tasks.cancel(key)
 
     async def _tell_states(self, call: Call, key: Key) -> None:
         has_reply = False
         has_run = False
         async with aclosing(self.tasks.watch(key)) as states:
             async for task in states:
+                if task.has_moved:
+                    return
                 if not has_reply and task.state not in ("queued", "offered") and not task.final:
                     has_reply = True
                     await self._tell_terms(call, task)
@@ -491,6 +532,7 @@ class TaskHandlers:
         if call.flag("follow"):
             return await self.follow(call, task.key, since)
         await self._tell_output(call, task.key, since, wait=False)
+        await self._mark_seen(call, task)
         return self.tasks.json(task)
 
     async def wait(self, call: Call) -> replies.Task:
@@ -499,7 +541,10 @@ class TaskHandlers:
         if run_of(task):
             task = await self._wait_for_run(task)
         await self._tell_task(call, task)
-        return await self.follow(call, task.key, 0, output=False)
+        # The command waits for these next.
+        later = call.texts("later", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX) if call.agent is None else []
+        with self.given_up.awaiting(later):
+            return await self.follow(call, task.key, 0, output=False)
 
     async def _wait_for_run(self, part: Task) -> Task:
         if live := self.live_runs.find(part):
@@ -525,7 +570,9 @@ class TaskHandlers:
 
     async def task(self, call: Call) -> replies.Task:
         """Return one task."""
-        return self.tasks.json(self._task(call))
+        task = self._task(call)
+        await self._mark_seen(call, task)
+        return self.tasks.json(task)
 
     async def list_tasks(self, call: Call) -> list[replies.Task]:
         """List the tasks, newest first; for an agent, those that it may read. Of the finished ones at most

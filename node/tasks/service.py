@@ -62,6 +62,7 @@ from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.import_result import list_files
+from node.tasks.requester.mover import TaskMover
 from node.tasks.requester.placement import Placement
 from node.tasks.requester.resume import FollowUp, continue_conversation, newest_task
 from node.tasks.requester.retry import retry_task
@@ -112,6 +113,7 @@ class Tasks:
         input_sender: Sends the input of the commands that this machine requested.
         capacity: Tells what this machine would run.
         space: Keeps the disk budget.
+        placement: Chooses the machines of tasks for ``any``.
     """
 
     def __init__(
@@ -125,11 +127,13 @@ class Tasks:
         input_sender: InputSender,
         capacity: CapacityServer,
         space: SpaceKeeper,
+        placement: Placement,
     ) -> None:
         self.space = space
         self.capacity = capacity
         self.start = submitter.start
-        self.pick = Placement(context).pick
+        self.placement = placement
+        self.pick = placement.pick
         self.send_input = input_sender.send
         self.context = context
         self.submitter = submitter
@@ -145,7 +149,9 @@ class Tasks:
         self, key: Key, env: Mapping[str, bytes] | None = None, calling_agent: CallingAgent | None = None
     ) -> Task:
         """Start another attempt at a task; see :func:`node.tasks.requester.retry.retry_task`."""
-        return await retry_task(self.context, self.submitter, self.tracker, key, env or {}, calling_agent)
+        return await retry_task(
+            self.context, self.submitter, self.tracker, self.placement, key, env or {}, calling_agent
+        )
 
     async def say(self, before: Task, follow_up: FollowUp) -> Task:
         """Continue an agent's conversation; see :func:`node.tasks.requester.resume.continue_conversation`."""
@@ -197,6 +203,7 @@ class Tasks:
             for task in self.context.store.recent(since_ms)
             if task.spec.terminal is None
             and not task.is_echo
+            and not task.has_moved
             and (task.reason != OUTPUT_ONLY or (with_left and task.left))
         ]
         if with_kept:
@@ -235,12 +242,20 @@ class Tasks:
             "artifacts_until": rfc3339(expires_ms) if found else None,
             "hint": None,
             **self._cancelled_there(task),
+            **self._moved_from(task),
             "applied_in": self.results.applied_in(task),
             "asks": next((item["id"] for item in self.questions(task.key)), None) if task.state == "running" else None,
             "unheard_s": int(self.tracker.unreachable_s(task.key))
             if ours and not task.final and task.state != "queued"
             else None,
         }
+
+    def _moved_from(self, task: Task) -> replies.Task:
+        if task.any_machine is None:
+            return {}
+        attempts = self.context.store.attempts(task.key) if task.key.attempt > 1 else []
+        moved = [one for one in attempts if one.has_moved]
+        return {"moved_from": [{"name": self.machine_name(one.worker), "reason": one.reason} for one in moved]}
 
     def _cancelled_there(self, task: Task) -> replies.Task:
         """Return the ``detail`` that tells a requester whose machine has cancelled its task; else nothing."""
@@ -379,9 +394,7 @@ class Tasks:
             await self.tracker.cancel(key)
         else:
             await self.queue.advance(key, CancelAsked())
-        task = self.context.store.get(key)
-        assert task is not None
-        return task
+        return self.context.store.attempts(key)[-1]
 
     def worker_json(self) -> replies.StatusOfWorker:
         """Return how tasks run on this machine, for ``status``: sandbox, reasons for its absence or for a sleeping
@@ -608,6 +621,10 @@ async def _run_services(
     space = SpaceKeeper(context)
     context.space.make_room = space.check
     context.space.forecast = space.forecast
+    placement = Placement(context)
+    mover = TaskMover(context, placement, tracker)
+    context.ends.with_successor = mover.with_successor
+    context.store.on_state.append(mover.observe)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
         await nursery.start(remove_orphans, context)
@@ -619,8 +636,9 @@ async def _run_services(
         nursery.start_soon(run_supervised, "the clean-up of tasks", run_sweeps, context)
         nursery.start_soon(run_supervised, "the disk budget", space.run)
         nursery.start_soon(run_supervised, "the disk budget", space.follow_settings, queue.settings_changed)
+        nursery.start_soon(run_supervised, "moving tasks", mover.run)
         nursery.start_soon(end_expelled, context, queue)
         nursery.start_soon(end_unreachable, context, queue)
         submitter = TaskSubmitter(context, tracker)
-        yield Tasks(context, submitter, tracker, queue, inbox, prompts, input_sender, capacity, space)
+        yield Tasks(context, submitter, tracker, queue, inbox, prompts, input_sender, capacity, space, placement)
         nursery.cancel_scope.cancel()

@@ -42,6 +42,8 @@ ARGUMENTS_MAX = 1024
 """Arguments of a command; one with more is a usage error."""
 RIGHTS_REVISION = 4
 """Revision in the presence of machines that give a worker only what its tasks need, and that take this from a task."""
+MOVE_REVISION = 9
+"""Revision in the presence of workers that know :class:`Withdraw`, and whose capacity names a limit that is reached."""
 LESSONS_BYTES_MAX = 8_000
 """Bytes of the lessons that go with a task; longer ones stay behind."""
 ARGV_BYTES_MAX = 48 * 1024
@@ -57,7 +59,7 @@ TIMEOUT_S_MAX = 30 * 86_400
 lower.
 """
 ATTEMPT_MAX = 100
-"""Attempts at one task that messages allow; this version makes only one."""
+"""Attempts at one task that messages allow; each retry and each move makes one."""
 PARTITION_S_MAX = 7 * 86_400
 """Seconds that a task may continue without its requester before it is ended."""
 QUEUE_MAX = 100_000
@@ -264,6 +266,16 @@ class Cancel:
     task: Id
     attempt: Attempt
     forget: bool = field(default=False, metadata=LATER)
+
+
+@dataclass(frozen=True, slots=True)
+class Withdraw:
+    """Request to end a task only if it has not started. It opens the channel of :class:`Cancel`, and is no field of
+    that message, because an older worker would ignore the field and end a running task.
+    """
+
+    task: Id
+    attempt: Attempt
 
 
 @dataclass(frozen=True, slots=True)
@@ -533,6 +545,10 @@ class Capacity:
         brake: Code of ``braked``, for a step.
         has_auto_setup: A step can have automatic setup.
         has_carry: The setting ``tasks.carry`` names files, for a step.
+        refusal: Code of the limit at which the machine would refuse the task, such as ``disk_full``; else empty.
+            ``detail`` is then the sentence, and ``verdict`` still that of the policy.
+        disk_free_mb: Free space for tasks, in MB; told only to the owner.
+        allows_others: With ``deny``: the machine runs other tasks of this requester, such as those of one project.
     """
 
     verdict: Word
@@ -556,6 +572,9 @@ class Capacity:
     network: Word = field(default="", metadata=LATER)
     has_auto_setup: bool = field(default=False, metadata=LATER)
     has_carry: bool = field(default=False, metadata=LATER)
+    refusal: Word = field(default="", metadata=LATER)
+    disk_free_mb: Annotated[int, Range(0, 1 << 50)] | None = field(default=None, metadata=LATER)
+    allows_others: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -654,6 +673,7 @@ TASK_TAGS: dict[int, type] = {
     77: ResultTaken,
     78: WantStepFiles,
     79: StepFileChunk,
+    80: Withdraw,
     92: AskCapacity,
     93: Capacity,
     94: Lend,

@@ -36,3 +36,9 @@ def command_title(argv: Sequence[str]) -> str:
     """Return a command as a title, in which ``sh -c`` is left out."""
     label, words = split_shard(argv)
     return label + (words[2] if len(words) == 3 and words[:2] == ["sh", "-c"] else shlex.join(words))
+
+
+def why_moved(reason: str) -> str:
+    """Say why a task left a machine, given the ``reason`` of its attempt there."""
+    words = {"withdrawn": "it was waiting", "expelled": "removed", "unreachable": "not reachable"}
+    return words.get(reason, f"refused: {reason.replace('_', ' ')}")

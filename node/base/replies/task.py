@@ -137,6 +137,13 @@ class Parts(TypedDict):
     machines: Annotated[list[str], "The names of the machines that got parts."]
 
 
+class EarlierMachine(TypedDict):
+    """A machine that a task for `any` left before it started."""
+
+    name: Annotated[str, "The machine's name."]
+    reason: Annotated[str, "`withdrawn` if the task was waiting there, else the `reason` for which it did not start."]
+
+
 class Task(_With, total=False):
     """A task is a command or prompt that one machine, the requester, sends to another, the worker."""
 
@@ -145,6 +152,9 @@ class Task(_With, total=False):
     kind: Annotated[str, "`run`, `agent` or `terminal`."]
     node: Annotated[str, "The worker's id. For a Slurm cluster, this is the id of its gateway machine."]
     name: Annotated[str, "The name of the worker or the Slurm cluster."]
+    moved_from: NotRequired[
+        Annotated[list[EarlierMachine], "The earlier machines. Only the requester of a task for `any` has this field."]
+    ]
     requester: Annotated[str, "The requester's id."]
     requester_name: Annotated[str, "The requester's name."]
     side: Annotated[str, "`requested` if this machine sent the task, or `worked` if this machine runs it."]
@@ -162,7 +172,8 @@ class Task(_With, total=False):
         "A fixed word that explains the state, such as `exit`, `signal`, `not_found`, `not_executable`, "
         "`no_folder`, `setup`, "
         "`timeout`, `cancelled`, `partition`, `denied`, `unanswered`, `unreachable`, `policy`, `other_person`, "
-        "`interrupted`, `superseded`, `lease`, `unheard`, `env_lost`, `cpu`, `memory`, `processes`, `disk`, "
+        "`interrupted`, `withdrawn`, "
+        "`superseded`, `lease`, `unheard`, `env_lost`, `cpu`, `memory`, `processes`, `disk`, "
         "`file_size`, `agent`, `question`, `budget`, `effort`, `stalled`, `login_over`, `no_agent`, `no_login` or"
         " `quota`. A task that waits to start has `hold`, `quota`, `limit`, `unreadable` or `starting`. The "
         "reason is `cluster` while Slurm has the task queued (state `starting`) or suspended (state `running`).",

@@ -15,6 +15,7 @@ from node.cli.console import Console, shown
 from node.cli.lists import Listing, filters_of
 from node.cli.names.any_name import with_any_name
 from node.cli.names.labels import labelled
+from node.cli.shared.tasks.several_ids import for_each_id
 from node.cli.shared.tasks.task_id import add_task_id, task_id
 from node.cli.shared.tasks.task_report import HEADS, STATES, details, row, state, what
 from node.cli.shared.tasks.unclaimed import unclaimed_lines
@@ -44,7 +45,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "task":
         add_task_id(parser, "id of the task, or the start of the id")
     else:
-        parser.add_argument("id", metavar="ID", help="id of the task, or the start of the id")
+        parser.add_argument("ids", metavar="ID", nargs="+", help="id of a task, or the start of the id")
     if name == "retry":
         parser.add_argument("-d", "--detach", action="store_true", help="print the id and return; this is the default")
     parser.set_defaults(act={"task": _task, "cancel": _cancel, "retry": _retry}[name])
@@ -120,9 +121,13 @@ def _approval(console: Console, task: replies.Task) -> str:
 
 
 def _cancel(arguments: argparse.Namespace, console: Console) -> int:
-    named = arguments.id
-    found = with_any_name(console, "task cancel", named, lambda id_: call(console.home, replies.CANCEL, {"task": id_}))
-    return console.show(found, _print_cancelled)
+    def cancel(id_: str) -> replies.Task | replies.KilledTerminal:
+        return call(console.home, replies.CANCEL, {"task": id_})
+
+    def cancel_named(named: str) -> int:
+        return console.show(with_any_name(console, "task cancel", named, cancel), _print_cancelled)
+
+    return for_each_id(console, arguments.ids, cancel_named)
 
 
 def _print_cancelled(console: Console, found: replies.Task | replies.KilledTerminal) -> None:
@@ -141,7 +146,10 @@ def _retry(arguments: argparse.Namespace, console: Console) -> int:
     def retry(id_: str) -> replies.Task:
         return call(console.home, replies.RETRY, {"task": id_} | variables_of(id_, console))
 
-    return console.show(with_any_name(console, "task retry", arguments.id, retry), _print_retried)
+    def retry_named(named: str) -> int:
+        return console.show(with_any_name(console, "task retry", named, retry), _print_retried)
+
+    return for_each_id(console, arguments.ids, retry_named)
 
 
 def _print_retried(console: Console, found: replies.Task) -> None:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from mesh.base.errors import NOT_FOUND, MeshError, NotRunning, Usage
+from mesh.base.errors import EXIT_OF_RUN_FAULT, NOT_FOUND, MeshError, NotRunning, Usage
 from node.base import replies
 from node.base.operations.protocol import FINAL
 from node.cli.client import NodeError, NodeGone, call, stream
@@ -16,6 +16,7 @@ from node.cli.commands.run.command import live_argument
 from node.cli.commands.run.follow import RESTART_LOOK_S, RESTART_S, end, follow, note_arguments
 from node.cli.console import Console, shown
 from node.cli.names.resolve import misfit, prefer_own_shell, resolve
+from node.cli.shared.tasks.several_ids import for_each_id
 from node.cli.shared.tasks.task_id import add_task_id, task_id
 
 TYPE_CHECKING = False
@@ -40,18 +41,31 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``wait``."""
     add_task_id(parser)
     parser.add_argument(
+        "more", metavar="NAME", nargs="*", default=[], help="further ones; the highest exit code counts"
+    )
+    parser.add_argument(
         "--timeout", metavar="10m", help="stop waiting after this time, with exit code 124; the work goes on"
     )
     parser.set_defaults(act=_wait)
 
 
 def _wait(arguments: argparse.Namespace, console: Console) -> int:
-    named = task_id(arguments, console)
+    names = [task_id(arguments, console), *arguments.more]
+    current = names[0]
+
+    def wait_for(named: str) -> int:
+        nonlocal current
+        current = named
+        return _wait_for_any(named, targets[named], console, task_ids)
+
     try:
         with _time_limit(arguments.timeout):
-            return _wait_for_any(named, console)
+            # A wrong name must not show only after hours of waiting for the others.
+            targets = {named: _find(named, console) for named in names}
+            task_ids = [target.id for target in targets.values()] if arguments.more else []
+            return for_each_id(console, names, wait_for, EXIT_OF_RUN_FAULT)
     except _OutOfTime:
-        message = f"stopped waiting after {arguments.timeout}; {shown(named)} goes on"
+        message = f"stopped waiting after {arguments.timeout}; {shown(current)} goes on"
     console.show(
         {"error": {"kind": "timeout", "message": message, "hint": ""}}, lambda *_: console.warn(f"hivemesh: {message}")
     )
@@ -82,7 +96,7 @@ def _time_limit(duration: str | None) -> Iterator[None]:
         timer.cancel()
 
 
-def _wait_for_any(named: str, console: Console) -> int:
+def _find(named: str, console: Console) -> Target:
     target = resolve(console, named, tasks_first=True)
     if target is None:
         raise Usage(
@@ -94,15 +108,24 @@ def _wait_for_any(named: str, console: Console) -> int:
     target = prefer_own_shell(console, named, target)
     if target.kind == "item":
         raise misfit(target, "waits for you", f"hivemesh show {target.short_name}")
+    return target
+
+
+def _wait_for_any(named: str, target: Target, console: Console, several: list[str]) -> int:
+    """Wait for one thing; ``several`` has the ids of all, if the command names more than one."""
     if target.kind == "job":
         from node.cli.commands.job.follow import wait_job
 
         return wait_job(console, target.id)
     if _means_exit(target, named):
         try:
-            args = {"task": target.id} | live_argument(console) | note_arguments(console)
+            args = {"task": target.id, "later": several} | live_argument(console) | note_arguments(console)
             with stream(console.home, replies.WAIT, args) as conversation:
-                return end(follow(conversation, console, task=target.id, show_output=False), console)
+                task = follow(conversation, console, task=target.id, show_output=False)
+            if several and not console.as_json:
+                console.line(shown(f"{task['task'][:12]} {task['state']} on {task['name']}"))
+                console.flush()
+            return end(task, console)
         except NodeError as error:
             # Only a terminal's own machine sees its exit code; the others see its row.
             if target.kind != "terminal" or error.kind != Usage.kind:

@@ -1,93 +1,226 @@
-"""The inbox item that names the detached tasks which gave up waiting for their machine.
+"""The inbox item that names the detached tasks which did not get done, and which nobody has looked at.
 
-It follows from the stored tasks, so it outlives a restart. A task leaves it when it is dismissed, retried or deleted.
+It follows from the stored tasks, so it outlives a restart. A task leaves it when it is dismissed, looked at, retried or
+deleted.
 """
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Sequence
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 
 import trio
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import write_fault
+from mesh.base.errors import MeshError, write_fault
+from mesh.base.names import NodeId
 from node.base.messages.inbox import PROBLEM
+from node.base.peers.approvals import Effect
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.tasks.state.approval_request import command_line
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import Task
+from node.tasks.state.task import OUTPUT_ONLY, REQUESTED, Key, Task
 
 REASONS = ("unreachable", "expired", "unheard")
 """Reasons with which a task ends because its machine stayed away: before, during and after its offer."""
 LISTED_MAX = 10
-"""Tasks that the item lists; the others are counted, and dismissed with them."""
+"""Tasks that the item describes; of the others it has only the ids."""
+IDS_MAX = 200
+"""Further ids that it lists; the rest are counted, and answered with them."""
 COMMAND_CHARS_MAX = 200
 LOOK_S = 3_600.0
 """Pause after which the item drops the tasks that were deleted meanwhile."""
+GONE_S = 15.0
+"""Time for which a worker must stay gone. Every machine looks gone for a moment when this one starts or wakes."""
+GATHER_S = 0.5
+"""Pause in which ends gather, so that they change the item once."""
 DISMISSED = "dismissed"
-"""File in the folder of a task that the person has seen in the item."""
+"""File in the folder of a task whose end the person has seen."""
+DISMISSED_GONE = "dismissed-gone"
+"""The same for an unfinished task on a worker that is gone; its end is news again."""
+RETRY = "retry"
 _KEY = "tasks given up"
+
+_log = logging.getLogger(__name__)
 
 
 class GivenUpTasks:
     """Keeps the item current."""
 
-    def __init__(self, context: TaskContext, questions: NodeQuestions) -> None:
+    def __init__(self, context: TaskContext, questions: NodeQuestions, retry: Callable[[Key], Awaitable[Task]]) -> None:
         self._context = context
         self._questions = questions
+        self._retry = retry
         self._changed = Wakeup()
+        self._ended: set[Key] = set()
+        self._awaited: list[str] = []
+        self._gone_since_s: dict[NodeId, float] = {}
 
     def observe(self, task: Task) -> None:
         """Take a task's new state, which may add it to the item or take its earlier attempt out."""
-        if task.is_detached and (task.reason in REASONS or task.key.attempt > 1):
+        if _why_named(task):
+            self._ended.add(task.key)
+        if task.is_detached:
             self._changed.set()
+
+    @contextmanager
+    def awaiting(self, ids: Sequence[str]) -> Iterator[None]:
+        """Leave out some tasks while a command waits for them."""
+        self._awaited += ids
+        try:
+            yield
+        finally:
+            for text_id in ids:
+                self._awaited.remove(text_id)
+            if self._ended:
+                self._changed.set()
+
+    async def mark_seen(self, task: Task) -> None:
+        """Record that somebody has looked at the end of a task. On a full disk, the item names it all the same."""
+        if task.key in self._ended:
+            try:
+                await self._dismiss([task])
+            except MeshError as fault:
+                _log.warning("task %s stays in the inbox: %s", task.text_id, fault)
 
     async def run(self) -> None:
         """Follow the tasks until cancelled."""
+        store = self._context.store
+        self._ended |= {task.key for task in store.detached_failures() if _why_named(task)}
         while True:
-            if tasks := [task for task in self._context.store.ended_for(REASONS) if self._waits(task)]:
+            ended = [task for task in map(store.get, self._ended) if task is not None and self._is_unseen(task)]
+            self._ended = {task.key for task in ended}
+            # One that was never sent waits for its machine, as its sender was told.
+            sent = [task for task in store.live(REQUESTED) if _is_own_detached(task) and task.state != "queued"]
+            tasks = [task for task in (*ended, *self._on_gone_workers(sent)) if task.text_id not in self._awaited]
+            if tasks:
+                tasks.sort(key=lambda task: (-task.created_ms, task.text_id))
                 await self._questions.ask_person(self._question(tasks))
             else:
                 self._questions.withdraw(_KEY)
-            await self._changed.wait(LOOK_S)
+            await self._changed.wait(GONE_S / 3 if sent else LOOK_S)
+            await trio.sleep(GATHER_S)
 
-    def _waits(self, task: Task) -> bool:
-        next_attempt = dataclasses.replace(task.key, attempt=task.key.attempt + 1)
-        if not task.is_detached or self._context.store.get(next_attempt) is not None:
+    def _on_gone_workers(self, tasks: Sequence[Task]) -> list[Task]:
+        now_s = trio.current_time()
+        workers = map(self._context.directory.member, {task.worker for task in tasks})
+        gone = [worker.node for worker in workers if worker is not None and worker.state == "gone"]
+        self._gone_since_s = {node: self._gone_since_s.get(node, now_s) for node in gone}
+        stuck = [task for task in tasks if now_s - self._gone_since_s.get(task.worker, now_s) >= GONE_S]
+        return list(filter(self._is_unseen, stuck))
+
+    def _is_unseen(self, task: Task) -> bool:
+        if task.reason == OUTPUT_ONLY or self._context.store.get(task.key.next_attempt) is not None:
             return False
         with self._context.opened(task) as at:
-            return at >= 0 and not read_file(at, DISMISSED, 1)
+            return at >= 0 and not read_file(at, _mark_of(task), 1)
 
     def _question(self, tasks: Sequence[Task]) -> Question:
-        what = f"{len(tasks)} tasks gave up waiting for their machine"
-        if len(tasks) == 1:
-            what = f"a task gave up waiting for {self._machine_of(tasks[0])}"
         lines = []
         for task in tasks[:LISTED_MAX]:
-            command = command_line(task.spec)
-            if len(command) > COMMAND_CHARS_MAX:
-                command = f"{command[:COMMAND_CHARS_MAX]}…"
-            lines.append(f"{command} (for {self._machine_of(task)}, sent {rfc3339(task.created_ms)})")
-            lines.append(f"  {task.detail}")
-            lines.append(f"  to send it again: hivemesh task retry {task.text_id[:12]}")
-        if len(tasks) > LISTED_MAX:
-            lines.append(f"and {len(tasks) - LISTED_MAX} more: hivemesh task list --all")
-        return Question(_KEY, PROBLEM, what, "\n".join(lines), partial(self._dismiss, tasks), ("ok",))
+            lines += self._describe(task)
+        if others := tasks[LISTED_MAX:]:
+            ids = " ".join(task.text_id[:12] for task in others[:IDS_MAX])
+            lines.append(f"and {len(others)} more (hivemesh task list --all): {ids}")
+        options: tuple[str, ...] = ("ok",)
+        if count := sum(map(_can_retry, tasks)):
+            lines.append(f"`{RETRY}` sends only those again that never started: {count} of {len(tasks)}")
+            options = ("ok", RETRY, "dismiss")  # A denial means the last one.
+        return Question(
+            _KEY,
+            PROBLEM,
+            self._summary(tasks),
+            "\n".join(lines),
+            partial(self._settle, tasks),
+            options,
+            effect=lambda *_: Effect("runs your tasks again"),
+            stops=("ok", "dismiss"),
+        )
+
+    def _summary(self, tasks: Sequence[Task]) -> str:
+        if all(task.reason in REASONS for task in tasks):
+            if len(tasks) == 1:
+                return f"a task gave up waiting for {self._machine_of(tasks[0])}"
+            return f"{len(tasks)} tasks gave up waiting for their machine"
+        counts = Counter(_why_named(task) or "on a machine that is gone" for task in tasks)
+        if len(tasks) == 1:
+            return f"a task for {self._machine_of(tasks[0])} did not finish: {next(iter(counts))}"
+        reasons = ", ".join(f"{count} {why}" for why, count in counts.most_common())
+        return f"{len(tasks)} tasks did not finish: {reasons}"
+
+    def _describe(self, task: Task) -> list[str]:
+        command, short_id = command_line(task.spec), task.text_id[:12]
+        if len(command) > COMMAND_CHARS_MAX:
+            command = f"{command[:COMMAND_CHARS_MAX]}…"
+        why = task.detail or f"exit code {task.exit_code}"
+        advice = f"to send it again: hivemesh task retry {short_id}"
+        if not task.final:
+            why = "its machine is gone, and it may have run; it continues if that machine returns"
+            advice = f"to run it elsewhere, remove the machine first, then: hivemesh task retry {short_id}"
+            if task.any_machine is None:
+                advice = f"to cancel it: hivemesh task cancel {short_id}"
+        elif task.exit_code is not None:
+            advice = f"its output: hivemesh logs {short_id}"
+        return [f"{command} (for {self._machine_of(task)}, sent {rfc3339(task.created_ms)})", f"  {why}", f"  {advice}"]
 
     def _machine_of(self, task: Task) -> str:
         member = self._context.directory.member(task.worker)
         return member.name if member else "its machine"
 
-    async def _dismiss(self, tasks: Sequence[Task], *_: str) -> str:
-        for task in filter(self._waits, tasks):
-            path = self._context.folder_of(task.key) / DISMISSED
+    async def _settle(self, tasks: Sequence[Task], option: str, _words: str) -> str:
+        if option != RETRY:
+            await self._dismiss(tasks)
+            return "noted"
+        count, problem = 0, ""
+        for task in filter(_can_retry, reversed(tasks)):
+            try:
+                await self._retry(task.key)
+                count += 1
+            except MeshError as fault:
+                problem = f"; not {task.text_id[:12]}: {fault.message}"
+        self._changed.set()  # The item opens again for the others.
+        return f"{count} sent again{problem}"
+
+    async def _dismiss(self, tasks: Sequence[Task]) -> None:
+        for task in filter(self._is_unseen, tasks):
+            path = self._context.folder_of(task.key) / _mark_of(task)
             try:
                 await trio.to_thread.run_sync(partial(replace_file, path, b"\n", durable=True))
             except OSError as error:
                 raise write_fault(path, error, hint="check the disk") from error
-        return "noted"
+        self._changed.set()
+
+
+def _is_own_detached(task: Task) -> bool:
+    return task.is_detached and task.spec.step is None and task.spec.terminal is None
+
+
+def _why_named(task: Task) -> str:
+    """Return the words under which the item counts an ended task; empty if it does not name that task."""
+    if not (task.final and _is_own_detached(task)) or task.has_moved:
+        return ""
+    if task.reason in REASONS:
+        return "gave up waiting"
+    if not task.tells_end or task.state in ("done", "cancelled"):
+        return ""
+    if task.state in ("refused", "lost"):
+        return task.state
+    if task.exit_code is None and task.never_started:
+        return "not started"
+    # A script reads the exit codes of its own tasks.
+    return "failed" if task.is_typed else ""
+
+
+def _can_retry(task: Task) -> bool:
+    """Check for a task that ran nothing, and that needs neither an agent's limits nor values that are not stored."""
+    return task.never_started and task.exit_code is None and not task.agent_depth and not task.spec.env
+
+
+def _mark_of(task: Task) -> str:
+    return DISMISSED if task.final else DISMISSED_GONE

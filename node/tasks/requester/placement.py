@@ -4,7 +4,9 @@ and meets the requirements.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Collection, Hashable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -18,7 +20,17 @@ from node.base.agents.catalog import TASK_AGENTS
 from node.base.git.repository import find_repository
 from node.base.messages.access import ACCESS_REVISION, DEFAULT_ACCESS, Access
 from node.base.messages.agents import LOGIN_REVISION, AgentSpec
-from node.base.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
+from node.base.messages.tasks import (
+    KIND_AGENT,
+    KIND_INPUT,
+    KIND_RUN,
+    MOVE_REVISION,
+    TASK_MESSAGES,
+    AskCapacity,
+    Capacity,
+    TaskSpec,
+    login_in,
+)
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S
@@ -61,7 +73,7 @@ class Candidate:
         name: Display name, with a suffix beside a namesake.
         capacity: Reported capacity, or None if the machine was not asked or did not answer.
         why_not: Reason why there is no capacity.
-        is_silent: It is a worker that could not be reached or did not answer.
+        is_silent: It is a worker that could not be reached, did not answer, or has no room at present.
     """
 
     node: NodeId
@@ -143,7 +155,10 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
         message = (
             f"no machine fits: {'; '.join(reasons)}" if reasons else "there is no other machine of yours in this mesh"
         )
-        raise Refused(message, reason="no_machine", hint="drop a requirement of --where, or see hivemesh machine list")
+        hint = "see hivemesh machine list"
+        if requirements and reasons:
+            hint = f"drop a requirement of --where, or {hint}"
+        raise Refused(message, reason="no_machine", hint=hint)
     picked, *rest = sorted(fitting, key=partial(_rank, usual=_usual(fitting)))
     others = [f"{one.name} ({_state(one)})" for one in rest]
     others += [f"{one.name} ({unfit[one.node]})" for one in candidates if unfit[one.node]]
@@ -168,8 +183,39 @@ def _starts_at_once(candidate: Candidate, requirements: Sequence[Requirement]) -
         and not why_unfit(candidate, requirements)
         and not told.braked
         and told.verdict == "allow"
-        and told.busy + told.waiting < told.slots
+        and has_free_slot(told)
     )
+
+
+def has_free_slot(capacity: Capacity) -> bool:
+    """Tell whether a further task would get a slot at once."""
+    return capacity.busy + capacity.waiting < capacity.slots
+
+
+def question_of(task: Task) -> AskCapacity:
+    """Return the question whether a machine would run a stored task."""
+    spec = task.spec
+    agent = spec.agent.agent if spec.agent else ""
+    question = AskCapacity(spec.kind, spec.repository, spec.timeout_s, spec.project, agent, task.agent_depth > 0)
+    return replace(question, login=login_in(spec), access=spec.access)
+
+
+def _requirements_of(where: Sequence[str], agent: str, access: Access) -> tuple[Requirement, ...]:
+    requirements = read_requirements([*where, f"agent={agent}"] if agent else where)
+    if access.gpu and Requirement("gpu") not in requirements:
+        requirements += (Requirement("gpu"),)
+    return requirements
+
+
+def _requirements_of_task(task: Task) -> tuple[Requirement, ...]:
+    assert task.any_machine is not None, "only a task for any machine is placed again"
+    return _requirements_of(task.any_machine.where, question_of(task).agent, task.spec.access)
+
+
+def _has_platform(candidate: Candidate, task: Task) -> bool:
+    if task.any_machine is None or not task.any_machine.platform:
+        return True
+    return candidate.capacity is not None and candidate.capacity.platform == task.any_machine.platform
 
 
 def _listed(texts: list[str]) -> list[str]:
@@ -237,7 +283,7 @@ def _state(candidate: Candidate) -> str:
         f"{round(capacity.idle_pct / 100, 1):g} of {capacity.processors} processors idle"
         if capacity.processors
         else "",
-        "" if capacity.free_mb is None else f"{round(capacity.free_mb / 1000, 1):g} GB free",
+        "" if capacity.free_mb is None else f"{round(capacity.free_mb / 1000, 1):g} GB of memory free",
         "" if capacity.quota_pct is None else f"{capacity.quota_pct}% of the quota used",
         "has the repository and its setup"
         if capacity.has_setup
@@ -253,10 +299,22 @@ class Placement:
 
     Args:
         context: Shared dependencies of the task code.
+
+    Attributes:
+        chosen: The machine of each choice whose task is not recorded yet; it counts as a task there.
     """
 
     def __init__(self, context: TaskContext) -> None:
         self._context = context
+        self.chosen: dict[Hashable, NodeId] = {}
+
+    @contextmanager
+    def choosing(self, name: Hashable) -> Iterator[None]:
+        """Let a choice that a block enters in ``chosen`` count until the end of that block."""
+        try:
+            yield
+        finally:
+            self.chosen.pop(name, None)
 
     async def pick(
         self,
@@ -297,34 +355,118 @@ class Placement:
         """
         context = self._context
         timeout_s = checked_seconds(timeout_s, context.settings.timeout_s)
-        requirements = read_requirements([*where, f"agent={agent}"] if agent else where)
-        if access.gpu and Requirement("gpu") not in requirements:
-            requirements += (Requirement("gpu"),)
+        requirements = _requirements_of(where, agent, access)
         kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
         repository = await find_repository(context.own_git, cwd) if cwd is not None else None
         known = (repository.repository_id, repository.project) if repository else (None, "")
         request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent, login=login, access=access)
         mine = [member for member in context.directory.members() if member.mine and member.is_in]
-        mine.sort(key=lambda member: (not member.linked, member.name))
-        far = [member for member in mine if needs_link(member)]
-        rounds = [[member for member in mine if not needs_link(member)][:ASKED_MAX]]
-        rounds += [far[at : at + DIALLED_AT_ONCE] for at in range(0, min(len(far), DIALLED_MAX), DIALLED_AT_ONCE)]
-        found: list[Candidate] = []
-        for members in rounds:
-            async with trio.open_nursery() as nursery:
-                for member in members:
-                    nursery.start_soon(self._ask, member, request, found, new_option)
-            if not asks_all and any(_starts_at_once(one, requirements) for one in found):
-                break
+        found = await self._ask_in_rounds(mine, request, requirements, new_option, asks_all=asks_all)
         if asks_all:
             asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
             found += [
                 Candidate(one.node, one.unique_name, None, why, is_silent=True) for one in mine if one.node not in asked
             ]
-        return choose(sorted(found, key=lambda one: one.name), requirements)
+        try:
+            return choose(self.with_own_load(sorted(found, key=lambda one: one.name)), requirements)
+        except Refused as refused:
+            if lent := await self._lent_machines():
+                refused.message += f"; `any` never chooses those that are lent to you: {', '.join(_listed(lent))}"
+                refused.hint = f"to use one: hivemesh run {lent[0]} -- CMD"
+                if agent:
+                    refused.hint = f'to use one: hivemesh delegate {lent[0]} "PROMPT"'
+            raise
 
-    async def _ask(self, member: Member, request: AskCapacity, found: list[Candidate], new_option: str) -> None:
-        """Ask one machine and add it to the candidates."""
+    async def _lent_machines(self) -> list[str]:
+        """Name other people's machines that run tasks for this one. The question says nothing of the project."""
+        others = [one for one in self._context.directory.members() if one.is_in and not one.mine]
+        found = await self._ask_in_rounds(others, AskCapacity(KIND_RUN, None, 1), (), asks_all=True)
+        return sorted(
+            one.name for one in found if one.capacity and (one.capacity.verdict != "deny" or one.capacity.allows_others)
+        )
+
+    async def pick_again(self, task: Task, excluded: Collection[NodeId] = ()) -> NodeId | None:
+        """Pick a machine for the next attempt at a task for ``any``; None if none fits."""
+        members = [one for one in self.workers() if one.node not in excluded and self.may_take(one, task)]
+        requirements = _requirements_of_task(task)
+        found = await self._ask_in_rounds(members, question_of(task), requirements)
+        with suppress(Refused):
+            return choose(self.with_own_load([one for one in found if _has_platform(one, task)]), requirements).node
+        return None
+
+    def workers(self) -> list[Member]:
+        """List the user's workers that can be asked now."""
+        own = [one for one in self._context.directory.members() if one.mine and one.is_in]
+        own = [one for one in own if not self._why_not_asked(one)]
+        linked = [one for one in own if one.linked]
+        return [*linked[:ASKED_MAX], *[one for one in own if needs_link(one)][:DIALLED_MAX]]
+
+    def may_take(self, member: Member, task: Task) -> bool:
+        """Tell whether one of the user's machines may get a stored task for ``any`` as it is."""
+        context, terms = self._context, task.any_machine
+        if member.node == task.worker:
+            return True
+        if terms is None or (member.revision or 0) < MOVE_REVISION:
+            return False
+        # A worker that reads no lessons gets them with the task, and they were chosen from the folder.
+        if task.spec.agent and context.needs_briefing(member.node) != context.needs_briefing(task.worker):
+            return False
+        return terms.only is None or member.node in terms.only
+
+    def would_start(self, candidate: Candidate, task: Task) -> bool:
+        """Tell whether a stored task for ``any`` would start at once on a machine."""
+        return _has_platform(candidate, task) and _starts_at_once(candidate, _requirements_of_task(task))
+
+    def with_own_load(self, candidates: Sequence[Candidate]) -> list[Candidate]:
+        """Add to the reported queues this machine's tasks and choices that their workers have not counted yet."""
+        under_way = Counter(self.chosen.values())
+        arrived: Counter[NodeId] = Counter()
+        for task in self._context.store.live(REQUESTED):
+            if task.spec.cluster or task.spec.terminal or task.state == "asking":
+                continue
+            if task.state in ("queued", "offered"):
+                under_way[task.worker] += 1
+            else:
+                arrived[task.worker] += 1
+        counted = []
+        for one in candidates:
+            if (told := one.capacity) is None:
+                counted.append(one)
+                continue
+            # A task may have arrived since the answer.
+            load = max(told.busy + told.waiting, arrived[one.node]) + under_way[one.node]
+            busy = max(told.busy, min(load, told.slots))
+            counted.append(replace(one, capacity=replace(told, busy=busy, waiting=load - busy)))
+        return counted
+
+    async def _ask_in_rounds(
+        self,
+        members: Sequence[Member],
+        request: AskCapacity,
+        requirements: Sequence[Requirement],
+        new_option: str = "",
+        *,
+        asks_all: bool = False,
+    ) -> list[Candidate]:
+        members = sorted(members, key=lambda member: (not member.linked, member.name))
+        far = [member for member in members if needs_link(member)]
+        rounds = [[member for member in members if not needs_link(member)][:ASKED_MAX]]
+        rounds += [far[at : at + DIALLED_AT_ONCE] for at in range(0, min(len(far), DIALLED_MAX), DIALLED_AT_ONCE)]
+        found: list[Candidate] = []
+
+        async def add(member: Member) -> None:
+            found.append(await self.ask(member, request, new_option))
+
+        for of_round in rounds:
+            async with trio.open_nursery() as nursery:
+                for member in of_round:
+                    nursery.start_soon(add, member)
+            if not asks_all and far and any(_starts_at_once(one, requirements) for one in self.with_own_load(found)):
+                break
+        return found
+
+    async def ask(self, member: Member, request: AskCapacity, new_option: str = "") -> Candidate:
+        """Ask one machine for its capacity."""
         why_not = self._why_not_asked(member)
         is_silent = bool(why_not) and "worker" in member.roles
         if not why_not and request.login and (member.revision or 0) < LOGIN_REVISION:
@@ -342,9 +484,12 @@ class Placement:
                 except (Unreachable, PeerFault) as fault:
                     why_not = fault.message
             is_silent = capacity is None
+        if capacity is not None and capacity.refusal:
+            why_not = capacity.detail.partition("; ")[0]
+            return Candidate(member.node, member.unique_name, None, why_not, is_silent=True)
         if capacity is not None and not capacity.braked:
             capacity = replace(capacity, braked=self._why_not_offered(member, request))
-        found.append(Candidate(member.node, member.unique_name, capacity, why_not, is_silent))
+        return Candidate(member.node, member.unique_name, capacity, why_not, is_silent)
 
     def _why_not_offered(self, member: Member, request: AskCapacity) -> str:
         """Return why this machine would keep the task back, as it does under a hold from a machine that is too old to

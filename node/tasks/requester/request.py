@@ -64,6 +64,7 @@ class RunRequest:
         is_repeated: Several tasks follow each other on the machine, so they get a kept workspace without an option.
         without_folder: Where the command starts if the worker lacks its folder.
         declines: That person has said no to the untracked files that need a yes.
+        where: The requirements, if ``node`` was chosen for ``any`` and the task may move; else None.
         shell: Those of the caller's variables that describe its place.
     """
 
@@ -102,6 +103,7 @@ class RunRequest:
     declines: bool = False
     without_folder: int = IN_TOP
     shell: Mapping[str, str] = field(default_factory=dict)
+    where: tuple[str, ...] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,13 +9,15 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.names import NodeId
 from node.base.config.policy_rules import NO_CAPS
 from node.base.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
-from node.base.system.remove import removed_on_failure
+from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
+from node.tasks.requester.placement import Placement
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
@@ -46,11 +48,14 @@ async def retry_task(
     context: TaskContext,
     submitter: TaskSubmitter,
     tracker: TaskTracker,
+    placement: Placement,
     key: Key,
     env: Mapping[str, bytes],
     calling_agent: CallingAgent | None = None,
 ) -> Task:
-    """Send a task to the same machine again, with the tree that was sent before.
+    """Send a task again, with the tree that was sent before.
+
+    It keeps its machine, unless it is for ``any`` and never started, or that machine was removed.
 
     The older attempt is final from here on, and later reports about it are ignored. The worker ends it before the
     new attempt starts.
@@ -59,6 +64,7 @@ async def retry_task(
         context: Shared dependencies of the task code.
         submitter: Checks whether another task may be submitted.
         tracker: Tracks the tasks of this requester.
+        placement: Chooses a machine.
         key: Newest attempt.
         env: Values of the task's environment variables, which are never stored.
         calling_agent: Agent that makes the request, whose limits apply; None for a user.
@@ -75,17 +81,16 @@ async def retry_task(
     """
     if key.side != REQUESTED:
         raise Usage("that task was requested on another machine", hint="retry it there")
-    fresh_key = dataclasses.replace(key, attempt=key.attempt + 1)
+    fresh_key = key.next_attempt
     async with context.locks.hold(key):
         task = context.store.get(key)
         assert task is not None, "only recorded tasks are retried"
         _check(context, tracker, task, env)
-        submitter.check_can_submit(task.worker, task.spec.cluster)
-        folder = context.folder_of(fresh_key)
-        make_folder(folder)
+        worker = await _worker_of_retry(context, placement, task)
+        submitter.check_can_submit(worker, task.spec.cluster)
         async with (
-            removed_on_failure(folder),
-            limited_task(context, _new_attempt(context, task, fresh_key), calling_agent) as limited,
+            removed_on_failure(context.folder_of(fresh_key)),
+            limited_task(context, await new_attempt(context, task, worker), calling_agent) as limited,
         ):
             fresh = await with_earlier_config(context, limited, task, is_retry=True)
             changed = (
@@ -99,6 +104,14 @@ async def retry_task(
     context.env_values.put(fresh_key, env)
     await tracker.track(fresh_key)
     return fresh
+
+
+async def _worker_of_retry(context: TaskContext, placement: Placement, task: Task) -> NodeId:
+    member = context.directory.member(task.worker)
+    is_removed = member is None or not member.is_in
+    if task.any_machine is None or not (task.never_started or is_removed):
+        return task.worker
+    return await placement.pick_again(task) or task.worker
 
 
 def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[str, bytes]) -> None:
@@ -116,7 +129,7 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
         raise Refused(
             "that is a terminal, not a run", reason="terminal", hint=f"hivemesh terminal restart {task.text_id[:12]}"
         )
-    if context.store.get(dataclasses.replace(task.key, attempt=attempt + 1)) is not None:
+    if context.store.get(task.key.next_attempt) is not None:
         raise Refused(
             f"that task was retried already: attempt {attempt + 1} exists",
             reason="not_over",
@@ -149,21 +162,32 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
     check_variables_given(env, task.spec)
 
 
-def _new_attempt(context: TaskContext, task: Task, key: Key) -> Task:
-    """Build the new attempt, with its own copy of the tree.
+async def new_attempt(context: TaskContext, task: Task, worker: NodeId, *, is_detached: bool = True) -> Task:
+    """Build the next attempt, with its own directory and copy of the tree; the caller holds the task's lock.
 
     Raises:
         Refused: The tree is gone.
         OurFault: The disk cannot be written.
     """
+    key = task.key.next_attempt
     folder = context.folder_of(key)
+    # A crash may have left this directory without a record.
+    context.orphans.discard(folder.name)
+    await remove_folder(folder)
+    make_folder(folder)
     if task.spec.tree is not None:
         _copy_tree(sent_tree(context, task), folder / "sent")
     now_ms = context.now_ms()
     typed_timeout_s = task.spec.timeout_s if task.has_typed_timeout else None
+    if task.any_machine is not None:
+        task = dataclasses.replace(task, any_machine=dataclasses.replace(task.any_machine, moves=0))
+    if worker != task.worker:
+        task = dataclasses.replace(task, spec=context.with_fleet_use(task.spec, worker))
     return dataclasses.replace(
         task,
         key=key,
+        worker=worker,
+        tells_end=False,
         state="queued",
         created_ms=now_ms,
         cancel_asked=False,
@@ -173,8 +197,8 @@ def _new_attempt(context: TaskContext, task: Task, key: Key) -> Task:
         started_ms=None,
         ended_ms=None,
         output_bytes=0,
-        until_ms=now_ms + context.times.wait_ms(is_detached=True, typed_timeout_s=typed_timeout_s),
-        is_detached=True,
+        until_ms=now_ms + context.times.wait_ms(is_detached=is_detached, typed_timeout_s=typed_timeout_s),
+        is_detached=is_detached,
         offer=b"",
         result_bytes=0,
         result=None,

@@ -42,6 +42,7 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
+from node.tasks.requester.any_machine import with_any_machine
 from node.tasks.requester.auto_setup import with_own_package
 from node.tasks.requester.choose_files import choose_folder, extra_files_for, list_unsent, take_attached
 from node.tasks.requester.clone_answer import declined_paths, store_declined, stored_answer
@@ -213,7 +214,7 @@ class TaskSubmitter:
     async def _prepare_all(self, drafts: Sequence[Draft], snapshot: Snapshot | None) -> None:
         for draft in drafts:
             draft.snapshot = snapshot
-            draft.task = await self._prepare(draft, snapshot)
+            draft.task = await with_any_machine(self._context, draft, await self._prepare(draft, snapshot))
         for draft in drafts:
             if draft.task is not None and snapshot is not None and (draft.request.compares or draft.request.may_offer):
                 await list_unsent(self._context, draft, draft.task, snapshot.repository, snapshot.ignored)
@@ -515,6 +516,7 @@ class TaskSubmitter:
             created_ms=now_ms,
             until_ms=now_ms + wait_ms,
             is_detached=run_request.detach,
+            is_typed=run_request.is_typed,
             has_typed_timeout=run_request.timeout_s is not None,
             inode=inode_of(context.folder_of(key)),
             origin=os.fsencode(snapshot.repository.top) if snapshot else b"",

@@ -86,6 +86,10 @@ class ToldNotes:
             del self._starts[next(iter(self._starts))]
         return start
 
+    def move(self, key: Key) -> None:
+        """Pass the record of a task's start on to its next attempt."""
+        self._starts[key.next_attempt] = self._starts.pop(key, Start())
+
     def end(self, key: Key) -> None:
         """Drop the record of a task's start."""
         self._starts.pop(key, None)

@@ -38,6 +38,7 @@ from node.base.messages.tasks import (
     OutputGap,
     TaskReport,
     TaskUnknown,
+    Withdraw,
 )
 from node.base.messages.transfer import BOUNDARY, PackEnd, ResultChunk, ResultTaken, WantPack
 from node.base.messages.workspace import WORKSPACE
@@ -73,7 +74,7 @@ from node.tasks.state.part_rows import run_of
 from node.tasks.state.result import ImportedResult
 from node.tasks.state.start_conditions import NODE_STARTING, Wait
 from node.tasks.state.state_machine import Transition
-from node.tasks.state.task import FINAL, REQUESTED, Key, Task
+from node.tasks.state.task import FINAL, REQUESTED, WITHDRAWN, Key, Task
 from node.tasks.step import step_files
 
 INSTALL_ENDS_MAX = 256
@@ -205,12 +206,27 @@ class TaskTracker:
         """
         step = await self._context.advance_requested(key, CancelAsked())
         self.wake(key)
-        if Action.SEND_CANCEL in step.actions:
+        if step.task.has_moved:
+            await self.cancel(key.next_attempt)
+        elif Action.SEND_CANCEL in step.actions:
             with trio.move_on_after(CANCEL_WAIT_S):
                 try:
                     await self.send_cancel(step.task)
                 except (Unreachable, PeerFault) as fault:
                     _log.info("the cancellation of task %s could not be sent yet: %s", step.task.text_id, fault)
+
+    async def withdraw(self, task: Task) -> None:
+        """End an attempt only if it is certain not to have started; raises Unreachable or PeerFault."""
+        if task.state == "queued":
+            await self._context.advance_requested(task.key, GaveUp("the machine was not reachable"))
+        else:
+            request = TASK_MESSAGES.encode(Withdraw(task.key.task, task.key.attempt))
+            async with open_channel(self._context.channels, task.worker, PURPOSE_CANCEL, request) as channel:
+                reply = await receive_message(channel)
+            # Any other state comes with its output, on the channel that follows the task.
+            if isinstance(reply, TaskReport) and reply.reason == WITHDRAWN:
+                await self._apply_report(task.key, reply)
+        self.wake(task.key)
 
     async def _follow_brakes(self) -> None:
         changed = self._context.brakes.changed()
@@ -267,7 +283,15 @@ class TaskTracker:
             event.set()
 
     async def _track(self, key: Key) -> None:
-        """Track one task. An unusable task directory or an unforeseen error ends that task, never the node."""
+        """Track one task, also across its moves."""
+        await self._track_attempt(key)
+        while (task := self._context.store.get(key)) is not None and task.has_moved:
+            key = key.next_attempt
+            self._unsent.add(key)
+            await self._track_attempt(key)
+
+    async def _track_attempt(self, key: Key) -> None:
+        """Track one attempt. An unusable task directory or an unforeseen error ends that task, never the node."""
         with contained(f"task {base32(key.task)}") as failure:
             if key not in self._logs:
                 await self._track_until_final(key)
@@ -301,7 +325,7 @@ class TaskTracker:
                         await self._wake_events[key].wait()
                     pause_s = min(2 * pause_s, context.times.retry_s)
         if task is not None:
-            if task.spec.terminal is None and task.spec.step is None:
+            if task.spec.terminal is None and task.spec.step is None and not task.has_moved:
                 self._ended(task)
             await self._pack_sender.reattach_tree(task)
 

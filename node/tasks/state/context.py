@@ -108,6 +108,18 @@ class TaskLocks:
                 self._locks.pop(key, None)
 
 
+@dataclass(slots=True)
+class TaskEnds:
+    """The slot through which a task for ``any`` continues on another machine.
+
+    Attributes:
+        with_successor: Gets a requested attempt that is about to be stored as ended, and returns what is stored in one
+            transaction instead: that attempt, and the next one if the task moves.
+    """
+
+    with_successor: Callable[[Task], Awaitable[tuple[Task, ...]]] | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class TaskContext:
     """Dependencies of the task code, created once when the node starts.
@@ -183,6 +195,7 @@ class TaskContext:
     builds: KnownBuilds = field(default_factory=KnownBuilds)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
+    ends: TaskEnds = field(default_factory=TaskEnds)
 
     @property
     def settings(self) -> RunSettings:
@@ -419,15 +432,26 @@ class TaskContext:
             assert task is not None, "only recorded tasks advance"
             step = apply(task)
             if step.task != task:
-                await self._put_when_possible(step.task)
+                changed = await self._to_store(step.task)
+                await self._put_when_possible(changed)
+                step = replace(step, task=changed[0])
                 self.signals.wake(key)
         return step
 
-    async def _put_when_possible(self, task: Task) -> None:
-        """Write a task, and wait while the disk is full: the event has happened and must be recorded."""
+    async def _to_store(self, task: Task) -> tuple[Task, ...]:
+        """Return a changed task as it is stored, and its next attempt if it moves to another machine."""
+        if not task.final:
+            return (task,)
+        task = replace(task, tells_end=task.is_detached)
+        if task.any_machine is None or self.ends.with_successor is None:
+            return (task,)
+        return await self.ends.with_successor(task)
+
+    async def _put_when_possible(self, tasks: tuple[Task, ...]) -> None:
+        """Write tasks, and wait while the disk is full: the event has happened and must be recorded."""
         while True:
             try:
-                await self.store.put(task)
+                await self.store.put(*tasks)
             except StorageFull:
                 await trio.sleep(FULL_DISK_PAUSE_S)
             else:

@@ -76,6 +76,11 @@ class CancelAsked:
 
 
 @dataclass(frozen=True, slots=True)
+class WithdrawAsked:
+    """Worker: the requester wants a task back for another machine, unless it has started."""
+
+
+@dataclass(frozen=True, slots=True)
 class PolicyDecided:
     """Worker: the policy decided about a complete and valid offer.
 
@@ -235,4 +240,5 @@ WorkerEvent = (
     | RequesterUnreachable
     | Overspent
     | CancelAsked
+    | WithdrawAsked
 )

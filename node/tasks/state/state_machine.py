@@ -41,11 +41,12 @@ from node.tasks.state.events import (
     Started,
     Superseded,
     TaskLost,
+    WithdrawAsked,
     WorkerEvent,
     WorkerReported,
 )
 from node.tasks.state.result import ImportedResult
-from node.tasks.state.task import DETAIL_BYTES_MAX, Task, TerminalState, state_rank, with_end, with_state
+from node.tasks.state.task import DETAIL_BYTES_MAX, WITHDRAWN, Task, TerminalState, state_rank, with_end, with_state
 
 CANCELLED_CODE = 130
 TIMED_OUT_CODE = 124
@@ -226,6 +227,8 @@ def apply_worker_event(task: Task, event: WorkerEvent, now_ms: int) -> Transitio
             return _settle(task, "failed", now_ms, event.reason, event.detail)
         case CancelAsked():
             return _cancel_work(task, now_ms, "", "cancelled before it was started")
+        case WithdrawAsked():
+            return _withdraw(task, now_ms)
         case RequesterUnreachable() | Overspent():
             return _end_early(task, event, now_ms)
         case Exited() | ExecutorLost():
@@ -304,6 +307,12 @@ def _cancel_work(task: Task, now_ms: int, reason: str, detail: str) -> Transitio
         )
     over = with_end(task, "cancelled", now_ms, exit_code=CANCELLED_CODE, reason=reason or "cancelled", detail=detail)
     return Transition(over, (Action.WITHDRAW_REQUEST, Action.SETTLE) if task.state == "asking" else (Action.SETTLE,))
+
+
+def _withdraw(task: Task, now_ms: int) -> Transition:
+    if task.state not in ("asking", "accepted") or task.spec.terminal is not None:
+        return Transition(task)
+    return _cancel_work(task, now_ms, WITHDRAWN, "it was waiting, and its requester took it back for another machine")
 
 
 def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition:

@@ -35,6 +35,7 @@ from node.tasks.state.task import (
     OUTPUT_ONLY,
     REQUESTED,
     WORKED,
+    AnyMachine,
     Key,
     Task,
     TerminalState,
@@ -144,6 +145,9 @@ class _Answers:
     keeps_result: bool = field(default=False, metadata=LATER)
     is_detached: bool = field(default=False, metadata=LATER)
     has_typed_timeout: bool = field(default=False, metadata=LATER)
+    any_machine: AnyMachine | None = field(default=None, metadata=LATER)
+    is_typed: bool = field(default=False, metadata=LATER)
+    tells_end: bool = field(default=False, metadata=LATER)
 
 
 _COLUMNS = (
@@ -158,7 +162,16 @@ def put_task(connection: Connection, task: Task) -> list[str]:
     """Write a task and its transitions; returns the states that it has entered since it was last written."""
     key = task.key
     answers = _Answers(
-        task.answers, task.is_warm, task.left, task.ignored, task.keeps_result, task.is_detached, task.has_typed_timeout
+        task.answers,
+        task.is_warm,
+        task.left,
+        task.ignored,
+        task.keeps_result,
+        task.is_detached,
+        task.has_typed_timeout,
+        task.any_machine,
+        task.is_typed,
+        task.tells_end,
     )
     connection.execute(
         f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final, is_terminal) VALUES ({', '.join('?' * 33)})"
@@ -395,6 +408,9 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         is_detached=decoded.is_detached,
         has_typed_timeout=decoded.has_typed_timeout,
         keeps_result=decoded.keeps_result,
+        any_machine=decoded.any_machine,
+        is_typed=decoded.is_typed,
+        tells_end=decoded.tells_end,
         terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
     )
 
@@ -415,7 +431,7 @@ class TaskStore:
         entered: Called once for each state that a task other than a terminal has entered, after it is on disk.
 
     Attributes:
-        on_state: Called like ``entered``.
+        on_state: Each is called with a task like ``entered``.
         on_terminal: Called with each open terminal that was written.
         note_project: Called with each task that enters a state, so that ``names_of`` knows its repository.
         names_of: Lists the names under which a project can be on hold.
@@ -429,7 +445,7 @@ class TaskStore:
         self.damage: Damaged | None = None
         self.note_project: Callable[[Task], None] = lambda task: None
         self.names_of: Callable[[str], Sequence[str]] = names_of
-        self.on_state: Callable[[Task], None] = lambda task: None
+        self.on_state: list[Callable[[Task], None]] = []
         self.on_terminal: Callable[[Task], None] = lambda task: None
 
     async def put(self, *tasks: Task) -> None:
@@ -487,7 +503,8 @@ class TaskStore:
             self.note_project(task)
             if task.spec.terminal is None:
                 self._entered(task, state)
-                self.on_state(task)
+                for observe in self.on_state:
+                    observe(task)
         for task in tasks:
             if task.terminal is not None:
                 self.on_terminal(task)
@@ -584,11 +601,13 @@ class TaskStore:
         """Read the tasks whose changes are only in their directory, oldest first."""
         return self._database.read(tasks_with_kept_result)
 
-    def ended_for(self, reasons: Sequence[str]) -> list[Task]:
-        """Read the newest requested tasks that have ended for one of some reasons, at most a thousand."""
-        marks = ", ".join("?" * len(reasons))
-        clauses = f"WHERE side = 'requested' AND final = 1 AND reason IN ({marks}) ORDER BY created_ms DESC LIMIT ?"
-        return self._select(clauses, *reasons, LISTED_MAX)
+    def detached_failures(self) -> list[Task]:
+        """Read the newest requested tasks that may be detached and have not succeeded, at most a thousand."""
+        clauses = (
+            "WHERE side = 'requested' AND final = 1 AND state NOT IN ('done', 'cancelled') AND answers <> x''"
+            " ORDER BY created_ms DESC LIMIT ?"
+        )
+        return self._select(clauses, LISTED_MAX)
 
     def submitted_by(self, caller: bytes) -> list[Task]:
         """Read the tasks that an agent on this machine submitted.

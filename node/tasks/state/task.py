@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import LATER, Range, encode
+from mesh.base.codec import LATER, Count, Range, Size, encode
 from mesh.base.crypto import digest
 from mesh.base.errors import EXIT_OF_RUN_FAULT
 from mesh.base.names import NodeId, TaskId, base32
@@ -23,7 +23,7 @@ from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
-from node.base.messages.tasks import STATES, AnswerRecord, Hop, TaskReport, TaskSpec
+from node.base.messages.tasks import STATES, AnswerRecord, Hop, Id, TaskReport, TaskSpec, Word
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
 from node.tasks.state.left_output import left_json
 from node.tasks.state.result import TaskResult, result_json
@@ -58,9 +58,38 @@ class Key:
     task: TaskId
     attempt: int
 
+    @property
+    def next_attempt(self) -> Key:
+        """The key of the attempt after this one."""
+        return dataclasses.replace(self, attempt=self.attempt + 1)
+
 
 OUTPUT_ONLY = "output_only"
 """The ``reason`` of a task that has expired. Only its record stays so that its output can be fetched."""
+
+WITHDRAWN = "withdrawn"
+"""The ``reason`` of an attempt that its worker gave back before it started."""
+COVERED_MAX = 256
+"""Machines that are stored with a task whose files may go only to some; it moves to no further one."""
+
+
+@dataclass(frozen=True, slots=True)
+class AnyMachine:
+    """The terms of a task for ``any``, by which it can move to another machine.
+
+    Attributes:
+        where: Its requirements, as ``--where`` takes them.
+        only: The machines for which the person's answers cover its files; None if that is all of the owner's.
+        platform: System and processor that its files were built for; empty if they work anywhere.
+        moves: The number of moves that led to this attempt.
+        has_moved: This attempt has ended without a start, and the next one was stored with that end.
+    """
+
+    where: Annotated[tuple[Annotated[str, Size(0, 256)], ...], Count(8)] = ()
+    only: Annotated[tuple[Id, ...], Count(COVERED_MAX)] | None = None
+    platform: Word = ""
+    moves: Annotated[int, Range(0, 255)] = 0
+    has_moved: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +154,9 @@ class Task:
         is_detached: Requester: it waits for its machine for days, and the inbox says if it gives up.
         has_typed_timeout: Requester: ``--timeout`` was given, which also limits that wait.
         keeps_result: Requester: a person typed this run, so its result gets no ref until ``apply`` needs one.
+        any_machine: Requester: set if the task is for ``any``.
+        is_typed: Requester: a person typed its command, so no script reads how it ends.
+        tells_end: Requester: it has ended detached, in a version whose inbox collects such ends.
     """
 
     key: Key
@@ -160,11 +192,24 @@ class Task:
     keeps_result: bool = False
     is_detached: bool = False
     has_typed_timeout: bool = False
+    any_machine: AnyMachine | None = None
+    is_typed: bool = False
+    tells_end: bool = False
 
     @property
     def final(self) -> bool:
         """True once the task has ended."""
         return self.state in FINAL
+
+    @property
+    def has_moved(self) -> bool:
+        """True for an attempt that has ended because its task moved to another machine."""
+        return self.any_machine is not None and self.any_machine.has_moved
+
+    @property
+    def never_started(self) -> bool:
+        """True once it is certain that the command has not started and will not."""
+        return self.final and self.started_ms is None and self.state != "lost"
 
     @property
     def is_echo(self) -> bool:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import os
 import sys
 from dataclasses import replace
+
+import trio
 
 from mesh.base.ports import Incoming, Member
 from mesh.base.printable import truncate
@@ -15,11 +18,15 @@ from node.base.peers.serving import request_of
 from node.base.system.load import available_bytes, idle_processors, processors
 from node.tasks.agent.setup import agents_of, lack_of
 from node.tasks.launcher.gpu import has_gpu
-from node.tasks.policy import Allow, Deny, decide
+from node.tasks.policy import Allow, Deny, check_requester, decide
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
 from node.tasks.step.approval import with_approval
+from node.tasks.worker.admission import reached_limit
 from node.tasks.worker.queue import busy_slots
+
+FREEING_PAUSE_S = 30.0
+"""Pause between two attempts to free a full disk for a question, since requesters with waiting tasks ask often."""
 
 
 class CapacityServer:
@@ -31,11 +38,17 @@ class CapacityServer:
 
     def __init__(self, context: TaskContext) -> None:
         self._context = context
+        self._freed_s = -math.inf
 
     async def serve(self, incoming: Incoming) -> None:
         """Answer one request."""
         asked = request_of(incoming, TASK_MESSAGES, AskCapacity)
-        capacity = self.own(self._context.directory.member(incoming.channel.peer), asked)
+        requester = self._context.directory.member(incoming.channel.peer)
+        capacity = self.own(requester, asked)
+        if capacity.refusal == "disk_full" and trio.current_time() >= self._freed_s + FREEING_PAUSE_S:
+            self._freed_s = trio.current_time()
+            await self._context.space.make_room()
+            capacity = self.own(requester, asked)
         await incoming.channel.send(TASK_MESSAGES.encode(capacity))
 
     def own(self, requester: Member | None, asked: AskCapacity) -> Capacity:
@@ -71,7 +84,8 @@ class CapacityServer:
             by_agent=asked.by_agent,
         )
         if isinstance(verdict, Deny):
-            return Capacity("deny", truncate(verdict.detail, 400))
+            allows_others = check_requester(context.settings, context.directory.me, requester) is None
+            return Capacity("deny", truncate(verdict.detail, 400), allows_others=allows_others)
         assert requester is not None, "only members are allowed"
         if asked.login and (lack := lack_of(context, asked.agent, login=asked.login)) and lack[0] != "login_over":
             return Capacity("deny", truncate(lack[1].partition("; ")[0], 400))
@@ -95,6 +109,9 @@ class CapacityServer:
             sum(task.state == "accepted" for task in live),
             braked=wait.detail if wait else "",
         )
+        # A job's step meets the limits at its offer.
+        if asked.step is None and (limit := reached_limit(context, requester.node, verdict)):
+            capacity = replace(capacity, refusal=limit[0], detail=truncate(limit[1], 400))
         if not requester.mine:
             return capacity
         platform = f"{capacity.system}-{cluster.machine if cluster else os.uname().machine}"[:32]
@@ -115,6 +132,7 @@ class CapacityServer:
             processors=processors(),
             idle_pct=int(idle_processors() * 100),
             free_mb=None if free_bytes is None else free_bytes // 1_000_000,
+            disk_free_mb=context.free_bytes(context.folder) // 1_000_000,
             quota_pct=context.brakes.quota_pct(asked.agent) if asked.agent and not asked.login else None,
             has_mirror=has_mirror,
             has_setup=has_setup,

@@ -40,17 +40,17 @@ from node.base.messages.tasks import (
     TaskReport,
     TaskSpec,
     TaskUnknown,
+    Withdraw,
 )
-from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.peers.purposes import PURPOSE_CANCEL
 from node.tasks.agent.config import CONFIG, read_config_untrusted
 from node.tasks.agent.setup import check_agent
 from node.tasks.launcher.executor_handle import prepare_folder
 from node.tasks.policy import Ask, Deny, Verdict, check_requester, decide
 from node.tasks.state.agent_spec import is_valid_spec
-from node.tasks.state.approval_request import OPEN_ASKS_MAX
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
-from node.tasks.state.events import CancelAsked, PolicyDecided
+from node.tasks.state.events import CancelAsked, PolicyDecided, WithdrawAsked
 from node.tasks.state.install_end import find_install_end, find_notice_end
 from node.tasks.state.output_reader import Frame, Gap, LogReader, Piece
 from node.tasks.state.start_conditions import unreadable
@@ -60,6 +60,7 @@ from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spe
 from node.tasks.state.terminal_spec import is_valid_terminal
 from node.tasks.step import step_files
 from node.tasks.step.approval import with_approval
+from node.tasks.worker.admission import reached_limit
 from node.tasks.worker.partial_packs import PartialPacks
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_pack import receive_tree
@@ -67,14 +68,6 @@ from node.tasks.worker.send_result import send_result
 
 TREES_OF_OTHERS_MAX = 4
 """Trees of other users that are received at once; further ones wait, since each may take some GiB of memory."""
-WAITING_MAX = 100
-"""Unfinished tasks of one requester on this machine; a further offer is refused."""
-KEPT_MAX = 10_000
-"""Tasks of one requester on record here, finished ones included; a further offer is refused until old records are
-deleted.
-"""
-LEFT_BYTES_MAX = 10 << 30
-"""Output and results stored here for one machine of another user; above this size its next offer is refused."""
 NEVER_MAX = 100
 """Tasks of one requester that were cancelled before their offer arrived; a further cancel of this kind is refused until
 old ones are deleted.
@@ -190,10 +183,12 @@ class TaskServer:
     async def serve(self, incoming: Incoming) -> None:
         """Serve one channel; if cancelled, its task keeps running."""
         message = TASK_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-        if type(message) is not TASK_TAGS[incoming.purpose]:
-            raise Malformed("the first message does not fit the channel's purpose")
         channel = incoming.channel
-        if isinstance(message, Offer):
+        if isinstance(message, Withdraw) and incoming.purpose == PURPOSE_CANCEL.number:
+            await self._handle_withdraw(channel, message)
+        elif type(message) is not TASK_TAGS[incoming.purpose]:
+            raise Malformed("the first message does not fit the channel's purpose")
+        elif isinstance(message, Offer):
             await self._handle_offer(channel, message)
         elif isinstance(message, Follow):
             await self._send_output(channel, message)
@@ -320,36 +315,8 @@ class TaskServer:
     def _reached_limit(self, fresh: Task, verdict: Verdict) -> tuple[str, str] | None:
         """Return the reason and text if a limit of this machine refuses a task of this requester; None otherwise."""
         context, key = self._context, fresh.key
-        here = context.directory.me.name
-        waiting, asking = context.store.count_unfinished(key.requester)
-        if waiting >= WAITING_MAX:
-            return (
-                "queue_full",
-                f"{WAITING_MAX} of your tasks already wait or run on {here}; try again when one has ended",
-            )
-        if isinstance(verdict, Ask) and asking >= OPEN_ASKS_MAX:
-            return (
-                "asks_full",
-                f"{OPEN_ASKS_MAX} of your tasks already wait for approval on {here}; try again when one was answered",
-            )
-        may_be_full = context.store.count(WORKED, key.requester) >= KEPT_MAX
-        if may_be_full and context.store.count(WORKED, key.requester, with_expired=False) >= KEPT_MAX:
-            return (
-                "ledger_full",
-                f"{KEPT_MAX} of your tasks are already on record on {here}; the oldest are deleted after some days",
-            )
-        if not context.is_mine(key.requester) and context.store.stored_bytes(key.requester) >= LEFT_BYTES_MAX:
-            return (
-                "ledger_full",
-                f"{here} already stores over {LEFT_BYTES_MAX >> 30} GiB from your tasks; "
-                "the oldest are deleted after some days",
-            )
-        if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
-            return (
-                "disk_full",
-                f"the disk of {here} has less than {DISK_FREE_BYTES_MIN // 1_000_000} MB free; to free some, "
-                f"there: hivemesh self disk{context.space.ways_to_free() if context.is_mine(key.requester) else ''}",
-            )
+        if (limit := reached_limit(context, key.requester, verdict)) is not None:
+            return limit
         # A gateway's own task has two folders of one name, in the home and in the cluster's folder.
         others = [
             task
@@ -357,7 +324,7 @@ class TaskServer:
             if task.key.side == WORKED or not fresh.spec.cluster
         ]
         if any(folder_name(task.key) == folder_name(key) for task in others):
-            return "id_taken", f"another task on {here} has the same id; try again"
+            return "id_taken", f"another task on {context.directory.me.name} has the same id; try again"
         return None
 
     async def _receive_tree(self, channel: Channel, task: Task) -> None:
@@ -434,6 +401,15 @@ class TaskServer:
                     )
         step = await self._queue.advance(key, CancelAsked())
         await channel.send(TASK_MESSAGES.encode(report_of(step.task)))
+
+    async def _handle_withdraw(self, channel: Channel, withdraw: Withdraw) -> None:
+        """End a task only if it still waits, and report its state as recorded on disk."""
+        key = Key(WORKED, channel.peer, TaskId(withdraw.task), withdraw.attempt)
+        if self._context.store.get(key) is None:
+            await channel.send(TASK_MESSAGES.encode(TaskUnknown(withdraw.task, withdraw.attempt)))
+            return
+        step = await self._queue.advance(key, WithdrawAsked())
+        await channel.send(TASK_MESSAGES.encode(self._queue.report(step.task)))
 
     async def _send_output(self, channel: Channel, follow: Follow) -> None:
         """Stream a task's output from an offset on, and its state whenever it changes, until the task has ended."""

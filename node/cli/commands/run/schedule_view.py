@@ -204,7 +204,8 @@ def _notes(part: Part, tree: object) -> Iterator[str]:
     task = part["task"]
     yield from map(shown, task.get("notes") or ())
     detail, _, remarks = str(task["detail"] or "").partition(NOTE)
-    causes = [task.get("hint"), remarks]
+    # Without its id, the note about a shared workspace is the same for all parts.
+    causes = [task.get("hint"), remarks.replace(task["task"][:12], "a part")]
     if task["state"] != "cancelled":
         causes.append(detail.strip())
     for cause in filter(None, causes):

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from node.base import replies
 from node.base.operations.protocol import NOTE
-from node.base.operations.task_command import split_shard
+from node.base.operations.task_command import split_shard, why_moved
 from node.cli.console import age, counted, dollars, size
 from node.cli.shared.tasks.left_output import output_lines
 from node.cli.shared.tasks.status_line import UNHEARD_S, elapsed
@@ -68,10 +68,10 @@ def state(task: replies.Task) -> str:
     word = str(task["state"])
     if word == "asking":
         return "waits for approval"
-    if word == "accepted" and task.get("ahead"):
-        return f"queued behind {task['ahead']}"
     if (unheard_s := task.get("unheard_s")) and unheard_s >= UNHEARD_S:
         return f"{word}, unreachable {age(unheard_s)}"
+    if word == "accepted" and task.get("ahead"):
+        return f"queued behind {task['ahead']}"
     if task.get("asks"):
         return f"{word}, waits for an answer"
     return f"{word}, cancelling" if task.get("cancel_requested") and word in ("starting", "running") else word
@@ -155,6 +155,7 @@ def details(
         ("run", _parts_text(task["parts"]) if task.get("parts") else ""),
         ("this part", split_shard(task["argv"])[0].strip("() ") if task.get("parts") else ""),
         ("machine", machine if task.get("side") != "worked" else f"this one, for {task.get('requester_name')}"),
+        ("moved from", ", ".join(map(_earlier_machine, task.get("moved_from") or ()))),
         ("state", state(task)),
         ("approval", approval),
         ("asks", f"{asked['what']}: {asked['command']}" if asked else ""),
@@ -196,6 +197,10 @@ def details(
         for at, line in enumerate(text.split("\n") if head in ("what", "message") else [text])
     )
     return [*split, *_transitions(task["transitions"])]
+
+
+def _earlier_machine(earlier: replies.EarlierMachine) -> str:
+    return f"{earlier['name']} ({why_moved(earlier['reason'])})"
 
 
 def _access(task: replies.Task) -> str:

@@ -52,6 +52,7 @@ DISMISSES = Free("closes a notice")
 STARTS_AGENTS = Guarded("the right to start the job's agents, or a name in approvers")
 PUSHES = Guarded("a shell, or a name in approvers")
 STARTS_TASK = Guarded("runs, or the approval of a machine that could start the task")
+RETRIES = Guarded("a shell, or a name in approvers", "tests/features/tasks/test_any.py")
 CHANGES_FILES = Guarded("sessions")
 ANSWERS_AS_USER = Guarded("sessions", "tests/features/machines/test_rights.py")
 ONLY_THERE = Guarded("a person on the item's machine", "tests/features/inbox/test_inbox.py")
@@ -75,7 +76,7 @@ CHANNELS: dict[str, dict[str, Effect]] = {
     "hole punch": {"hole_punch.Punch": CARRIES},
     "task offer": {"tasks.Offer": STARTS_TASK},
     "task output": {"tasks.Follow": OWN},
-    "task cancellation": {"tasks.Cancel": OWN},
+    "task cancellation": {"tasks.Cancel": OWN, "tasks.Withdraw": OWN},
     "answer": {"tasks.Answer": Guarded("what the item needs; see ITEMS")},
     "capacity": {"tasks.AskCapacity": READS},
     "task environment": {"tasks.Lend": OWN},
@@ -257,7 +258,7 @@ ITEMS: dict[str, list[Effect]] = {
     "machines/membership/scripted_joins.py": [ONLY_THERE],
     "machines/update/receiver.py": [ONLY_THERE],
     "tasks/agent/prompts.py": [STARTS_TASK],
-    "tasks/requester/given_up.py": [DISMISSES],
+    "tasks/requester/given_up.py": [RETRIES],
     "tasks/worker/approvals.py": [STARTS_TASK],
 }
 """By file of ``node``, the effect of the strongest answer to each ``Question`` or ``Proposal`` that it makes, in their

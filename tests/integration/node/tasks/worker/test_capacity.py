@@ -45,7 +45,7 @@ async def test_any_picks_the_least_busy_allowed_machine_and_explains_why_not_the
             choice = await asks.pick(None, None, [])
             assert choice.node == mini.node
             assert re.fullmatch(
-                r"mini: 0 of 2 slots taken, [0-9.]+ of [0-9]+ processors idle(, [0-9.]+ GB free)?", choice.why
+                r"mini: 0 of 2 slots taken, [0-9.]+ of [0-9]+ processors idle(, [0-9.]+ GB of memory free)?", choice.why
             )
             assert [one.split(" (")[0] for one in choice.others] == ["tower", "off", "phone"], (
                 "another person's is not even asked"

@@ -39,14 +39,8 @@ from node.tasks.service import Tasks
 from node.tasks.state.approval_request import OPEN_ASKS_MAX
 from node.tasks.state.store import put_tasks
 from node.tasks.state.task import WORKED, Key, Task
-from node.tasks.worker.server import (
-    LEFT_BYTES_MAX,
-    NEVER_MAX,
-    NEVER_MS,
-    TREES_OF_OTHERS_MAX,
-    WAITING_MAX,
-    read_offer_untrusted,
-)
+from node.tasks.worker.admission import LEFT_BYTES_MAX, WAITING_MAX
+from node.tasks.worker.server import NEVER_MAX, NEVER_MS, TREES_OF_OTHERS_MAX, read_offer_untrusted
 from tests.fakes.channels import TASK_PURPOSES
 from tests.fakes.machines import MESH, Fleet, Machine
 
@@ -251,7 +245,7 @@ async def test_an_unknown_task_is_reported_as_unknown(tmp_path: Path):
 
 
 async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("node.tasks.worker.server.KEPT_MAX", kept := 300)
+    monkeypatch.setattr("node.tasks.worker.admission.KEPT_MAX", kept := 300)
     async with rogue(tmp_path) as r:
         spec = TaskSpec(1, (b"true",), "", None, None, 60)
         waiting = [

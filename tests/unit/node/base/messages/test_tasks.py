@@ -68,6 +68,7 @@ def test_numbers_are_fixed():
         77: "ResultTaken",
         78: "WantStepFiles",
         79: "StepFileChunk",
+        80: "Withdraw",
         92: "AskCapacity",
         93: "Capacity",
         94: "Lend",

@@ -123,7 +123,7 @@ RELEASED = Capacity("allow", "", "linux", ("claude",), False, 2, 0, 0)
     ("better", "said"),
     [
         ({"idle_pct": 750}, "7.5 of 8 processors idle"),
-        ({"free_mb": 32_000}, "32 GB free"),
+        ({"free_mb": 32_000}, "32 GB of memory free"),
         ({"quota_pct": 5}, "5% of the quota used"),
         ({"has_mirror": True}, "has the repository"),
         ({"has_setup": True}, "has the repository and its setup"),

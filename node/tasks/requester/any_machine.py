@@ -1,0 +1,65 @@
+"""The machines to which a task for ``any`` may move. A move asks nobody, so it sends nothing that needs a new yes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId
+from node.base.git.snapshot import Snapshot
+from node.base.git.unpack import list_tree
+from node.base.git.untracked import FindReceived, check_new_untracked, looks_secret
+from node.base.messages.extra_files import shown_path
+from node.tasks.requester.clone_answer import folder_answer
+from node.tasks.requester.clone_question import takes_folder
+from node.tasks.requester.request import Draft
+from node.tasks.requester.sent_files import SentFiles
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import COVERED_MAX, AnyMachine, Task
+
+
+async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Task:
+    """Add to a new task for ``any`` where it may move. That is decided now, since a move does not read the folder."""
+    request, snapshot = draft.request, draft.snapshot
+    if request.where is None:
+        return task
+    terms = AnyMachine(request.where)
+    if snapshot is None:
+        return replace(task, any_machine=terms)
+    if draft.whole and any(part.native for part in draft.whole.parts):
+        terms = replace(terms, platform=context.platforms.get(task.worker, ""))
+    if not request.yes and await _has_secrets_of_siblings(context, task):
+        return replace(task, any_machine=replace(terms, only=(task.worker,)))
+    own = [member.node for member in context.directory.members() if member.mine and member.is_in]
+    covered = [node for node in own if await _is_covered(context, draft, snapshot, node)]
+    # A machine that joins later has got no yes either.
+    if draft.whole or not (request.yes or await _needs_no_yes(snapshot, None)):
+        terms = replace(terms, only=tuple(covered[:COVERED_MAX]))
+    return replace(task, any_machine=terms)
+
+
+async def _is_covered(context: TaskContext, draft: Draft, snapshot: Snapshot, node: NodeId) -> bool:
+    if draft.whole:
+        member = context.directory.member(node)
+        if not (takes_folder(member) and folder_answer(context.store, snapshot.repository, node)):
+            return False
+    sent = SentFiles(context, node, "", snapshot.repository.top)
+    return draft.request.yes or await _needs_no_yes(snapshot, sent.in_trees)
+
+
+async def _needs_no_yes(snapshot: Snapshot, find_received: FindReceived | None) -> bool:
+    """Check that the untracked files are harmless, or that a machine has got the same ones before."""
+    try:
+        await check_new_untracked(snapshot.untracked, snapshot.local, find_received)
+    except Refused:
+        return False
+    return True
+
+
+async def _has_secrets_of_siblings(context: TaskContext, task: Task) -> bool:
+    """Check for files of a sibling repository that may have passed without a yes because the worker has them."""
+    extra, mirror = task.spec.extra_files, context.extra_mirror_of(task)
+    if extra is None or mirror is None or not any(name.startswith("../") for name in extra.names):
+        return False
+    stored = await list_tree(context.isolated_git, mirror.folder, extra.commit, ["."])
+    return any(path.startswith("../") and looks_secret(path) for path in map(shown_path, stored))

@@ -1,0 +1,254 @@
+"""Tasks for ``any`` on whole nodes: the choice, moves, the inbox's item, and commands that take several ids."""
+
+from __future__ import annotations
+
+import dataclasses
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from mesh.replica.replica import Replica
+from node.base.messages.tasks import AskCapacity
+from node.tasks.requester import given_up, mover
+from node.tasks.worker.capacity import CapacityServer
+from tests.features.fleet import open_network
+from tests.process.coordination import operate
+from tests.process.nodes import Node, repository, until
+
+FINAL = ("done", "failed", "cancelled", "timed_out", "refused", "lost")
+
+
+@dataclass
+class Pool:
+    """A laptop, and two workers with one slot each. The disks of those in ``full`` have no room."""
+
+    laptop: Node
+    mini: Node
+    tower: Node
+    full: set[str]
+
+    def send(self, machine: str, *words: str, cwd: Path | None = None, **environ: str) -> str:
+        return self.laptop.ask("run", machine, "--detach", *words, cwd=cwd, **environ)["task"]
+
+    def listed(self, task: str) -> dict:
+        """Return a task's row; unlike ``task show``, this does not count as a look at it."""
+        return next(row for row in self.laptop.ask("task", "list") if row["task"] == task)
+
+    def reaches(self, task: str, *states: str) -> dict:
+        return until(f"it is {states}", lambda: (row := self.listed(task))["state"] in states and row)
+
+    def occupy(self, machine: str) -> str:
+        task = self.send(machine, "--", "sleep", "300")
+        self.reaches(task, "running")
+        return task
+
+    def waiting_task(self, *words: str, cwd: Path | None = None, **environ: str) -> tuple[str, str]:
+        """Return a task for ``any`` that waits on mini, and the task that keeps tower busy."""
+        self.occupy("mini")
+        blocker = self.occupy("tower")
+        self.full.add("tower")
+        task = self.send("any", *words, cwd=cwd, **environ)
+        assert self.reaches(task, "accepted")["name"] == "mini"
+        self.full.clear()
+        return task, blocker
+
+    def item(self, what: str) -> dict:
+        return until(what, lambda: next((item for item in self.laptop.ask("inbox") if what in item["what"]), None))
+
+
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
+    with open_network(tmp_path_factory.mktemp("any")) as network, pytest.MonkeyPatch.context() as patch:
+        laptop, mini, tower = network.mesh("laptop", "mini", "tower")
+        pool, disk_usage = Pool(laptop, mini, tower, set()), shutil.disk_usage
+
+        def usage(path):
+            is_full = any(Path(path).is_relative_to(network.folder / name) for name in set(pool.full))
+            return disk_usage(path)._replace(free=1_000_000) if is_full else disk_usage(path)
+
+        patch.setattr(shutil, "disk_usage", usage)
+        patch.setattr(mover, "LOOK_S", 0.2)
+        patch.setattr(mover, "AVOIDED_S", 0)
+        patch.setattr(given_up, "GATHER_S", 0.05)
+        for worker in (mini, tower):
+            worker.ask("config", "set", "tasks.slots", "1")
+        yield pool
+
+
+@pytest.fixture
+def pool(machines: Pool) -> Iterator[Pool]:
+    yield machines
+    machines.full.clear()
+    for row in machines.laptop.ask("task", "list"):
+        machines.laptop.ask("task", "cancel", row["task"])
+        machines.laptop.run("wait", row["task"], code=None)
+    until("the inbox is empty", lambda: not machines.laptop.ask("inbox"))
+
+
+def test_choices_at_one_moment_count_each_other(pool: Pool) -> None:
+    def send(_: int) -> str:
+        return operate(pool.laptop, "run", node="any", argv=["sleep", "300"], detach=True)["name"]
+
+    with ThreadPoolExecutor(8) as threads:
+        spread = Counter(threads.map(send, range(8)))
+    assert sorted(spread.values()) in ([4, 4], [3, 5])
+
+
+def test_a_full_worker_is_not_chosen_and_is_missing_from_all(pool: Pool) -> None:
+    pool.full.add("mini")
+    said = " ".join(pool.laptop.run("run", "any", "--", "true").err.split())
+    assert "chose tower" in said
+    assert "mini (the disk of mini has less than 200 MB free)" in said
+    parts = pool.laptop.lines("run", "any", "--all", "--", "true", code=125)[-1]["parts"]
+    assert {part["name"]: part["exit_code"] for part in parts} == {"tower": 0, "mini": 125}
+    pool.full.add("tower")
+    assert "--where" not in pool.laptop.fault("run", "any", "--", "true", code=125)["hint"]
+
+
+def test_a_waiting_task_moves_with_its_stored_files_and_variables_and_is_followed(pool: Pool) -> None:
+    for worker in (pool.mini, pool.tower):
+        worker.ask("config", "set", "tasks.env", "COLOUR")
+    top = repository(pool.laptop, "moved")
+    (top / "note.txt").write_text("as sent\n")
+    script = ("sh", "-c", "cat note.txt; echo $COLOUR | tr e E; exit 3")
+    task, blocker = pool.waiting_task("--env", "COLOUR", "--", *script, cwd=top, COLOUR="green")
+    (top / "note.txt").write_text("edited later\n")
+    follower = pool.laptop.begin("logs", "-f", task)
+    assert follower.stderr is not None
+    assert b"queued behind 1" in follower.stderr.readline()
+    pool.laptop.ask("task", "cancel", blocker)
+    ran = pool.laptop.finish(follower, code=3)
+    assert ran.out == "as sent\ngrEEn\n"
+    assert "moved to tower from mini (it was waiting)" in ran.err
+    [row] = [row for row in pool.laptop.ask("task", "list") if row["task"] == task]
+    assert (row["name"], row["attempt"], row["moved_from"]) == ("tower", 2, [{"name": "mini", "reason": "withdrawn"}])
+    assert "mini (it was waiting)" in pool.laptop.run("show", task).out
+    there = pool.mini.ask("task", "show", task)
+    assert (there["reason"], there["started_at"]) == ("withdrawn", None)
+
+
+def test_a_task_that_the_idle_machine_refuses_goes_back_and_stays(pool: Pool) -> None:
+    pool.mini.ask("config", "set", "tasks.env", "ONLY_ON_MINI")
+    task, blocker = pool.waiting_task("--env", "ONLY_ON_MINI", "--", "true", ONLY_ON_MINI="1")
+    pool.laptop.ask("task", "cancel", blocker)
+    until("it is back", lambda: pool.listed(task)["attempt"] == 3)
+    row = pool.reaches(task, "accepted")
+    assert (row["name"], [one["reason"] for one in row["moved_from"]]) == ("mini", ["withdrawn", "env"])
+
+
+def test_a_secret_that_only_one_machine_has_got_keeps_its_task_there(pool: Pool) -> None:
+    top = repository(pool.laptop, "secret")
+    (top / ".env").write_text("KEY=only-for-mini\n")
+    pool.laptop.run("run", "mini", "--yes", "--", "true", cwd=top)
+    named = pool.send("mini", "--", "sleep", "300")
+    pool.reaches(named, "running")
+    named_too = pool.send("mini", "--", "true")
+    pool.full.add("tower")
+    secret, plain = pool.send("any", "--", "true", cwd=top), pool.send("any", "--", "true")
+    pool.full.clear()
+    assert pool.reaches(plain, "done")["name"] == "tower", "a younger task has moved past them"
+    assert [(row["name"], row["attempt"]) for row in map(pool.listed, (named_too, secret))] == [("mini", 1)] * 2
+
+
+def test_a_task_that_is_refused_for_lack_of_room_moves(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
+    own = CapacityServer.own
+    monkeypatch.setattr(CapacityServer, "own", lambda *given: dataclasses.replace(own(*given), refusal=""))
+    blocker = pool.occupy("tower")
+    pool.full.add("mini")
+    task = pool.send("any", "--", "true")
+    until("it has moved", lambda: pool.listed(task)["name"] == "tower")
+    pool.laptop.ask("task", "cancel", blocker)
+    assert pool.laptop.ask("wait", task)["moved_from"] == [{"name": "mini", "reason": "disk_full"}]
+
+    pool.full.add("tower")
+    task = pool.send("any", "--", "true")
+    assert pool.reaches(task, "refused")["attempt"] == 2
+    pool.full.discard(other := ({"mini", "tower"} - {pool.listed(task)["name"]}).pop())
+    monkeypatch.undo()
+    assert pool.laptop.ask("task", "retry", task)["name"] == other
+    assert pool.laptop.ask("wait", task)["state"] == "done"
+
+
+def test_the_inbox_names_unseen_ends_and_retries_only_what_never_started(pool: Pool, tmp_path: Path) -> None:
+    laptop, starts = pool.laptop, tmp_path / "starts"
+    failing = ["sh", "-c", f"echo x >> {starts}; exit 1"]
+    scripted = pool.send("tower", "--", *failing)
+    typed = operate(laptop, "run", node="tower", argv=failing, detach=True, typed=True)["task"]
+    pool.full.add("mini")
+    refused, seen = pool.send("mini", "--", "true"), pool.send("mini", "--", "true")
+    pool.item("3 tasks did not finish: 2 refused, 1 failed")
+    laptop.run("show", seen)
+    item = pool.item("2 tasks did not finish: 1 refused, 1 failed")
+    assert [task[:12] in item["command"] for task in (scripted, typed, refused, seen)] == [False, True, True, False]
+    assert item["options"][0] == "ok"
+
+    until("tower lists it", lambda: item["id"] in str(pool.tower.ask("inbox")))
+    assert pool.tower.fault("inbox", "answer", item["id"], "retry", code=5)["reason"] == "not_named"
+    pool.full.clear()
+    laptop.run("inbox", "answer", item["id"], "retry")
+    assert pool.reaches(refused, "done")["attempt"] == 2
+    laptop.run("deny", pool.item("a task for tower did not finish: failed")["id"])
+    assert starts.read_text() == "x\nx\n"
+
+    pool.full.add("mini")
+    refused = pool.send("mini", "--", "true")
+    laptop.run("deny", pool.item("a task for mini did not finish: refused")["id"])
+    assert pool.listed(refused)["attempt"] == 1, "a denial only dismisses"
+
+
+def test_cancel_retry_and_wait_take_several_ids(pool: Pool) -> None:
+    laptop = pool.laptop
+    good, bad = pool.send("mini", "--", "true"), pool.send("tower", "--", "sh", "-c", "exit 7")
+    lines = laptop.run("wait", good, bad, code=7).out.splitlines()
+    assert lines == [f"{good[:12]} done on mini", f"{bad[:12]} failed on tower"]
+    first, error, second = laptop.lines("task", "retry", good, "zzzzzzzz", bad, code=2)
+    assert (first["attempt"], second["attempt"], "zzzzzzzz" in error["error"]["message"]) == (2, 2, True)
+    assert [row["exit_code"] for row in laptop.lines("wait", good, bad, code=7)] == [0, 7]
+    running = [pool.occupy("mini"), pool.occupy("tower")]
+    assert "zzzzzzzz" in laptop.run("wait", *running, "zzzzzzzz", code=125).err
+    laptop.run("task", "cancel", *running)
+    assert [row["state"] for row in laptop.lines("wait", *running, code=130)] == ["cancelled"] * 2
+
+
+def test_a_colleague_learns_the_lent_machines_and_they_learn_nothing(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bens = pool.laptop.network.node("bens").up()
+    pool.laptop.network.pair(pool.laptop, bens, "--for", "ben")
+    until("it sees the workers", lambda: bens.sees(pool.mini, pool.tower))
+    pool.mini.ask("config", "add", "policy", "allow owner=ben project=shop")
+    asked, own = [], CapacityServer.own
+
+    def noting(server, requester, question):
+        asked.append((question, own(server, requester, question).disk_free_mb))
+        return own(server, requester, question)
+
+    monkeypatch.setattr(CapacityServer, "own", noting)
+    fault = bens.fault("run", "any", "--", "true", cwd=repository(bens), code=125)
+    assert fault["message"].endswith("lent to you: mini")
+    assert fault["hint"].endswith("run mini -- CMD")
+    assert set(asked) == {(AskCapacity(1, None, 1), None)}
+
+
+def test_a_task_on_a_worker_that_is_gone_is_named_and_stays(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
+    task, blocker = pool.waiting_task("--", "true")
+    pool.mini.end()
+    member = Replica.member
+
+    def gone(replica, node):
+        found = member(replica, node)
+        return dataclasses.replace(found, state="gone") if found and found.name == "mini" else found
+
+    monkeypatch.setattr(Replica, "member", gone)
+    monkeypatch.setattr(given_up, "GONE_S", 0.3)
+    pool.laptop.ask("task", "cancel", blocker)
+    item = pool.item("2 tasks did not finish: 2 on a machine that is gone")
+    assert (item["options"], pool.listed(task)["name"]) == (["ok"], "mini")
+    monkeypatch.undo()
+    pool.mini.up()
+    assert pool.reaches(task, "done")["name"] == "tower"
