@@ -18,13 +18,13 @@ from node.inbox.items.choices import as_lines
 from node.inbox.sources.questions import NodeQuestions, Question, WithAnswerer
 from node.limits.quota.question import DISMISS, WAIT, Successor, by_option, headline, quota_question, reset_time
 from node.limits.quota.state_file import SETTLED_MAX, QuotaFile
-from node.sessions.status.summary import NO_PROJECT, SessionState
+from node.sessions.status.summary import NO_PROJECT, SessionBody, SessionState
 
 if TYPE_CHECKING:
     from node.limits.quota.hand_over import HandOver
 
 LOOK_S = 5.0
-"""Time between two looks at which machines are there; they are asked again only after a change."""
+"""Time between two looks at the machines and the used-up quotas; machines are asked again only after a change."""
 CONFIRM_S = 5.0
 """Time for which an answer waits for the successor's start; a later failure brings the item back."""
 
@@ -52,6 +52,7 @@ class LimitQuestions:
 
     Attributes:
         on_answer: Called after an answer was stored.
+        continues_alone: Tells whether a session's agent has set itself to continue at the reset.
     """
 
     file: QuotaFile
@@ -59,6 +60,7 @@ class LimitQuestions:
     load_hand_over: Callable[[], Awaitable[HandOver]]
     nursery: Supervisor
     on_answer: Callable[[], None]
+    continues_alone: Callable[[SessionBody], Awaitable[bool]]
     _stopped: dict[bytes, _Stopped] = field(default_factory=dict)
 
     def is_starting(self, window: bytes) -> bool:
@@ -82,18 +84,22 @@ class LimitQuestions:
             hand_over = await self.load_hand_over()
             asked_with: object = None
             while True:
-                facts = {machine.node for machine in hand_over.machines()}, stopped.starts
+                machines = {machine.node for machine in hand_over.machines()}
+                used_up = {one.reading.login for one in self.file.state.known if one.reading.used_pct == 100}
+                continues_alone = await self.continues_alone(stopped.state.body)
+                facts = machines, used_up, continues_alone, stopped.starts
                 if facts != asked_with and not stopped.is_starting:
-                    await self._ask(window, stopped, hand_over)
+                    await self._ask(window, stopped, hand_over, continues_alone)
                     asked_with = facts
                 await trio.sleep(LOOK_S)
 
-    async def _ask(self, window: bytes, stopped: _Stopped, hand_over: HandOver) -> None:
+    async def _ask(self, window: bytes, stopped: _Stopped, hand_over: HandOver, continues_alone: bool) -> None:
         successors, why_none = await hand_over.successors(stopped.state)
         if stopped.is_starting or window in (*self.file.state.settled, *self.file.state.waiting):
             return  # It was answered meanwhile.
         body = stopped.state.body
-        asked = quota_question(body, successors, [text for text in (stopped.failure, why_none) if text])
+        remarks = [text for text in (stopped.failure, why_none) if text]
+        asked = quota_question(body, successors, remarks, continues_alone=continues_alone)
         text, spans = as_lines([asked])
         # An older machine lets a phone answer a question, but not a problem.
         question = Question(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -22,10 +23,10 @@ from node.base.wakeup import Wakeup
 from node.hooks.plugins.content import saved_input
 from node.inbox.feature import INBOX
 from node.limits.feature import PAUSES
-from node.limits.quota.at_limit import LimitQuestions
+from node.limits.quota.at_limit import LOOK_S, LimitQuestions
 from node.limits.quota.logins import Logins
 from node.limits.quota.overview import QuotaOverview
-from node.limits.quota.resume import Resumer
+from node.limits.quota.resume import Resumer, continues_alone
 from node.limits.quota.sources import SessionMeter, TaskMeter, follow_status_line
 from node.limits.quota.state_file import QuotaFile
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
@@ -79,7 +80,8 @@ def _open(node: Node, nursery: Supervisor) -> QuotaTracker:
     nursery.keep_running("the quota", partial(follow_status_line, saved_input(node.home), node.get(WATCHER), tracker))
     questions = node.get(INBOX).questions
     due = Wakeup()
-    at_limit = LimitQuestions(file, questions, partial(_load_hand_over, node), nursery, due.set)
+    is_alone = partial(continues_alone, node.get(WATCHER))
+    at_limit = LimitQuestions(file, questions, partial(_load_hand_over, node), nursery, due.set, is_alone)
     say = node.get(SAY).delivery
     resumer = Resumer(node.get(WATCHER), tracker, questions, at_limit, node.get(DIALOGS), say, partial(is_held, node))
     nursery.start_soon(_run_sessions, node, SessionMeter(node.get(WATCHER), tracker), resumer, due)
@@ -132,7 +134,7 @@ async def _run_sessions(node: Node, meter: SessionMeter, resumer: Resumer, due: 
         while True:
             await meter.read()
             await resumer.look()
-            await due.wait()
+            await due.wait(LOOK_S if resumer.awaits_own_start else math.inf)
 
     node.live.on_reload(due.set)
     node.get(PAUSES).listeners.append(due.set)

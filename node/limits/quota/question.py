@@ -60,19 +60,20 @@ def headline(body: SessionBody) -> str:
     return f"{title_of(body.agent)}{project} has used up its {window}quota"
 
 
-def quota_question(body: SessionBody, successors: Sequence[Successor], remarks: Sequence[str]) -> Asked:
+def quota_question(
+    body: SessionBody, successors: Sequence[Successor], remarks: Sequence[str], *, continues_alone: bool = False
+) -> Asked:
     """Build the question; ``remarks`` say why a choice is missing or has failed."""
-    choices = [Choice(WAIT, f"{title_of(body.agent)} continues {reset_time(body)}.")]
+    title = title_of(body.agent)
+    choices = [Choice(WAIT, f"{title} continues {reset_time(body)}.")]
     for option, successor in by_option(successors).items():
-        files = "a copy of the files" if successor.gets_copy else "the same files (a copy, if a relay's phone answers)"
+        files = "A copy of your files and your" if successor.gets_copy else "Your files and"
         provider = successor.provider or f"the provider in its settings on {successor.machine}"
-        about = (
-            f"{title_of(successor.agent)} continues now, with {files}. "
-            f"They and a hand-over with your prompts are read by {provider}."
-        )
-        choices.append(Choice(option, about))
+        choices.append(Choice(option, f"Continue with {title_of(successor.agent)}. {files} prompts go to {provider}."))
     choices.append(Choice(DISMISS, "The session stays as it is."))
-    lines = [*remarks, "How should the work go on?"]
+    lines = [*remarks, "How should the work continue?"]
+    if continues_alone:
+        lines = [*remarks, f"{title} continues by itself {reset_time(body)}. You need not answer."]
     if len(successors) > SUCCESSORS_MAX:
         lines.insert(0, f"Only {SUCCESSORS_MAX} of {len(successors)} other agents are listed.")
     return Asked("\n".join(lines), tuple(choices))

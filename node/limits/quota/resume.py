@@ -5,14 +5,18 @@ continue.
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
+
+import trio
 
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from node.base.agents.extras import QUOTAS
 from node.base.agents.registry import title_of
+from node.base.system.files import open_plain
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.quota.at_limit import LimitQuestions
 from node.limits.quota.state_file import SETTLED_MAX
@@ -24,6 +28,10 @@ from node.sessions.watcher import Watcher
 from node.terminals.dialogs.watch import DialogWatch
 
 GO_ON = "The quota has been reset. Go on with the work that its limit interrupted."
+OWN_START_MS = 5 * 60_000
+"""Time after the reset in which an agent that continues by itself is left to do so; then it is treated as any other."""
+TAIL_BYTES = 256 << 10
+"""End of a transcript that is searched for the notice of such an agent."""
 
 _log = logging.getLogger(__name__)
 
@@ -34,6 +42,7 @@ class Resumer:
 
     Attributes:
         is_held: Returns whether a hold covers a session.
+        awaits_own_start: A session is left to continue by itself, so time alone can make a further look necessary.
     """
 
     watcher: Watcher
@@ -43,6 +52,7 @@ class Resumer:
     dialogs: DialogWatch
     say: SayDelivery
     is_held: Callable[[SessionBody], bool]
+    awaits_own_start: bool = False
     _offered: set[bytes] = field(default_factory=set)
     _failed: set[bytes] = field(default_factory=set)
 
@@ -51,6 +61,7 @@ class Resumer:
         settings, due = self.tracker.settings(), set[bytes]()
         limited = dict[bytes, SessionState]()
         at_limit = set[Key]()
+        self.awaits_own_start = False
         for state in self.watcher.listed() if settings.resume != "off" else ():
             body, stored = state.body, self.tracker.file.state
             if body.status == "ended" or body.agent not in QUOTAS or not (body.limit and body.limit.used_pct == 100):
@@ -70,6 +81,10 @@ class Resumer:
                 continue
             used = self._used_by(body)
             if body.turn_status not in ("your_turn", "needs_you") or 100 in used.values():
+                continue
+            is_early = self.tracker.clock().wall_ms < (body.limit.resets_at_ms or 0) + OWN_START_MS
+            if is_early and await continues_alone(self.watcher, body):
+                self.awaits_own_start = True
                 continue
             braked = any(used.get(name, 0) >= pct for name, pct in settings.pause_pct.items())
             goes_on = window in stored.waiting or (settings.resume == "auto" and not braked)
@@ -94,11 +109,7 @@ class Resumer:
 
     def _used_by(self, body: SessionBody) -> dict[str, int]:
         """Return the quota of a session's login; without a transcript here, as in a sandbox, that of the usual one."""
-        try:
-            path = self.watcher.database.read(lambda connection: main_path(connection, body.agent, body.session))
-        except MeshError:
-            path = None
-        return self.tracker.of_login(self.tracker.logins.of_session(body.agent, path or ""))
+        return self.tracker.of_login(self.tracker.logins.of_session(body.agent, _transcript(self.watcher, body)))
 
     async def _offer(self, body: SessionBody, stop: bytes) -> None:
         what = f"let {title_of(body.agent)} go on in session {body.session[:13]}: its quota is reset"
@@ -116,6 +127,27 @@ class Resumer:
         file.state = replace(file.state, settled=(*file.state.settled, stop)[-SETTLED_MAX:])
         await file.save()
         return "the session is told to go on" if allowed else ""
+
+
+async def continues_alone(watcher: Watcher, body: SessionBody) -> bool:
+    """Tell whether a session's agent has set itself to continue at the reset; False without a transcript here."""
+    return QUOTAS[body.agent].continues_alone(await trio.to_thread.run_sync(_read_tail, _transcript(watcher, body)))
+
+
+def _transcript(watcher: Watcher, body: SessionBody) -> str:
+    try:
+        return watcher.database.read(lambda connection: main_path(connection, body.agent, body.session)) or ""
+    except MeshError:
+        return ""
+
+
+def _read_tail(path: str) -> bytes:
+    handle = open_plain(path)
+    if handle is None:
+        return b""
+    with open(handle, "rb") as file:
+        file.seek(max(0, os.fstat(handle).st_size - TAIL_BYTES))
+        return file.read(TAIL_BYTES)
 
 
 def _key(stop: bytes) -> str:

@@ -258,3 +258,36 @@ def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode
         terminal.wait_said("finished at last")
         assert agents.models.heard("The quota has been reset")
         until("the offer is gone", lambda: not ask(mini, "inbox"))
+
+
+@needs("tmux")
+def test_the_item_drops_a_used_up_agent_and_adds_no_start_to_that_of_claude_code(tmp_path: Path):
+    with open_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
+        del agents.environ["ANTHROPIC_API_KEY"]
+        login = {"accessToken": "sk-ant-oat01-own", "expiresAt": 4 << 40, "scopes": ["user:inference"]}
+        login["subscriptionType"] = "max"
+        (mini.user / ".claude/.credentials.json").write_text(json.dumps({"claudeAiOauth": login}))
+        mini.environ |= agents.environ | {"OPENAI_API_KEY": "key-of-mini"}
+        mini.up("--runs", "mine")
+        mini.run("init", "--yes")
+        agents.trust_hooks()
+        shop = repository(mini)
+        claude, codex = agents.terminal("claude", shop), agents.terminal("codex", shop)
+        reset_s = int(time.time()) + 30
+        agents.models.quota = {"5h": (100, reset_s)}
+
+        def item(*options: str) -> dict[str, Any]:
+            def listed() -> list[Any]:
+                items = ask(mini, "inbox")
+                return [one for one in items if "by itself" in one["command"] and one["options"] == [*options]]
+
+            return dict(claude.until(f"the item offers {options}", listed)[0])
+
+        claude.prompt("SAY finished at last")
+        item("wait", "codex on mini", "dismiss")
+        codex.prompt("SAY not now")
+        mini.run("inbox", "answer", item("wait", "dismiss")["id"], "wait")
+        agents.models.quota = {}
+        # The offer for Codex shows that the node has dealt with the reset.
+        until("Codex is offered", lambda: [one["mode"] for one in ask(mini, "inbox")] == ["proposal"], START_S)
+        assert (ask(mini, "session.say.list")["messages"], agents.models.heard("quota has been reset")) == ([], False)

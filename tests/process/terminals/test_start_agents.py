@@ -186,8 +186,7 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
     until("there is one item", lambda: [one["id"] for one in scene.get(phone, "/api/inbox")] == [item["id"]])
     abouts = {choice["label"]: choice["about"] for choice in item["asked"][0]["choices"]}
     assert list(abouts)[:2] == ["wait", f"{OTHER[agent]} on {machine}"]
-    assert "read by the server 127.0.0.2" in abouts[f"{OTHER[agent]} on {machine}"]
-    assert "a copy, if a relay's phone answers" in abouts[f"{OTHER[agent]} on {machine}"]
+    assert "Your files and prompts go to the server 127.0.0.2" in abouts[f"{OTHER[agent]} on {machine}"]
     assert not models.heard(HANDED_OVER), "nothing switches by itself"
     models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
     scene.choose(phone, item, f"{OTHER[agent]} on {machine}")

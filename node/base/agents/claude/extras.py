@@ -3,11 +3,13 @@
 Measured with version 2.1.357 against a stand-in for its service. With a subscription, it takes the headers
 ``anthropic-ratelimit-unified-{5h,7d}-{utilization,reset}``; with an API key it reports nothing. Its headless output has
 both windows in a ``rate_limit_event``, and the input of its status line has them as ``rate_limits``. A transcript gets
-only a refusal, as ``quotaLimits`` with window and reset. In a terminal it then sets itself to continue at the reset.
+only a refusal, as ``quotaLimits`` with window and reset. In a terminal it then sets itself to continue at the reset,
+and does so a minute or two after it. Only its notices in the transcript tell that, and whether it was cancelled.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -17,11 +19,16 @@ from node.base.agents.parts.extras import ExtrasPart, LibraryLayout, NotesLayout
 from node.base.agents.transcript import instant_ms, mapping, word
 
 _WINDOWS = {"five_hour": "5h", "seven_day": "7d"}
+_LIMIT_NOTICE = re.compile(rb'"subtype":"informational","content":"((?:Usage limit|Automatic continue)[^"]*)')
 
 
 class _Quota:
     in_output = True
     in_status_line = True
+
+    def continues_alone(self, tail: bytes) -> bool:
+        notices = _LIMIT_NOTICE.findall(tail)
+        return bool(notices) and b"set to continue automatically" in notices[-1]
 
     def reports(self, record: dict[str, Any], at_ms: int | None) -> Iterator[Report]:
         info = mapping(

@@ -21,6 +21,9 @@ class _Quota:
     in_output = False
     in_status_line = False
 
+    def continues_alone(self, tail: bytes) -> bool:
+        return False
+
     def reports(self, record: dict[str, Any], at_ms: int | None) -> Iterator[Report]:
         payload = mapping(record.get("payload"))
         limits = mapping(payload.get("rate_limits"))
