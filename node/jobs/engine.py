@@ -163,7 +163,7 @@ def wake_at(job: Job) -> float | None:
     if job.state in ENDED:
         return None
     times = [one.not_before for one in job.steps.values() if one.state == "ready"]
-    return min(filter(None, (*times, full_check.due_at(job), outage.due_at(job))), default=None)
+    return min(filter(None, (*times, full_check.due_at(job), lead.due_at(job), outage.due_at(job))), default=None)
 
 
 def refusal(job: Job, verb: str, step: str = "") -> str | None:
@@ -244,6 +244,9 @@ def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
     elif pending.stage == "base":
         assert isinstance(event, Ended | Answered | Failed)
         base_check.on_result(turn, pending, event)
+    elif pending.stage == escalation.RED_START:
+        assert isinstance(event, Answered | Failed)
+        base_check.choose(turn, event.option if isinstance(event, Answered) else "cancel")
     elif pending.stage == "rebase":
         if isinstance(event, Rebased):
             update.add(turn, event.update, ordinary_patterns(turn.job))

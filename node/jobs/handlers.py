@@ -244,6 +244,7 @@ class JobHandlers:
             "step": _words(call, "step"),
             "text": _words(call, "text"),
             "digest": _words(call, "digest"),
+            "red_start": _words(call, "red_start"),
             "lead": _lead(call),
         }
         order = msgspec.structs.replace(_converted(stated, Order, "the order"), plan=_plan(call))

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from node.jobs import engine, view
+from node.jobs.plan.failure_list import read_failures_untrusted
 from node.jobs.plan.patterns import matches_any, names_exactly
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice, Profile
@@ -64,6 +65,7 @@ class Reply:
     tail: str = ""
     reason: str = ""
     tests: tuple[str, ...] = ()
+    signature: str = ""
     cost_usd: float | None = None
     context_pct: int = 10
     outside: str = ""
@@ -296,6 +298,10 @@ class World:
             reply = (
                 reply if isinstance(reply, Reply) else Reply() if reply else Reply(outcome="failed", tail="1 failed")
             )
+            start = self.job.red_start
+            is_tolerated = start and start.is_tolerated and start.failures.covers(read_failures_untrusted(reply.tail))
+            if is_tolerated:
+                self.passed.setdefault(json.dumps(call.tree, sort_keys=True), []).append(self.job.profile.check)
             if reply.outcome == "ok":
                 self.passed.setdefault(json.dumps(call.tree, sort_keys=True), []).append(action.command)
         return self._ended(call, reply)
@@ -329,6 +335,8 @@ class World:
             message=reply.message if isinstance(action, a.RunAgent) else "",
             tail=reply.tail,
             tests=reply.tests,
+            signature=reply.signature,
+            failures=read_failures_untrusted(reply.tail),
             letters={name: _bytes(one) for name, one in letters.items() if name in getattr(action, "letters", ())},
             cost_usd=limit if is_over else reply.cost_usd,
             tokens=100 * isinstance(action, a.RunAgent),

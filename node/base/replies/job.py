@@ -15,6 +15,7 @@ class Approval(TypedDict, total=False):
     version: Annotated[int, "The version of the document."]
     digest: Annotated[str, "A hash of the text that you would approve."]
     since: Annotated[str | None, "When the approval began to wait."]
+    red_start: NotRequired[Annotated[list[str], "Its answers about `failed_before`: `tolerate`, `fix`, or none."]]
 
 
 class Base(TypedDict):
@@ -58,6 +59,7 @@ class Check(TypedDict):
     text: Annotated[str, "The check's command or prompt."]
     verdict: Annotated[str, "`pass` or `fail`."]
     flaky: Annotated[bool, "The check passed only when it was repeated."]
+    tolerated: NotRequired[Annotated[bool, "It counts as passed, because only tolerated tests failed."]]
     attempt: Annotated[int, "The attempt of the step that was checked."]
     reasons: Annotated[list[str], "The reasons for the verdict."]
     took_ms: Annotated[int, "How long the check took."]
@@ -82,6 +84,7 @@ class Step(TypedDict, total=False):
     title: Annotated[str, "The step's title."]
     brief: Annotated[str | None, "The step's prompt or command."]
     done_when: Annotated[list[str], "The step's acceptance criteria."]
+    risk: NotRequired[Annotated[str | None, "What the planner thinks most likely to go wrong."]]
     after: Annotated[list[str], "The steps that must finish first."]
     owns: Annotated[
         list[str] | None, "Patterns of the paths that the step may change. Null allows all unprotected paths."
@@ -148,6 +151,7 @@ class Job(TypedDict, total=False):
     gates: NotRequired[Annotated[list[Approval], "All approvals that wait for you."]]
     lead: NotRequired[Annotated[Lead | None, "The agent that plans and supervises the job."]]
     reply: NotRequired[Annotated[str | None, "The lead agent's last message."]]
+    failed_before: NotRequired[Annotated[list[str], "The tests that failed before the job, until a step fixes them."]]
     handled: Annotated[
         list[dict[str, str | None]],
         "The problems that the lead agent solved without you, each with `at`, `what` and `why`.",

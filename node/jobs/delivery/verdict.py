@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from node.jobs.lead.cautions import KINDS, cautions_of, counts_of, steps_of
 from node.jobs.state.job import STEP_ENDED, Job, Step
+from node.jobs.steps import red_start
 from node.jobs.steps.commands import profile_of
 from node.jobs.steps.turn import brief
 
@@ -31,6 +32,8 @@ def status_of(job: Job, landings: int) -> tuple[str, str] | None:
 
 
 def _of_checks(job: Job, steps: list[Step], landings: int) -> tuple[str, str] | None:
+    if red_start.is_tolerated(job):
+        return "pending", "only tests that failed before the job may fail on it"
     # Without a command for the affected tests, each merge has passed the full check.
     if (profile := profile_of(job)).check:
         if not profile.affected or job.landings[landings - 1].commit in job.green:

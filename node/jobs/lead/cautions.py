@@ -40,6 +40,7 @@ KINDS: Final = {
     "unfinished": Kind(_UNFINISHED, "unfinished steps", is_critical=True),
     "omitted": Kind(_UNFINISHED, "unfinished steps"),
     "overridden": Kind("Checks that a person has overridden:", "overridden checks", is_critical=True),
+    "tolerated": Kind("Tolerated, because they failed before the job:", "tolerated tests"),
     "unchecked": Kind("Missing checks:", "missing checks"),
     "tests": Kind("Changes in existing test files, apart from new tests:", "changed tests"),
     "unproved": Kind("No test fails without the code of these steps:", "steps without a failing test"),
@@ -71,6 +72,8 @@ def cautions_of(job: Job, stack: Stack | None = None, landings: int | None = Non
     profile = profile_of(job)
     if count and profile.check and count == len(job.landings) and not full_check.is_checked(job):
         found.append(Caution("unchecked", "the full check has not passed on the merged steps"))
+    if job.red_start is not None and job.red_start.is_tolerated:
+        found += [Caution("tolerated", _line(name)) for name in job.red_start.tests]
     found += _of_updates(job)
     for layer in stack.layers if stack else ():
         found += _of_layer(layer) if layer.landings <= count else ()

@@ -17,6 +17,7 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
 from node.jobs.state.job import Job, Step
 from node.jobs.state.lead import Decision, Gate
+from node.jobs.steps import base_check, red_start
 from node.jobs.steps.prompts import finding_line
 from node.jobs.steps.turn import brief, listed
 
@@ -116,6 +117,13 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
         ]
         return _cut(lines, f"{show} {gate.kind}")
     lines = _first(job, plan, facts) if plan.steps or plan.parts else []
+    if job.red_start is not None and red_start_choices(job, gate):
+        lines += _list("Failing before the job", job.red_start.tests, 200)
+        lines += [
+            *base_check.choice_lines(job),
+            "Each also approves the plan. After `approve` alone, you are asked later.",
+            "",
+        ]
     if gate.kind == "proposal":
         lines += [
             f"The lead only proposes this, because {_line(gate.text)}.",
@@ -135,6 +143,13 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
             "",
         ]
     return _cut(lines, f"{show} plan")
+
+
+def red_start_choices(job: Job, gate: Gate) -> tuple[str, ...]:
+    """List the choices about old failures that go with a plan; none if one of its steps is to fix them."""
+    if gate.kind != "plan" or any(one.plan.fixes_tests for one in red_start.fixing_steps(job)):
+        return ()
+    return red_start.choices(job)
 
 
 def item_text(job: Job, action: str, facts: Facts) -> str | None:
@@ -179,7 +194,8 @@ def _statements(plan: Plan) -> list[str]:
 
 
 def _step(step: StepPlan, room: int) -> list[str]:
-    marks = ", ".join(filter(None, (step.size, step.test, step.replaces and f"replaces {step.replaces}")))
+    fixes = "fixes the failing tests" if step.fixes_tests else ""
+    marks = ", ".join(filter(None, (step.size, step.test, fixes, step.replaces and f"replaces {step.replaces}")))
     owns = ("all that is not protected",) if step.owns is None else step.owns or ("nothing; it reports",)
     head = f"Step {step.name}{f' ({marks})' if marks else ''}{f': {_line(step.title)}' if step.title else ''}"
     done = [f"  done when: {_line(one, room)}" for one in step.done_when[: room // 80]]
@@ -187,6 +203,7 @@ def _step(step: StepPlan, room: int) -> list[str]:
         head,
         *_fields(owns=owns, after=step.after, covers=step.covers),
         *done,
+        *_fields(risk=brief(step.risk).splitlines()),
         *_quote(step.prompt or step.run, room),
         "",
     ]

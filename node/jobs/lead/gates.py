@@ -46,6 +46,7 @@ def show(turn: Turn, gate: Gate) -> None:
     kind = gate.kind if gate.kind in ("proposal", "question", "problem") else "gate"
     options = _OPTIONS.get(gate.kind) or (
         "approve",
+        *documents.red_start_choices(job, gate),
         "changes",
         *(verb for verb in ("back", "rethink") if may_go_back(job, gate, verb)),
         "reject",

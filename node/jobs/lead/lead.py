@@ -26,7 +26,7 @@ from node.jobs.steps import base_check, budget, graph, outage
 from node.jobs.steps.prompts import literal
 from node.jobs.steps.turn import Turn, brief
 
-__all__ = ["advance", "on_order", "on_result", "predecessor_of", "refusal", "state_of", "view"]
+__all__ = ["advance", "due_at", "on_order", "on_result", "predecessor_of", "refusal", "state_of", "view"]
 
 TURNS_MAX: Final = 20
 """Turns of the lead in one round that no person asked for; after them, stopped steps go to the inbox."""
@@ -70,11 +70,19 @@ def advance(turn: Turn) -> None:
     for lead_turn in [one for one in lead.errands if not one.action]:
         _start(turn, lead_turn)
     for gate in lead.gates:
+        if gate.not_before > turn.now and base_check.is_running(job):
+            continue
+        gate.not_before = 0
         if gate.kind != "plan" or all(one.kind != "read_plan" for one in lead.errands):
             gates.show(turn, gate)
     job.is_planning = any(one.kind not in ("lead", "read_result") for one in lead.errands) or any(
         one.kind not in ("proposal", "question") for one in lead.gates
     )
+
+
+def due_at(job: Job) -> float | None:
+    """Return the time at which a plan is shown although the check of the job's start still runs."""
+    return max((one.not_before for one in job.lead.gates), default=None)
 
 
 def on_result(turn: Turn, pending: Pending, event: object) -> None:
@@ -101,6 +109,8 @@ def state_of(job: Job) -> tuple[Literal["planning", "running", "waiting", "held"
         return "running", "another agent reviews the whole"
     if running is not None:
         return None if running.kind == "lead" else ("planning", _DOING[running.kind])
+    if due_at(job):
+        return "planning", "the check runs on the job's start"
     if lead.errands and not lead.gates and not job.pending:
         return "held", job.held or "its budget leaves too little money for its next agent"
     return None
@@ -117,6 +127,7 @@ def view(job: Job) -> replies.Job:
             "version": one.version,
             "digest": one.digest,
             "since": _time(one.since),
+            "red_start": list(documents.red_start_choices(job, one)),
         }
         for one in shown
     ]
@@ -130,6 +141,7 @@ def view(job: Job) -> replies.Job:
         if lead.is_led
         else None,
         "reply": lead.reply or None,
+        "failed_before": list(job.red_start.tests) if job.red_start else [],
     }
 
 

@@ -8,14 +8,14 @@ from msgspec.structs import replace
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import read_usd
-from node.jobs.lead import change, decisions, gates
+from node.jobs.lead import change, decisions, documents, gates
 from node.jobs.plan.checks import STEPS_MAX, check_plan
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Order
 from node.jobs.state.job import Job
 from node.jobs.state.lead import Conversation, Gate, LeadTurn
-from node.jobs.steps import graph
+from node.jobs.steps import base_check, graph
 from node.jobs.steps.turn import Turn, brief, listed
 
 ROUNDS_MAX: Final = 20
@@ -83,7 +83,12 @@ def on_order(turn: Turn, order: Order) -> None:
     elif order.verb == "edit":
         _edit(turn, _gate_of(job, order), order)
     else:
-        _decide(turn, _gate_of(job, order), order.verb, words)
+        gate = _gate_of(job, order)
+        if order.red_start and (
+            order.verb != "approve" or order.red_start not in documents.red_start_choices(job, gate)
+        ):
+            raise Refused(f"the job does not offer `{order.red_start}` now", reason="state")
+        _decide(turn, gate, order.red_start or order.verb, words)
 
 
 def on_answer(turn: Turn, gate: Gate, answer: Answered) -> None:
@@ -108,8 +113,9 @@ def on_answer(turn: Turn, gate: Gate, answer: Answered) -> None:
 def _decide(turn: Turn, gate: Gate, verb: str, words: str) -> None:
     if gate.kind == "proposal":
         decisions.on_proposal(turn, gate, is_allowed=verb == "approve", words=words if verb == "changes" else "")
-    elif verb == "approve":
+    elif verb in ("approve", "tolerate", "fix"):
         gates.approve(turn, gate)
+        base_check.choose(turn, verb)
     elif verb == "reject":
         gates.reject(turn, gate, words)
     elif verb == "changes":

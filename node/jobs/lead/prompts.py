@@ -34,6 +34,7 @@ brief = """
 Add `Limiter.allow(account, now) -> bool` in auth/limit.py. Keep its state in ...
 """
 done_when = ["the 6th call within 60 s returns False", "the count starts anew after 60 s"]
+risk = "two processes each keep their own count"
 how = { size = "S", test = "tdd", needs = [], covers = ["R1"] }'''
 
 _HEAD = """\
@@ -49,6 +50,7 @@ _TASK_RULES = f"""\
 - `test` is "tdd" for new or changed behaviour (the worker proves a new test, so the task must own a test file), "check" where the existing tests are enough, and "none" for docs.
 - A task that changes a behaviour updates the existing tests of it: name each such test file exactly in its `owns`, and say so in `decided`. The user's approval covers those files, but never conftest.py, test settings or a manifest's scripts.
 - A task that adds a dependency owns the manifest and the lock file, and may use the dependency itself; later tasks get it installed.
+- `risk` is one line for the task's reviewer: what is most likely to go wrong.
 - CI workflows, git hooks, agents' settings and the scripts that run the checks are protected. Name one in `owns` only if the goal needs it; the user is then warned.
 - You choose no machines, agents, models, budgets or commands. Other keys than those shown are refused."""  # noqa: E501
 
@@ -234,8 +236,20 @@ def lead(job: Job, steps: Sequence[str], noted: Sequence[str], words: str) -> st
     )
 
 
+def red_start_section(job: Job) -> str:
+    """Tell the planner or the lead what failed before the job."""
+    if job.red_start is None:
+        return ""
+    return section(
+        "The full check already failed before this job",
+        quoted("the check", bullets(job.red_start.tests) or job.red_start.tail, 2000),
+        "If the goal asks to fix this, put `fixes_tests = true` into the `how` of the task that does. "
+        "Else plan nothing for it: the user decides about it.",
+    )
+
+
 def _whole(job: Job, task: str, *sections: str) -> str:
-    return f"{task}\n\n{_READER}\n\n{profile_section(job.profile)}{''.join(sections)}".rstrip()
+    return f"{task}\n\n{_READER}\n\n{profile_section(job.profile)}{red_start_section(job)}{''.join(sections)}".rstrip()
 
 
 def _write_plan() -> str:

@@ -20,6 +20,8 @@ REFUSALS_MAX: Final = 3
 """Times that an agent is told the objections to its report; then the person is asked."""
 LOSSES_MAX: Final = 2
 DRAFTS: Final = 2
+BASE_WAIT_S: Final = 120
+"""Time for which a finished plan waits for the check of the job's start, so that one question covers both."""
 _REPEATED: Final = ("lost", "limited", "failed", "stalled")
 
 
@@ -157,6 +159,7 @@ def _after_plan(turn: Turn, lead_turn: LeadTurn, report: bytes) -> None:
         graph.end_job(turn, "ready", "the plan is written, and nothing has run")
         return
     gate = gates.put_plan(turn, plan, lead_turn.part)
+    gate.not_before = turn.now + BASE_WAIT_S
     if job.lead.said and not lead_turn.part:
         return
     if job.settings.design == "full" and not lead_turn.part:

@@ -225,6 +225,8 @@ class _Reader:
             protect=fields.texts("protect") or (),
             verify=tuple(_verifier(one) for one in fields.tables("verify", "verifiers", "checks", text_as="run")),
             pair=fields.flag("pair"),
+            fixes_tests=fields.flag("fixes_tests"),
+            risk=fields.text("risk", chars_max=1000),
         )
         self._close(fields, _UNUSED_OF_STEP)
         return step

@@ -35,6 +35,8 @@ class StepPlan(Struct, frozen=True, omit_defaults=True):
         cwd: Folder in the repository.
         on: A machine's name, or ``any``.
         pair: Another agent writes the test first.
+        fixes_tests: It is to fix what failed before the job.
+        risk: The planner's line on what is most likely to go wrong.
     """
 
     name: str
@@ -62,6 +64,8 @@ class StepPlan(Struct, frozen=True, omit_defaults=True):
     protect: tuple[str, ...] = ()
     verify: tuple[Verifier, ...] = ()
     pair: bool = False
+    fixes_tests: bool = False
+    risk: str = ""
 
 
 class Requirement(Struct, frozen=True):

@@ -21,8 +21,8 @@ from node.jobs.service.start import within_agent_limits
 from node.jobs.service.store import Origin
 from node.jobs.state.actions import Placement, RunCommand
 from node.jobs.state.events import SETUP, Ended, Failed, Started
-from node.jobs.state.job import Job, Step
-from node.jobs.steps import commands, models, setups, update
+from node.jobs.state.job import Check, Job, Step
+from node.jobs.steps import commands, models, red_start, setups, update
 from node.jobs.steps.turn import brief
 from node.jobs.work.submit import key_of, put_mark
 
@@ -54,7 +54,10 @@ async def check_merge(
         return "no machine can run it now without asking"
     for action in actions:
         await tell(f"{origin.base.branch or 'HEAD'} has moved; checking the merge: {brief(action.command, 200)}")
-        ended = await _run(ports, job, origin, replace(action, is_unproved=not is_trusted), tell)
+        command = red_start.command_for(job, Check("full", action.command, commit))
+        ended = await _run(ports, job, origin, replace(action, command=command, is_unproved=not is_trusted), tell)
+        if isinstance(ended, Ended) and red_start.tolerates(job, None, ended):
+            continue
         if isinstance(ended, Ended) and ended.outcome == "refused":
             return ended.reason
         if isinstance(ended, Failed) or ended.outcome != "ok":

@@ -6,6 +6,7 @@ from typing import Literal
 
 from msgspec import Struct
 
+from node.jobs.plan.failure_list import FailureList
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice, Profile
 from node.jobs.state.update import Update
@@ -48,6 +49,7 @@ class Ended(_Result, frozen=True, kw_only=True):
         tail: The last 4 KiB of output, without secrets.
         tests: Names of the tests that failed, if the output tells them.
         signature: Equal for failures that differ only in paths, numbers and times.
+        failures: The complete list of what failed, if the command was made to give one.
         letters: The files of its home that were asked for, unchecked.
         outside: The first source of text from outside the repository that the agent read.
         left_out: A sentence on the ignored files that the agent wrote.
@@ -71,6 +73,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     tail: str = ""
     tests: tuple[str, ...] = ()
     signature: str = ""
+    failures: FailureList | None = None
     letters: dict[str, bytes] = {}
     cost_usd: float | None = None
     tokens: int = 0
@@ -175,6 +178,7 @@ class Order(Struct, frozen=True, kw_only=True):
     Attributes:
         digest: The version of the plan that the person saw, if known.
         lead: The agent that ``promote`` names.
+        red_start: With ``approve``, the person's choice about the tests that failed before the job.
         text: For ``applied``, the commit that was put into a work tree.
     """
 
@@ -206,6 +210,7 @@ class Order(Struct, frozen=True, kw_only=True):
     plan: Plan | None = None
     digest: str = ""
     lead: Choice = Choice()
+    red_start: Literal["", "tolerate", "fix"] = ""
     update: Update | None = None
 
 

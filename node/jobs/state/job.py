@@ -9,6 +9,7 @@ from typing import Final, Literal
 
 from msgspec import Struct, field
 
+from node.jobs.plan.failure_list import FailureList
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Choice, Profile
 from node.jobs.state.lead import Finding, Lead, Predecessor
@@ -138,6 +139,7 @@ class Result(Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         commit: The step's work at that time.
+        is_tolerated: It counts as passed, because only tolerated tests failed.
     """
 
     kind: CheckKind
@@ -149,6 +151,7 @@ class Result(Struct, frozen=True, omit_defaults=True):
     cost_usd: float | None = None
     task: str = ""
     is_flaky: bool = False
+    is_tolerated: bool = False
     commit: str = ""
 
 
@@ -369,6 +372,21 @@ class Bisect(Struct, omit_defaults=True):
     tail: str = ""
 
 
+class RedStart(Struct, omit_defaults=True):
+    """How the check failed before the job; kept until it has passed on the job's branch.
+
+    Attributes:
+        tests: Names for people and agents; they may be incomplete.
+        failures: None if there is no complete list. Only such a list can be tolerated.
+    """
+
+    tests: tuple[str, ...]
+    signature: str
+    tail: str
+    failures: FailureList | None = None
+    is_tolerated: bool = False
+
+
 class Outage(Struct, omit_defaults=True):
     """A failure of the model's service or the network, since which no agent has ended well.
 
@@ -440,6 +458,7 @@ class Job(Struct, omit_defaults=True):
     profile: Profile | None = None
     is_check_changed: bool = False
     base_failure: str = ""
+    red_start: RedStart | None = None
     base_lacks: str = ""
     avoid: tuple[str, ...] = ()
     state: JobState = "running"

@@ -85,6 +85,7 @@ class Gate(Struct, omit_defaults=True):
         errand: The lead turn that failed.
         action: The id of its inbox item.
         digest: Of all that its item shows.
+        not_before: Until then its item waits for the check of the job's start.
     """
 
     kind: GateKind
@@ -98,6 +99,7 @@ class Gate(Struct, omit_defaults=True):
     digest: str = ""
     version: int = 0
     since: float = 0
+    not_before: float = 0
 
 
 class Version(Struct, frozen=True, array_like=True):

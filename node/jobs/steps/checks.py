@@ -11,7 +11,7 @@ from node.jobs.plan.file_kinds import lists_dependencies
 from node.jobs.state.actions import Record, RunCommand
 from node.jobs.state.events import QUARANTINE_RUNS, SETUP, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
-from node.jobs.steps import commands, environment, escalation, models, setups
+from node.jobs.steps import commands, environment, escalation, models, red_start, setups
 from node.jobs.steps.turn import Turn, brief
 
 TRIES_MAX: Final = 4
@@ -29,6 +29,7 @@ _MEANINGS: Final = {
     ("control", True): "the check passes with the old tests too",
     ("control", False): "the check fails with the old tests",
 }
+_TOLERATED: Final = "only tolerated tests fail"
 _EXCERPT_CHARS_MAX: Final = 400
 _STACK_FRAME: Final = re.compile(r"\s+at \S.*:\d+\)?(?: \{)?")
 _NOT_FOUND: Final = re.compile(
@@ -50,12 +51,13 @@ def run(turn: Turn, name: str, stage: str, check: Check, prefer: str = "") -> No
     owner = None if check.kind in ("control", "red_before") or check.failure else step
     if not prefer and (stocked := setups.machine_with(job, step)) not in place.avoid:
         prefer = stocked
+    may_fail = check.kind in (*_MUST_FAIL, "control") or stage in ("bisect", "base")
     turn.emit(
         RunCommand(
             id=turn.new_id(name, stage),
             step=name,
             commit=check.commit,
-            command=check.command or check.text,
+            command=red_start.command_for(job, check),
             # A condition about agents says who writes, and would only narrow the machines that can check.
             placement=replace(
                 place, where=tuple(one for one in place.where if not one.startswith("agent")), prefer=prefer
@@ -67,7 +69,7 @@ def run(turn: Turn, name: str, stage: str, check: Check, prefer: str = "") -> No
             is_check=True,
             # The work of a step that changed no file is elsewhere, such as a deployment.
             must_run=check.without_cache or (step is not None and step.commit == step.start),
-            expects_failure=check.kind in (*_MUST_FAIL, "control") or stage in ("bisect", "base") or bool(check.lacks),
+            expects_failure=may_fail or bool(check.lacks) or job.red_start is not None,
             is_begun=stage != "base",
             without_cache=check.without_cache,
             setups_of=setups.usable_by(job, owner),
@@ -93,6 +95,19 @@ def _judge(turn: Turn, pending: Pending, check: Check, event: Ended | Failed) ->
             return Obstacle(f"{label(check)} could not run: {brief(why, 300)}", is_written=True)
         run(turn, pending.step, pending.stage, replace(check, tries=check.tries + 1, avoid=avoid))
         return None
+    if check.failure is None and red_start.tolerates(turn.job, turn.job.steps.get(pending.step), event):
+        # Old failures are no proof that a new test fails without the step's code.
+        passed = check.kind not in _MUST_FAIL
+        return Result(
+            check.kind,
+            brief(check.text, 200),
+            passed,
+            0,
+            (_TOLERATED,),
+            event.took_ms,
+            task=event.task,
+            is_tolerated=passed,
+        )
     if check.failure is not None:
         return _compared(turn, pending, check, event)
     is_suspect = _is_suspect(turn, pending, check, event)
@@ -214,6 +229,8 @@ def keep(turn: Turn, step: Step, result: Result) -> None:
 
 def describe(result: Result) -> str:
     """Put a verdict into one line."""
+    if result.is_tolerated:
+        return f"{result.kind}: {_TOLERATED} ({brief(result.text, 80)})"
     word = "flaky" if result.is_flaky else "pass" if result.passed else "fail"
     why = f": {result.reasons[0]}" if result.reasons and result.kind in ("model", "agent", "review") else ""
     meaning = _MEANINGS.get((result.kind, result.passed)) if not result.is_flaky else None
@@ -240,7 +257,7 @@ def _reason(check: Check, event: Ended) -> str:
     if event.outcome not in ("ok", "failed"):
         return f"{label(check)} {'stalled' if event.outcome == 'stalled' else 'ran out of time'}."
     if check.kind == "red":
-        how = "is not found" if event.outcome == "failed" else "does not fail"
+        how = "is not found" if event.outcome == "failed" and not event.failures else "does not fail"
         return f"{label(check)} {how} on the step's start with only the new test files, so it proves nothing."
     if check.kind == "red_before":
         return f"{label(check)} passes without the step's work, so it proves nothing."

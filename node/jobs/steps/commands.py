@@ -12,6 +12,7 @@ from node.jobs.plan.placeholders import split_prompt
 from node.jobs.plan.profile import Profile
 from node.jobs.state.events import Merged
 from node.jobs.state.job import Check, Job, Step
+from node.jobs.steps import red_start
 
 CHANGED_MAX: Final = 100
 """Changed paths that are kept of a step; with so many the whole check runs, not the affected tests."""
@@ -208,7 +209,10 @@ def _affected(job: Job, step: Step, commit: str) -> list[Check]:
     profile = profile_of(job)
     if not profile.check:
         return []
-    if not profile.affected or len(step.changed) >= CHANGED_MAX or step.plan.size == "hub" or step.update:
+    is_wide = len(step.changed) >= CHANGED_MAX or step.plan.size == "hub" or step.update
+    # Only the whole check lists its failures, and only it shows that they are fixed.
+    is_about_start = red_start.is_tolerated(job) or step in red_start.fixing_steps(job)
+    if not profile.affected or is_wide or is_about_start:
         return [Check("check", profile.check, commit)]
     command = (
         f"tests=$(printf '%s\\n' {shlex.join(step.changed)} | sh -c {shlex.quote(profile.affected)}) || tests=; "

@@ -71,6 +71,7 @@ def advance(turn: Turn) -> None:
     for step in turn.job.steps.values():
         if cause := escalation.cause_of(step):
             by_cause.setdefault(cause, []).append(step)
+    by_cause.pop(escalation.RED_START, None)  # Its item is the whole job's.
     for steps in by_cause.values():
         if not any(awaited(turn.job, one.plan.name) for one in steps):
             escalation.ask_person(turn, steps[0])

@@ -26,6 +26,8 @@ LEAD_CALLS_MAX: Final = 3
 LEAD_RETRIES_MAX: Final = 2
 LOSSES_MAX: Final = 5
 WORDS_MAX: Final = 16_000
+RED_START: Final = "red-start"
+"""The cause of the steps that stopped at failures from before the job, and the stage of their inbox item."""
 _PAUSE_S: Final = {"lost": 0, "limited": 60}
 _GRANTS: Final = frozenset({"protected", "unowned", "control"})
 """Kinds of failure that a person can accept by themselves, so that the other checks still count."""
@@ -222,15 +224,15 @@ def lead_may_retry(step: Step) -> bool:
     return step.lead_retries < LEAD_RETRIES_MAX and not budget.is_spent(step)
 
 
-def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> None:
+def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False, reason: str = "") -> None:
     """Grant a step that has stopped one more attempt, with words for its prompt. The steps that the same fault of the
     environment has stopped go on too.
     """
     cause = cause_of(step)
-    _retry(turn, step, words, by_lead=by_lead)
+    _retry(turn, step, words, by_lead=by_lead, reason=reason)
     for other in turn.job.steps.values():
         if cause and cause_of(other) == cause:
-            _retry(turn, other, "", by_lead=False)
+            _retry(turn, other, "", by_lead=False, reason=reason)
 
 
 def resume_starved(turn: Turn) -> None:
@@ -245,7 +247,7 @@ def resume_starved(turn: Turn) -> None:
                 turn.move(step, "ready")
 
 
-def _retry(turn: Turn, step: Step, words: str, *, by_lead: bool) -> None:
+def _retry(turn: Turn, step: Step, words: str, *, by_lead: bool, reason: str) -> None:
     job, obstacle = turn.job, step.obstacle
     was_ended = step.state in ("cancelled", "failed")
     graph.stop(turn, step)
@@ -256,10 +258,11 @@ def _retry(turn: Turn, step: Step, words: str, *, by_lead: bool) -> None:
     add_words(step, words)
     if not by_lead and (obstacle is None or budget.is_spent(step)):
         step.spent_usd = 0
+    again = reason or "a person asks for its checks again"
     reason = "the lead asks for another attempt" if by_lead else "a person asks for another attempt"
     step.wants_line |= obstacle is not None and bool(obstacle.cause) and not step.plan.run
     if obstacle is not None and obstacle.is_written and not step.words:
-        turn.move(step, "checking", "inspect", "a person asks for its checks again")
+        turn.move(step, "checking", "inspect", again)
     elif not step.attempt:
         step.failure = None
         turn.move(step, "waiting")
@@ -282,7 +285,7 @@ def override(turn: Turn, step: Step) -> None:
     cause = step.obstacle or step.failure
     if waiver := (cause and cause.check) or kind:
         step.waived = sorted({*step.waived, waiver})
-    if step.obstacle and waiver not in ("", "merge", *step.skipped):
+    if step.obstacle and step.obstacle.cause != RED_START and waiver not in ("", "merge", *step.skipped):
         step.skipped += (waiver,)
     graph.stop(turn, step)
     step.obstacle, step.is_paused = None, False

@@ -250,4 +250,4 @@ def _is_grant(step: Step, plan: StepPlan) -> bool:
 
 def _work(plan: StepPlan) -> StepPlan:
     """Leave out the fields whose change does not make a step begin again."""
-    return replace(plan, title="", after=(), covers=(), stage=1)
+    return replace(plan, title="", after=(), covers=(), stage=1, risk="")

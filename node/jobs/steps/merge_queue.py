@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from node.jobs.state.actions import Merge, MoveLine
 from node.jobs.state.events import Done, Ended, Failed, Merged
 from node.jobs.state.job import Candidate, Failure, Job, Landing, Obstacle, Pending, Step
-from node.jobs.steps import checks, commands, escalation, graph
+from node.jobs.steps import base_check, checks, commands, escalation, graph, red_start
 from node.jobs.steps.turn import Turn, brief, listed
 
 CANDIDATES_MAX: Final = 3
@@ -80,6 +80,8 @@ def on_checked(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) 
             checks.keep(turn, step, result)
         if result.passed:
             _check(turn, candidate)
+        elif red_start.fails_as_before(turn.job, step, check, event):
+            base_check.stop_step(turn, step, check)
         else:
             candidate.state, candidate.failure = "red", checks.failure_of(pending.check, event)
 
@@ -105,6 +107,7 @@ def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
     if step.update is not None or not (commands.profile_of(job).affected or job.is_check_changed):
         # The candidate's check was the full one; it has passed, or a person has accepted it.
         job.checked, job.fixes = len(job.landings), 0
+    base_check.on_merge(job, step)
     graph.finish(turn, step)
 
 

@@ -28,7 +28,7 @@ def adopt(turn: Turn, profile: Profile) -> None:
     is_at_base = bool(awaited(job, "", ("base",)))
     turn.cancel_all("")
     job.bisect = None
-    if is_at_base:
+    if is_at_base or (job.red_start is not None and new.check != old.check):
         base_check.begin(turn)
     for step in job.steps.values():
         if escalation.cause_of(step):

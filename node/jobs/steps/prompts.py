@@ -16,7 +16,7 @@ from node.jobs.plan.placeholders import Kind, split_prompt
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile
 from node.jobs.state.actions import Quote
-from node.jobs.state.job import Attempt, Failure
+from node.jobs.state.job import Attempt, Failure, RedStart
 from node.jobs.state.lead import Finding
 
 Prompt = tuple[str | Quote, ...]
@@ -331,6 +331,7 @@ def reviewer(
             _assignment(work.step, is_trusted=is_trusted),
             _owns(work.step),
         ),
+        section("The planner's line of risk; check it", work.step.risk and quoted("the planner", work.step.risk)),
         section("The author's summary", summary and quoted("the author", summary)),
         _results(results),
         section(
@@ -360,7 +361,7 @@ def final_reviewer(plan: Plan, profile: Profile | None, goal: str, steps: Sequen
     """Ask for the review of a job's merged work against its goal; ``steps`` has a line about each step."""
     rules = (
         "You review the whole result of a job. Other agents wrote it in steps; each step was reviewed alone, and the "
-        "full check passes. The user gets it next.\n\n"
+        "full check has no new failure. The user gets it next.\n\n"
         "Look for what a review of one step cannot see: a part of the goal or a requirement that no step meets; "
         "steps that do not fit together; documentation that does not match the code. "
         "Report only what you can point to. Taste, and anything out of scope or older than this change, is at most "
@@ -419,6 +420,14 @@ def fix_brief(command: str, tail: str, *, tests: Sequence[str] = (), guilty: Ste
     return literal("\n\n".join(filter(None, parts)))
 
 
+def start_fix_brief(start: RedStart) -> str:
+    """Write the ``prompt`` of a step that fixes what failed before the job."""
+    return literal(
+        "The full check failed before this job began. Find the cause, and fix it with the smallest change.\n\n"
+        f"{quoted('its list of failures', bullets(start.tests))}\n\n{quoted('the check', start.tail)}"
+    )
+
+
 def _step(work: Assignment) -> list[str | Quote]:
     before = [quoted(f"the author of {name}", text, 600) for name, text in list(work.summaries.items())[:8]]
     return [
@@ -450,7 +459,8 @@ def _job(work: Assignment) -> str:
         "The job",
         plan.goal and f"Its goal, of which this step is a part: {one_line(plan.goal, 2000)}",
         *_settled(plan),
-        one_line(work.base_failure),
+        work.base_failure and quoted("the job's first check", work.base_failure),
+        work.base_failure and "Leave these failures alone, unless this step is meant to fix them.",
     ) + section("Requirements that this step covers", bullets(covered, 4096))
 
 

@@ -17,6 +17,7 @@ from node.jobs.steps import (
     graph,
     merge_queue,
     outage,
+    red_start,
     refresh,
     stages,
     update,
@@ -37,6 +38,7 @@ def advance(turn: Turn) -> None:
     if job.is_finishing:
         _drop_the_rest(turn)
     graph.propagate(turn)
+    base_check.advance(turn)
     update.advance(turn)
     starved = verify.advance(turn)
     merge_queue.advance(turn)
@@ -83,8 +85,9 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
         (one for one in job.steps.values() if one.state == "ready"), key=lambda one: not (one.began or one.is_fix)
     )
     active = [one for one in job.steps.values() if one.state in STEP_ACTIVE and one.stage != "lead"]
+    # A result that waits for a fix must not keep that fix from starting.
+    active = [one for one in active if one.stage != "inspect" or not red_start.fix_before(job, one)]
     hub: Step | None = None
-    unchecked = base_check.why_steps_wait(job) if ready else ""
     for step in ready:
         step.not_before = 0 if step.not_before <= turn.now else step.not_before
     for step in ready:
@@ -98,7 +101,7 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
         if not step.plan.run and (why := outage.why_agents_wait(job)):
             step.reason = why
             continue
-        if unchecked or places <= 0:
+        if (unchecked := base_check.why_waits(job, step)) or places <= 0:
             step.reason = unchecked or "waits for a free place"
             continue
         if job.halt or (job.held and not step.began and not step.is_fix):

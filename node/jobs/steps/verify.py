@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from node.jobs.state.actions import Inspect, Merge
 from node.jobs.state.events import Ended, Failed, Inspected, Merged
 from node.jobs.state.job import Failure, Obstacle, Pending, Step
-from node.jobs.steps import budget, checks, commands, escalation, graph, outage, refresh, review
+from node.jobs.steps import base_check, budget, checks, commands, escalation, graph, outage, red_start, refresh, review
 from node.jobs.steps.turn import Turn, brief, listed
 
 
@@ -23,7 +23,9 @@ def advance(turn: Turn) -> list[tuple[Step, float]]:
             continue
         if step.todo and step.todo[0].kind in ("agent", "review") and outage.why_agents_wait(job):
             continue
-        if step.stage == "inspect" and not refresh.begin(turn, step):
+        if step.stage == "inspect" and (why := base_check.why_waits(job, step)):
+            step.reason = why
+        elif step.stage == "inspect" and not refresh.begin(turn, step):
             _begin(turn, step)
         elif step.stage == "verify" and (lack := _next(turn, step)):
             starved.append((step, lack))
@@ -117,7 +119,9 @@ def on_command(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) 
         step.todo.pop(0)
         checks.keep(turn, step, result)
         step.is_proved |= result.kind == "red" and result.passed
-        if not result.passed and not (result.kind == "red" and commands.proves_by_check(turn.job, step)):
+        if red_start.fails_as_before(turn.job, step, pending.check, event):
+            base_check.stop_step(turn, step, pending.check)
+        elif not result.passed and not (result.kind == "red" and commands.proves_by_check(turn.job, step)):
             _fail(turn, step, _with_strays(step, checks.failure_of(pending.check, event)))
 
 

@@ -16,6 +16,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.messages.steps import StepReport
 from node.base.messages.tasks import SETUP_PATH, has_result
 from node.base.operations.protocol import NOTE
+from node.jobs.plan.failure_list import read_failures_untrusted
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import SETUP, Ended, Started
 from node.jobs.work.lacks import find_lack_untrusted
@@ -105,7 +106,9 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     if task.reason == "login_over" and agent and not agent.input_tokens:
         cost_micro = cost_micro or 0  # A lost task without a cost would be charged its whole budget.
     lacks = SETUP if task.reason == "setup" and outcome == "failed" else ""
+    failures = None
     if task.reason == "exit" and task.spec.agent is None:
+        failures = await trio.to_thread.run_sync(read_failures_untrusted, output)
         lacks = await trio.to_thread.run_sync(find_lack_untrusted, task.exit_code or 0, output)
     return Ended(
         id=action,
@@ -116,6 +119,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         message=agent.message if agent else "",
         tail=output.encode()[-TAIL_BYTES_MAX:].decode("utf-8", "ignore"),
         output=output if keeps_more else "",
+        failures=failures,
         letters={file.name: file.data for file in report.letters if file.name in step.letters},
         cost_usd=None if cost_micro is None else cost_micro / 1_000_000,
         tokens=agent.input_tokens + agent.output_tokens if agent else 0,

@@ -9,6 +9,7 @@ from node.jobs.branch.base import Base
 from node.jobs.delivery.find_forge import ForgeSettings, parse_remote_untrusted
 from node.jobs.delivery.replies import Remark, parse_reply_untrusted
 from node.jobs.delivery.texts import visible_untrusted
+from node.jobs.plan.failure_list import read_failures_untrusted
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service.job_transfer import JobTransfer, parse_job_transfer_untrusted
 from node.jobs.service.remote import parse_document_untrusted
@@ -38,6 +39,10 @@ JOB_TARGETS: dict[str, Target] = {
     "node.jobs.delivery.texts.visible_untrusted": Target(
         lambda data: visible_untrusted(data.decode(errors="replace")),
         (b'Fix [it](x "y") <!-- z --><details>a</details>',),
+    ),
+    "node.jobs.plan.failure_list.read_failures_untrusted": Target(
+        lambda data: read_failures_untrusted(data.decode(errors="replace")),
+        (b"FAILED a.py::test[b] - no\n1 failed in 0.1s\nhivemesh: the only command that failed is 1: pytest\n",),
     ),
     "node.jobs.service.remote.parse_document_untrusted": Target(
         parse_document_untrusted, (b'{"result":{"jobs":[]}}', b'{"error":{"message":"no","exit":5}}')

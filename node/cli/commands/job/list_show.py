@@ -121,6 +121,7 @@ def _print_step(console: Console, job: replies.Job, name: str, is_whole: bool) -
         "step": name,
         "brief": step["brief"],
         "done when": "\n".join(step["done_when"]),
+        "risk": step.get("risk"),
     }
     _print_fields(console, fields)
     _print_steps(own, console, is_whole=is_whole)
@@ -264,10 +265,11 @@ def _details(step: replies.Step, *, is_whole: bool) -> list[str]:
     for check in step["checks"]:
         if not is_whole and check["attempt"] != step["attempt"]:
             continue
+        verdict = "tolerated" if check.get("tolerated") else check["verdict"]
         attempt = f"try {check['attempt']}: " * is_whole
         lines.append(
             (
-                f"{attempt}{'flaky' if check['flaky'] else check['verdict']}  "
+                f"{attempt}{'flaky' if check['flaky'] else verdict}  "
                 f"{_CHECKS.get(check['kind'], check['kind'])}: {' '.join(check['text'].split())}"
             ).removesuffix(": ")
         )

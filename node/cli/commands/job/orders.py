@@ -50,7 +50,25 @@ def at_gate(arguments: argparse.Namespace, console: Console) -> int:
         _check_kind(job, gate, arguments.gate)
         digest = digest or gate["digest"]
     text = read_text(arguments.text, arguments, console) if arguments.text else ""
-    return _order(console, {"job": job, "verb": arguments.verb, "step": name, "text": text, "digest": digest})
+    args = {"job": job, "verb": arguments.verb, "step": name, "text": text, "digest": digest}
+    if arguments.verb == "approve" and not console.yes and console.may_ask() and console.is_typed():
+        args |= _ask_about_red_start(console, _job(console, job), name, digest)
+    return _order(console, args)
+
+
+def _ask_about_red_start(console: Console, job: replies.Job, name: str, digest: str) -> dict[str, str]:
+    """Ask what to do about the tests that failed before a job; return the further arguments of its approval."""
+    from node.jobs.steps.turn import listed
+
+    gate = _gate(job, name) or {}
+    if not (choices := gate.get("red_start")):
+        return {}
+    console.warn(f"The check already fails before this job: {shown(listed(job['failed_before'], 3))}".rstrip(": "))
+    question = "Add a step that fixes it? [Y/n]"
+    if "tolerate" in choices:
+        question = "Tolerate this for the job? With f, a step fixes it first. [Y/n/f]"
+    answers = {"yes": choices[0], "fix": "fix", "no": ""}
+    return {"red_start": answers[console.ask_word(question, "fix", default=True)], "digest": digest or gate["digest"]}
 
 
 def _check_kind(job: str, gate: replies.Approval | None, kind: str | None) -> None:
