@@ -134,6 +134,7 @@ class JobHandlers:
             "lead": _lead(call),
             "yes": call.flag("yes"),
             "is_auto": call.flag("auto"),
+            "by_agent": call.agent is not None,
             "plan_only": call.flag("plan_only"),
         }
         return _converted(stated, Settings, "an option")

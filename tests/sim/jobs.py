@@ -371,7 +371,12 @@ class World:
         return e.Inspected(
             id=action.id,
             changed=changed,
-            unowned=tuple(path for path in changed if action.owns is not None and not matches_any(action.owns, path)),
+            created=tuple(path for path in changed if path not in old),
+            unowned=tuple(
+                path
+                for path in changed
+                if action.owns is not None and path not in action.added and not matches_any(action.owns, path)
+            ),
             protected=tuple(
                 path
                 for path in changed

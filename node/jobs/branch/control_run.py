@@ -20,23 +20,12 @@ from node.jobs.branch.manifests import is_manifest, restore_checks_untrusted
 from node.jobs.branch.objects import LINK, Change, Entry, Objects
 from node.jobs.branch.weakened_tests import rust_tests
 from node.jobs.plan.command_files import command_files, only_reads
-from node.jobs.plan.file_kinds import is_test
+from node.jobs.plan.file_kinds import TEST_SETTINGS, is_test
 from node.jobs.state.actions import Merge
 
 DEPTH_MAX = 4
 """Levels of scripts that call scripts; deeper ones are not followed."""
 
-_SETTINGS = re.compile(
-    r"conftest\.py|\.?pytest\.(ini|toml)|tox\.(ini|toml)|noxfile\.py|\.coveragerc|(site|user)customize\.py|"
-    r"\.?mypy\.ini|\.?ruff\.toml|\.flake8|\.?pylintrc|pyrightconfig\.json"
-    r"|(jest|vitest|vite|playwright|cypress|ava|eslint|babel)\.(config|setup|workspace)\.\w+|karma\.conf\.\w+|"
-    r"setuptests\.\w+|\.(mocharc|nycrc|c8rc|taprc|eslintrc|babelrc|yarnrc).*"
-    r"|\.npmrc|\.eslintignore|bunfig\.toml|tsconfig\.json|pnpm-workspace\.yaml|turbo\.json|nx\.json|\.rspec|"
-    r"\.rubocop\.yml|rakefile|phpunit\.xml(\.dist)?"
-    r"|nextest\.toml|\.?clippy\.toml|go\.work|\.golangci\.\w+|junit-platform\.properties|testng\.xml|maven\.config|"
-    r".*\.runsettings|\.bazelrc"
-)
-"""Names, in lower case, of files that only steer checks."""
 _RUNNER_FOLDERS = ("/node_modules/.bin/", "/.venv/bin/", "/venv/bin/")
 _CHECK_SCRIPT = re.compile(r"(.*[/_.-])?(tests?|checks?|ci|lint|verify|runtests?|scripts?)([/_.-].*)?|.*\.mk")
 _TAKES_OVER = re.compile(
@@ -166,7 +155,7 @@ class _Rules:
         folder, name = posixpath.split(folded(path))
         is_local = (
             name != "conftest.py"
-            and bool(_SETTINGS.fullmatch(name))
+            and bool(TEST_SETTINGS.fullmatch(name))
             and not is_test(path)
             and "/." not in f"/{folder}"
             and path not in self._scripts
@@ -178,7 +167,7 @@ class _Rules:
         path = folded(path)
         return (
             path in self._scripts
-            or bool(_SETTINGS.fullmatch(posixpath.basename(path)))
+            or bool(TEST_SETTINGS.fullmatch(posixpath.basename(path)))
             or any(one in f"/{path}" for one in _RUNNER_FOLDERS)
         )
 

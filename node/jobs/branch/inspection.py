@@ -70,10 +70,13 @@ async def inspect_result(objects: Objects, action: Inspect, base: str) -> Inspec
         return Inspected(
             id=action.id,
             changed=listed(paths),
+            created=listed(one.path for one in changes if one.before is None),
             unowned=listed(
                 path
                 for path in paths
-                if action.owns is not None and not matches_any((*action.owns, *action.generated), path)
+                if action.owns is not None
+                and path not in action.added
+                and not matches_any((*action.owns, *action.generated), path)
             ),
             protected=listed(
                 one.path

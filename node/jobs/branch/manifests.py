@@ -13,6 +13,8 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from node.jobs.plan.file_kinds import BUILD_FILES
+
 _JSON_KEYS = (
     "scripts",
     "tasks",
@@ -76,10 +78,6 @@ _CARGO_KEYS = (
     "workspace.lints",
 )
 _SECTIONS = ("tool:", "coverage:", "aliases", "flake8", "mypy", "tox:", "testenv", "nosetests", "pycodestyle", "isort")
-_BUILD_FILES = re.compile(
-    r"pom\.xml|(build|settings)\.(gradle(\.kts)?|sbt)|gradle\.properties|CMakeLists\.txt|meson\.build|mix\.exs|"
-    r"Package\.swift|.*\.(cs|fs)proj|BUILD(\.bazel)?|setup\.py"
-)
 _DEPENDENCY = re.compile(
     r"<dependency>(?:(?!<dependency>).){0,2000}?</dependency>|^[ "
     r"\t]{0,40}(?:test(?:Implementation|CompileOnly|RuntimeOnly)\b|<PackageReference\b)[^\n]*",
@@ -96,7 +94,7 @@ _ABSENT = object()
 
 def is_manifest(name: str) -> bool:
     """Return whether a file with this name has both parts that steer checks and others."""
-    return name in _FORMATS or bool(_BUILD_FILES.fullmatch(name))
+    return name in _FORMATS or bool(BUILD_FILES.fullmatch(name))
 
 
 def restore_checks_untrusted(name: str, old: str, new: str) -> str:

@@ -14,7 +14,7 @@ from node.jobs.state.job import STEP_ENDED, Job, Step
 from node.jobs.state.lead import Finding
 from node.jobs.state.stack import Caution, Layer, Stack
 from node.jobs.steps import full_check, update
-from node.jobs.steps.commands import is_unproved, left_out, profile_of
+from node.jobs.steps.commands import added_to, is_unproved, left_out, profile_of
 from node.jobs.steps.prompts import finding_line
 from node.jobs.steps.turn import brief, listed
 
@@ -44,6 +44,7 @@ KINDS: Final = {
     "unchecked": Kind("Missing checks:", "missing checks"),
     "tests": Kind("Changes in existing test files, apart from new tests:", "changed tests"),
     "unproved": Kind("No test fails without the code of these steps:", "steps without a failing test"),
+    "added": Kind("Files that the lead added to the approved plan:", "added files"),
     "dropped": Kind("Changes left out, because the step did not own these files:", "dropped files"),
     "ignored": Kind("Ignored files that were left out:", "steps with ignored files"),
     "update": Kind("New commits of {branch}:", "notes on new commits"),
@@ -153,6 +154,8 @@ def _of_done(job: Job, step: Step) -> Iterator[Caution]:
         yield Caution("tests", _line(line), int(not step.changed_tests))
     if is_unproved(step):
         yield Caution("unproved", name)
+    if added := added_to(job, step):
+        yield Caution("added", f"{name}: {_line(listed(added, 6))}", len(added))
     if paths := left_out(job, step):
         yield Caution("dropped", f"{name}: {_line(listed(paths, 20))}", len(paths))
     if step.left_out:

@@ -126,6 +126,8 @@ def _is_open(job: Job, decision: Decision, lead_turn: LeadTurn) -> bool:
 def _carry_out(turn: Turn, decision: Decision, plan: Plan, *, by_lead: bool) -> None:
     job, step = turn.job, turn.job.steps.get(decision.step)
     if decision.do == "plan":
+        if by_lead:
+            job.lead.added = list(dict.fromkeys((*job.lead.added, *rights.unapproved_entries(job, plan))))
         job.lead.owned = rights.approved_patterns(job)
         graph.set_plan(turn, change.with_statements(change.with_steps(job, plan.steps), plan))
         graph.note_approval(job, () if by_lead else plan.steps)

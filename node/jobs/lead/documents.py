@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from mesh.base.errors import Usage
 from mesh.base.printable import counted, escaped
+from node.jobs.lead import added_files
 from node.jobs.lead.change import DOCUMENT_BYTES_MAX, members, plan_at, profile_of, with_statements, with_steps
 from node.jobs.lead.rights import grants_of
 from node.jobs.plan.plan import Plan, StepPlan
@@ -117,6 +118,8 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
         ]
         return _cut(lines, f"{show} {gate.kind}")
     lines = _first(job, plan, facts) if plan.steps or plan.parts else []
+    if gate.kind == "plan" and lets_lead_add(job):
+        lines += [added_files.RULE, ""]
     if job.red_start is not None and red_start_choices(job, gate):
         lines += _list("Failing before the job", job.red_start.tests, 200)
         lines += [
@@ -143,6 +146,11 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
             "",
         ]
     return _cut(lines, f"{show} plan")
+
+
+def lets_lead_add(job: Job) -> bool:
+    """Tell whether the approval of a job's plan lets its lead add files to steps."""
+    return job.lead.is_led and not job.settings.by_agent
 
 
 def red_start_choices(job: Job, gate: Gate) -> tuple[str, ...]:

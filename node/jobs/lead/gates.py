@@ -107,6 +107,7 @@ def approve(turn: Turn, gate: Gate, how: str = "") -> None:
     graph.note_approval(job, () if how else plan.steps)
     withdraw_steps(turn, gate)
     if not gate.name:
+        job.lead.may_add_files |= documents.lets_lead_add(job) and (not how or job.settings.yes)
         documents_step.add(turn, min((one.stage for one in plan.steps), default=1))
     else:
         others = (one for one in job.plan.parts if one.name != gate.name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from node.jobs.lead import added_files
 from node.jobs.lead.change import is_within, members, profile_of
 from node.jobs.plan.command_files import command_files, find_pinned
 from node.jobs.plan.file_kinds import lists_dependencies
@@ -86,6 +87,12 @@ def approved_patterns(job: Job) -> list[str]:
     )
 
 
+def unapproved_entries(job: Job, plan: Plan) -> list[str]:
+    """List what a change's steps own and no person has approved; that includes the files which the lead added."""
+    approved = [one for one in approved_patterns(job) if one not in job.lead.added]
+    return [entry for one in plan.steps for entry in one.owns or () if not is_within(entry, approved)]
+
+
 def ordinary_patterns(job: Job) -> list[str]:
     """List the approved patterns without the grants, which a person gave to one step only."""
     patterns = approved_patterns(job)
@@ -107,9 +114,11 @@ def why_only_proposes(job: Job, decision: Decision, plan: Plan) -> str:
 def _why_change_needs_person(job: Job, plan: Plan) -> str:
     if grants := grants_of(job, plan):
         return f"only a person grants {listed([grant.path for grant in grants])}"
-    approved = approved_patterns(job)
-    if outside := [entry for one in plan.steps for entry in one.owns or () if not is_within(entry, approved)]:
+    outside = unapproved_entries(job, plan)
+    if outside and not job.lead.may_add_files:
         return f"no approved step owns {listed(outside)}"
+    if job.lead.may_add_files and (why := added_files.why_needs_person(job, plan, outside)):
+        return why
     if plan.decided or plan.out_of_scope or any(one not in job.plan.requirements for one in plan.requirements):
         return "it changes what the job is to do"
     for name, old in job.steps.items():

@@ -32,6 +32,7 @@ def status_of(job: Job, detailed: Collection[str] = ()) -> str:
         "out_of_scope": plan.out_of_scope,
         "requirements": to_builtins(plan.requirements),
         "approved_files": approved_patterns(job),
+        "you_may_add_files": job.lead.may_add_files,
         "budget_usd": job.budget_usd,
         "cost_usd": job.cost_usd,
         "you_only_propose": job.lead.outside is not None,

@@ -22,6 +22,21 @@ _COMPANION_FOLDERS = frozenset(
     ("doc", "docs", "specs", "fixtures", "releasenotes", "changelog", "changelog.d", ".changeset", "newsfragments")
 )
 _COMPANION_NAME = re.compile(r"conftest\.py|.*Tests?\.\w+")
+TEST_SETTINGS = re.compile(
+    r"conftest\.py|\.?pytest\.(ini|toml)|tox\.(ini|toml)|noxfile\.py|\.coveragerc|(site|user)customize\.py|"
+    r"\.?mypy\.ini|\.?ruff\.toml|\.flake8|\.?pylintrc|pyrightconfig\.json"
+    r"|(jest|vitest|vite|playwright|cypress|ava|eslint|babel)\.(config|setup|workspace)\.\w+|karma\.conf\.\w+|"
+    r"setuptests\.\w+|\.(mocharc|nycrc|c8rc|taprc|eslintrc|babelrc|yarnrc).*"
+    r"|\.npmrc|\.eslintignore|bunfig\.toml|tsconfig\.json|pnpm-workspace\.yaml|turbo\.json|nx\.json|\.rspec|"
+    r"\.rubocop\.yml|rakefile|phpunit\.xml(\.dist)?"
+    r"|nextest\.toml|\.?clippy\.toml|go\.work|\.golangci\.\w+|junit-platform\.properties|testng\.xml|maven\.config|"
+    r".*\.runsettings|\.bazelrc"
+)
+"""Names, in lower case, of files that only steer checks."""
+BUILD_FILES = re.compile(
+    r"pom\.xml|(build|settings)\.(gradle(\.kts)?|sbt)|gradle\.properties|CMakeLists\.txt|meson\.build|mix\.exs|"
+    r"Package\.swift|.*\.(cs|fs)proj|BUILD(\.bazel)?|setup\.py"
+)
 
 
 def is_test(path: str) -> bool:

@@ -159,6 +159,7 @@ class Inspect(_Action, frozen=True, kw_only=True):
     """Compare a step's result with the commit that it started from; ``Inspected``.
 
     Attributes:
+        added: Further files that the step may change. Unlike ``owns``, they open no protected path and no folder.
         commands: The commands whose files are pinned.
         protect: Patterns that this step must not change, even if it owns them.
         protected: The profile's additions to the paths that only an exact entry of ``owns`` opens.
@@ -170,6 +171,7 @@ class Inspect(_Action, frozen=True, kw_only=True):
     old: str
     new: str
     owns: tuple[str, ...] | None = None
+    added: tuple[str, ...] = ()
     protect: tuple[str, ...] = ()
     protected: tuple[str, ...] = ()
     generated: tuple[str, ...] = ()

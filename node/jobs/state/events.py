@@ -124,6 +124,7 @@ class Inspected(_Result, frozen=True, kw_only=True):
     """
 
     changed: tuple[str, ...] = ()
+    created: tuple[str, ...] = ()
     unowned: tuple[str, ...] = ()
     protected: tuple[str, ...] = ()
     pinned: tuple[str, ...] = ()

@@ -46,6 +46,7 @@ class Settings(Struct, frozen=True):
         design: ``large`` becomes ``auto`` or ``full`` once an agent has sized the goal.
         docs_dir: The folder of the repository that gets the approved documents, or empty.
         is_auto: Its writers have ``--auto``.
+        by_agent: An agent started the job.
     """
 
     parallel: int = 32
@@ -64,6 +65,7 @@ class Settings(Struct, frozen=True):
     is_reviewed: bool = False
     docs_dir: str = ""
     is_auto: bool = False
+    by_agent: bool = False
 
 
 class Entry(Struct, frozen=True, array_like=True):
@@ -210,6 +212,7 @@ class Step(Struct, omit_defaults=True):
         tests_only: Its start with the tests of its result, on which ``test`` must fail; ``is_proved`` once it did.
         red: The commit with the test that the other agent of a pair wrote; it began at ``red_start``.
         pair_files: The files of that test.
+        created: The new files of its last result that changed files which it did not own.
         changed_tests: The changed lines of tests that existed before it.
         strays: Changed files that it does not own. A planned job leaves them out; ``whole`` is the commit with them.
         disputed: Its writer's objections to the findings of a review.
@@ -270,6 +273,7 @@ class Step(Struct, omit_defaults=True):
     pair_files: tuple[str, ...] = ()
     pair_choice: Choice | None = None
     changed: tuple[str, ...] = ()
+    created: tuple[str, ...] = ()
     weakened: tuple[str, ...] = ()
     changed_tests: tuple[str, ...] = ()
     strays: tuple[str, ...] = ()

@@ -147,6 +147,7 @@ class Lead(Struct, omit_defaults=True):
         spec_before: With ``was_accepted``, the state to which a rejected round returns.
         approved_spec: The specification of the last approved plan.
         named: The files that plans named exactly, if a person saw and approved them.
+        may_add_files: The approved plan said that the lead may add files to steps; ``added`` lists those that it did.
         reviewed: Number of merges that the last review of the whole covered; ``findings`` are those left to the person.
         mending: Its other findings, by the name of the step that is to fix them.
         owned: The patterns of approved steps that the lead has since rewritten.
@@ -174,6 +175,8 @@ class Lead(Struct, omit_defaults=True):
     was_accepted: bool = False
     approved_spec: str = ""
     named: list[str] = []
+    may_add_files: bool = False
+    added: list[str] = []
     reviewed: int = 0
     findings: tuple[Finding, ...] = ()
     mending: dict[str, tuple[Finding, ...]] = {}

@@ -82,6 +82,11 @@ def own_paths(job: Job, step: Step) -> tuple[str, ...] | None:
     return None if step.plan.owns is None else (*step.plan.owns, *profile_of(job).generated)
 
 
+def added_to(job: Job, step: Step) -> tuple[str, ...]:
+    """List the files of a step that the lead added, and no person named."""
+    return tuple(entry for entry in step.plan.owns or () if entry in job.lead.added)
+
+
 def left_out(job: Job, step: Step) -> list[str]:
     """List the stray files whose changes were taken out of a step's result."""
     return [path for path in step.strays if job.is_planned and path not in step.changed]

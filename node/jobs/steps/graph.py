@@ -90,7 +90,12 @@ def has_stopped(step: Step) -> bool:
 
 def note_approval(job: Job, steps: Iterable[StepPlan]) -> None:
     """Remember the files that a plan names, when a person has seen and approved it."""
-    files = ("/".join(names(entry)) for one in steps for entry in one.owns or () if is_exact(entry))
+    files = (
+        "/".join(names(entry))
+        for one in steps
+        for entry in one.owns or ()
+        if is_exact(entry) and entry not in job.lead.added
+    )
     job.lead.named = list(dict.fromkeys((*job.lead.named, *files)))[-NAMED_MAX:]
 
 

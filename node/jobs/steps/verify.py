@@ -59,6 +59,8 @@ def on_strays_dropped(turn: Turn, step: Step, event: Merged | Failed) -> None:
 def _on_result(turn: Turn, step: Step, event: Inspected) -> None:
     job = turn.job
     step.changed, step.tests_only = event.changed[: commands.CHANGED_MAX], event.red
+    if event.unowned:
+        step.created = event.created[: commands.CHANGED_MAX]
     step.weakened, step.changed_tests = tuple(brief(one, 300) for one in event.weakened[:20]), event.changed_tests
     if strays := [path for path in commands.disowned(job, step) if path in event.changed]:
         event = replace(event, unowned=tuple(dict.fromkeys((*event.unowned, *strays))))
@@ -149,12 +151,14 @@ def _begin(turn: Turn, step: Step) -> None:
 
 def _inspect(turn: Turn, step: Step, stage: str, old: str, new: str) -> None:
     job, profile = turn.job, commands.profile_of(turn.job)
+    added = commands.added_to(job, step)
     turn.emit(
         Inspect(
             id=turn.new_id(step.plan.name, stage),
             old=old,
             new=new,
-            owns=step.plan.owns,
+            owns=step.plan.owns and tuple(entry for entry in step.plan.owns if entry not in added),
+            added=added,
             protect=step.plan.protect,
             protected=job.profile.protected if job.profile else (),
             generated=profile.generated,
@@ -200,7 +204,9 @@ def _fail(turn: Turn, step: Step, failure: Failure) -> None:
     if failure.kind == "red" and commands.is_paired(turn.job, step):
         # The writer may not touch the other agent's test, so that agent gets the next turn.
         step.red, step.context_pct = "", 100
-    escalation.fail(turn, step, failure, is_final=failure.kind == "conflict")
+    # No retry gives a writer another file, but the lead can.
+    lacks_file = failure.kind == "unowned" and turn.job.lead.may_add_files and not step.was_asked
+    escalation.fail(turn, step, failure, is_final=lacks_file or failure.kind == "conflict")
 
 
 def _list_checks(turn: Turn, step: Step) -> None:

@@ -140,6 +140,9 @@ class JobPane(ListPane):
             return
         if job is not None:
             actions = list(self._actions(job, step))
+            # Only the inbox has the choices about tests that failed before the job.
+            if (job["gate"] or {}).get("red_start"):
+                actions = [command for command in actions if command.name != "allow"]
             if self._items and not any(command.name == "allow" and not command.refused for command in actions):
                 answer = partial(self.post_message, ShowPane("inbox", dict(self._items[0])))
                 yield Command("allow", "Answer its request", answer, "answer")

@@ -80,7 +80,7 @@ def test_the_lead_splits_a_step_within_the_approved_files():
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        (task("c", "other.py", more='replaces = "a"'), "no approved step owns other.py"),
+        (task("c", "setup.cfg", more='replaces = "a"'), "only a person adds setup.cfg to c"),
         (task("c", "a.py", "AGENTS.md", more='replaces = "a"'), "only a person grants AGENTS.md"),
         (task("c", "a.py", more='replaces = "a"\ntest = "none"'), "tested less strictly"),
         ('out_of_scope = ["the port"]\n' + task("c", "a.py", more='replaces = "a"'), "what the job is to do"),

@@ -54,7 +54,7 @@ def test_an_approval_alone_tolerates_nothing_and_one_item_follows_the_first_atte
     if not yes:
         world.order("approve").run()
     assert [one.options for one in world.asks] == [("tolerate", "fix", "cancel")]
-    assert world.json()["needs_person"] and not world.job.landings
+    assert (world.json()["needs_person"], world.job.landings) == (True, [])
 
     world.answer("other words").run().answer(answer).run()
     assert world.job.state == "ready"
