@@ -120,6 +120,8 @@ def _is_consented(rights: Collection[str], item: replies.InboxItem, do: str, wor
         return False
     if item.get("starts") == EITHER and (do == "allow" or (do in ("answer", "pick") and words)):
         return chosen(tuple(item.get("options") or ()), True, words)[0] == WAIT
+    if item.get("rest"):  # It is more than a question, as when Codex asks for a permission in that form.
+        return False
     # A delegated agent's question has no mode.
     return do == "pick" and item["kind"] == "question" and item.get("mode") in (DIALOG, None)
 

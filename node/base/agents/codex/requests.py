@@ -116,6 +116,10 @@ def _file_change(params: Json) -> Request:
     return Request("apply_patch", given, _accept_or_decline, lasting=[_THESE_FILES])
 
 
+_PERMISSION_QUESTIONS = ("mcp_tool_call_approval", "skill_mcp_dependency_install")
+"""Starts of the ids of Codex's own questions, whose choices give a permission."""
+
+
 def _questions(params: Json) -> Request:
     ids = {one["question"]: str(one["id"]) for one in params["questions"]}
     asked = [{"question": one["question"], "options": one.get("options") or []} for one in params["questions"]]
@@ -127,7 +131,10 @@ def _questions(params: Json) -> Request:
     # An answer in the inbox is written to the journal, so it must be no secret.
     is_secret = any(one.get("isSecret") for one in params["questions"])
     is_answerable = len(ids) == len(asked) and not is_secret
-    return Request(ASKING_TOOL, {"questions": asked}, result if is_answerable else None, carries_text=True)
+    given: dict[str, object] = {"questions": asked}
+    if any(id_.startswith(_PERMISSION_QUESTIONS) for id_ in ids.values()):
+        given["asks_for_permission"] = True
+    return Request(ASKING_TOOL, given, result if is_answerable else None, carries_text=True)
 
 
 def _permissions(params: Json) -> Request:

@@ -18,6 +18,7 @@ ITEMS: dict[str, dict[str, Any]] = {
     "call that a rule asks about": {"kind": "permission", "mode": "pass", "dangerous": True, "by_own_rules": True},
     "plan of Codex": {"kind": "permission", "mode": "dialog", "wakes": True},
     "question": {"kind": "question", "mode": "dialog"},
+    "question for a permission": {"kind": "question", "mode": "dialog", "rest": '# with {"asks_for_permission": true}'},
     "question of a task": {"kind": "question", "mode": None},
     "question of a job": {"kind": "question", "mode": "decision", "options": ["retry", "accept"]},
     "dialog": _SCREEN,

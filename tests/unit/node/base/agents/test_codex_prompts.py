@@ -71,6 +71,12 @@ def test_secrets_and_web_pages_are_left_to_the_dialog():
     assert read_request_untrusted("item/tool/call", {}) is None
 
 
+def test_a_question_that_gives_a_permission_is_marked():
+    for id_, is_marked in (("skill_mcp_dependency_install", True), ("mcp_tool_call_approval_7", True), ("db", False)):
+        request = read_request_untrusted("item/tool/requestUserInput", {"questions": [{"id": id_, "question": "Yes?"}]})
+        assert ("asks_for_permission" in request.tool_input) == is_marked
+
+
 def test_the_answers_to_a_form_get_its_types():
     fields = {
         "port": {"type": "integer"},
