@@ -15,7 +15,7 @@ from node.hooks.report import parse_object_untrusted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from typing import Any
 
 NODE_S = 0.03
@@ -55,12 +55,17 @@ class Parents:
 class NodeClient:
     """Sends the report of one hook.
 
+    Args:
+        address: That of the hooks' socket.
+        is_node: Tells by its id whether the process that listens there may be the node.
+
     Attributes:
         reached: A node took the report, now or earlier.
     """
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, is_node: Callable[[int], bool] = lambda pid: True) -> None:
         self._address = address
+        self._is_node = is_node
         self.parents = Parents()
         self.reached = False
 
@@ -123,7 +128,8 @@ class NodeClient:
             connection.settimeout(NODE_S)
             connection.setsockopt(_socket.SOL_SOCKET, _socket.SO_SNDBUF, LINE_BYTES_MAX)
             connection.connect(self._address)
-            if peer_of(connection)[0] != os.getuid():
+            uid, pid = peer_of(connection)
+            if uid != os.getuid() or not self._is_node(pid):
                 raise PermissionError
             connection.sendall(dumps({**report, "parents": self.parents.pids, "waits": waits}).encode() + b"\n")
         except OSError:

@@ -14,7 +14,7 @@ from mesh.base.codec import Malformed
 from node.base.agents.mcp_forms import shown_form
 from node.base.agents.registry import find_hook
 from node.base.operations.caller import ProcessKey
-from node.hooks.protocol import CONSULT, COUNT, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX, TRIGGERED
+from node.hooks.protocol import LINE_BYTES_MAX, OWN_REPORTS, PARENTS_MAX, TEXT_CHARS_MAX
 from node.hooks.report import FORM_FIELDS, TEXT_FIELDS, WAKE_UP_CHARS_MAX, WAKE_UPS_MAX, parse_object_untrusted, text_of
 
 DEPTH_MAX = 32
@@ -125,7 +125,7 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
     agent, name, session = (text_of(fields, key) for key in ("agent", "name", "session"))
     if (
         (hook := find_hook(agent)) is None
-        or name not in (*hook.events, COUNT, CONSULT, TRIGGERED)
+        or name not in (*hook.events, *OWN_REPORTS)
         or not 0 < len(session) <= ID_CHARS_MAX
         or not session.isprintable()
     ):

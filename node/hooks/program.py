@@ -27,6 +27,7 @@ from node.hooks.protocol import (
     COUNT,
     DIALOG_WAIT,
     IDLE,
+    LISTEN,
     MISSED_COUNT,
     OPEN_CALLS,
     PERMISSION_REQUEST,
@@ -205,6 +206,12 @@ class Hook:
                 self.give_up(f"its description is not JSON of at most {INPUT_BYTES_MAX >> 20} MiB")
             return
         self._agent = self._agent or recognise_agent(fields)
+        if self._event == LISTEN:
+            self._watchdog.stop()
+            from node.hooks.mod_listener import run_listener
+
+            run_listener(self._home, self._agent, text_of(fields, "failed"))
+            return
         if self._event not in self._part.events or (fields := self._part.read(self._event, fields)) is None:
             return
         self._fields = fields

@@ -26,6 +26,14 @@ names.
 """
 TRIGGERED = "Triggered"
 """Name of the report by which a hook asks for the lessons that ``text`` lists, at the event that ``reason`` names."""
+LISTEN = "Listen"
+"""Name of the report by which the listener of a mod waits for a prompt, which comes as ``tool_input``. With ``text``,
+it names a message that the mod could not submit.
+"""
+MOD_OFF = "off"
+"""Verdict that ends such a listener."""
+OWN_REPORTS = (COUNT, CONSULT, TRIGGERED, LISTEN)
+"""Names of the reports that are no events of an agent."""
 BY_OWN_RULES = "by_own_rules"
 """Field of a decision to ask. It is there, and true, if the user's own ``ask`` rules are the only cause. A stage that
 adds a cause removes it, because a phone behind a relay may allow such calls.

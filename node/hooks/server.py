@@ -31,7 +31,7 @@ from node.hooks.agent_process import find_agent_process
 from node.hooks.decisions import record_decision, record_spooled
 from node.hooks.event import HookEvent, HookReply, Report, parse_report_untrusted
 from node.hooks.marks import Marks
-from node.hooks.protocol import CONSULT, COUNT, IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, TRIGGERED, hooks_address
+from node.hooks.protocol import CONSULT, IDLE, LINE_BYTES_MAX, OWN_REPORTS, PERMISSION_REQUEST, hooks_address
 
 READING_MAX = 64
 """Connections whose report is not complete; for a further one the oldest is closed."""
@@ -131,7 +131,7 @@ class Hooks:
                 with suppress(OSError):
                     # Without a checkpoint, which would let later events pass this one.
                     os.write(stream.socket.fileno(), b"\n")
-            for observer in self._observers if event.name not in (IDLE, COUNT, CONSULT, TRIGGERED) else ():
+            for observer in self._observers if event.name not in (IDLE, *OWN_REPORTS) else ():
                 with contained(_EVENT):
                     observer(event)
             if report.waits and event.name in self._responders:

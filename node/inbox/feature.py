@@ -12,6 +12,7 @@ from node.hooks.undo.background import BackgroundSnapshots
 from node.inbox.service import InboxService, open_inbox
 from node.inbox.sources.plans import Plans
 from node.inbox.sources.repeat_call import RepeatRequests
+from node.inbox.sources.reply_consent import ReplyConsent
 from node.inbox.sources.served_prompts import ServedPrompts
 from node.inbox.sources.side_questions import SideQuestions
 from node.sessions.conversations import Conversations
@@ -33,6 +34,9 @@ def _open_without_hooks(node: Node, nursery: Supervisor) -> Plans:
     items.before_yes = BackgroundSnapshots(node.home.undo_dir, nursery).renew_now
     node.get(INBOX).sessions.use_repeats(RepeatRequests(node.get(SAY).delivery))
     nursery.start_soon(node.get(INBOX).sessions.reopen, node.ready)
+    consent = ReplyConsent(node.home, node.live, node.get(INBOX).questions)
+    node.get(SAY).delivery.ask_consent = consent.ask
+    node.live.on_reload(consent.withdraw_if_decided)
     served = ServedPrompts(items, watcher, node.live.current.agent_folders, node.home.gate_dir)
     watcher.extensions.append(served.with_prompt)
     nursery.keep_running("the inbox", served.run)

@@ -13,6 +13,7 @@ from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.base.agents.prompt_text import COMPACT
 from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
+from node.sessions.say.typed import approval_note
 from node.web.route import Request, Route, pass_on
 from node.web.tokens import FULL, ORDINARY_ONLY, START
 
@@ -34,11 +35,8 @@ async def _own_session(request: Request) -> replies.Session:
     return row
 
 
-async def _say(request: Request) -> object:
-    request.operations.check("session.say", {}, request.pids)
-    row = await _own_session(request)
-    text = request.args["text"]
-    args = {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": text}
+def _say_args(request: Request, row: replies.Session, text: str) -> dict[str, object]:
+    args: dict[str, object] = {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": text}
     if request.args.get("resume") and "manage" in request.rights:
         args["resume"] = True
     # Typed words can change the agent's settings or start a shell, so they need the right to type in a terminal.
@@ -47,7 +45,24 @@ async def _say(request: Request) -> object:
     if START in request.rights and not may_type and not request.args.get("as_text"):
         args["phone"] = RELAYED_PHONE if ORDINARY_ONLY in request.rights else DIRECT_PHONE
         args["full_control"] = FULL in request.rights
-    return await request.call("session.say", args)
+    return args
+
+
+async def _say(request: Request) -> object:
+    request.operations.check("session.say", {}, request.pids)
+    row = await _own_session(request)
+    return await request.call("session.say", _say_args(request, row, request.args["text"]))
+
+
+async def _before_saying(request: Request) -> object:
+    row = await _own_session(request)
+    drafts = (await request.call("session.say.list", _say_args(request, row, "") | {"draft": True}))["messages"]
+    note = None
+    if drafts:
+        note = drafts[0]["approval_note"]
+    elif not row.get("terminal"):
+        note = approval_note(row["agent"], "")
+    return {"approval_note": note}
 
 
 async def _message(request: Request) -> object:
@@ -140,6 +155,13 @@ def message_routes() -> list[Route]:
             "With `as_text`, it is never typed.",
             {"text": str, "resume": bool, "as_text": bool},
             ("text",),
+        ),
+        Route(
+            "GET",
+            "/api/sessions/{session}/say",
+            "say",
+            _before_saying,
+            "The `approval_note` that a message of this token would get now.",
         ),
         post(
             "/api/sessions/{session}/files",

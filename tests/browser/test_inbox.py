@@ -272,7 +272,7 @@ def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["and the README"]
     assert page.browser.evaluate("document.querySelector('.say textarea').value") == ""
     agent.event("Stop").wait()
-    page.find(".say", "Sent, but Claude Code will not take this as your approval")
+    page.find(".say", "Sent, but Claude Code will read this as a note")
 
     agent.event("UserPromptSubmit", prompt="Go on").wait()
     page.find(".detail .badge", "working")

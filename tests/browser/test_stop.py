@@ -73,7 +73,7 @@ def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_asks_only_once
     page.type(".say textarea", "half a")
     page.find(".say button[aria-disabled=false]", "Send")
     page.browser.call("/refresh")
-    page.find(".pending", "will not take this as your approval")
+    page.find(".pending", "will read this as a note")
     assert page.browser.evaluate("document.querySelector('.say textarea').value") == "half a"
     page.browser.evaluate("document.querySelector('.pending').scrollIntoView({block: 'center'})")
     page.click(".pending button", "Withdraw")

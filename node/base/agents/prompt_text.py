@@ -69,6 +69,13 @@ def prompt_for(agent: str, text: str, author: Author, *, persons_words: str = ""
     return text
 
 
+def without_command(text: str) -> str:
+    """Put a line before a text that begins like a command, such as with a path."""
+    if _is_command(text, Agent.prompt_command):
+        return _FIRST_LINE + text
+    return text
+
+
 def as_written(prompt: str) -> str:
     """Undo :func:`prompt_for`, for people's screens. The result must not become a prompt without another pass."""
     if prompt.startswith(_FIRST_LINE) and _is_command(prompt.removeprefix(_FIRST_LINE), Agent.prompt_command):

@@ -49,6 +49,7 @@ LIVE_KEYS = frozenset(
         "tools",
         "sessions.answer_from",
         "sessions.auto_claims",
+        "sessions.reply_as_user",
         DIALOG_WAIT_KEY,
         *(f"query.{name}" for name in ("serve", "host", "tls", "certificate", "key")),
     }

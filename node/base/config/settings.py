@@ -28,6 +28,7 @@ from node.base.home.paths import Home
 
 _GIB = 1 << 30
 _CLASSES = ("best_practice", "technique", "workflow_pattern")
+REPLY_AS_USER = "sessions.reply_as_user"
 _FOLDER_KEYS = {f"sessions.{agent.name}_dir": agent for agent in all_agents() if agent.folder}
 _PROGRAM_KEYS = {f"agents.{agent.name}": agent for agent in all_agents() if agent.folder}
 
@@ -383,6 +384,14 @@ SETTINGS: tuple[Setting, ...] = (
         details="Prompts of Claude Code's background sub-agents are delayed too. Unless the value is 0, those prompts "
         "also wait until somebody is at the terminal. With its background server or in a HiveMesh terminal, Codex can "
         "be answered later too, and is delayed only if `sessions.answer_from` names a machine.",
+    ),
+    Setting(
+        REPLY_AS_USER,
+        "switch",
+        False,
+        "Submit your replies to Claude Code as your own prompts, through a mod in its plugin.",
+        details="A typed setup turns it on. While it is not set, the inbox asks when a reply first goes as a note. "
+        "Sessions that began while it was `off` need a restart. See [Replies](agents.md#replies).",
     ),
     Setting(
         "sessions.auto_claims",
@@ -893,6 +902,7 @@ class Settings:
     sessions_listed_h: int
     sessions_answer_from: tuple[str, ...]
     dialog_wait_s: int
+    sessions_reply_as_user: bool
     sessions_auto_claims: bool
     sessions_checkpoints: bool
     gate_mode: str

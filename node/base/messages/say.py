@@ -47,10 +47,13 @@ class ListQueued:
 
     Attributes:
         message: Id of the one message to list, also if it has lately ended. Released versions ignore it.
+        draft: A message that is not sent; the reply lists only it, with the way that it would go. Versions up to 0.8.0
+            ignore it.
     """
 
     session: Annotated[str, Size(0, 64)]
     message: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
+    draft: Say | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +72,8 @@ class MessageState:
         by: Name of the machine that sent it, or ``rule``.
         state: ``queued``, ``handed`` (the agent has it, but has begun no turn with it), ``delivered`` or ``dropped``.
         reason: Explanation of the state, or empty.
-        way: ``typed``, or a word for the reason why it goes as text; empty from released versions.
+        way: ``typed``, also through a mod, or a word for the reason why it goes as text; empty from released
+            versions.
     """
 
     message: Annotated[str, Size(1, 16)]

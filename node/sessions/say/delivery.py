@@ -2,7 +2,7 @@
 
 Both agents can hold a wake-up back, so a message counts as delivered only when its turn begins. A person's
 message is typed where that is possible (:mod:`node.sessions.say.typed`), and only between two turns: during a turn, a
-dialog could open under its Enter.
+dialog could open under its Enter. A mod gets it only then too, so that it can be withdrawn, and a pause holds it back.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
 from node.base.agents.formats import sessions_of
-from node.base.agents.prompt_text import Author, prompt_for
+from node.base.agents.prompt_text import Author, prompt_for, without_command
 from node.base.agents.registry import find_hook, title_of
 from node.base.agents.say_label import LABEL, with_label
 from node.base.agents.transcript import encodable
@@ -30,12 +30,24 @@ from node.base.recent import put_newest
 from node.base.supervisor import Supervisor, explain, open_supervisor, run_supervised
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks
-from node.hooks.protocol import IDLE, STOP, USER_PROMPT
+from node.hooks.protocol import IDLE, LISTEN, STOP, TEXT_CHARS_MAX, USER_PROMPT
 from node.hooks.server import Hooks
+from node.sessions.delivery.mods import Mods
 from node.sessions.delivery.service import HOOK_START_S, RETRY_S, SESSIONS_MAX, Delivery, Key, SenderRank
 from node.sessions.say.queue import Entry, MessageQueue
 from node.sessions.say.store import Message
-from node.sessions.say.typed import AS_TEXT, NOT_READY, TYPED, Typist, command_in
+from node.sessions.say.typed import (
+    AS_TEXT,
+    AS_USER,
+    BY_MOD,
+    NO_CONSENT,
+    NO_MOD,
+    NOT_FULL,
+    NOT_READY,
+    TYPED,
+    Typist,
+    command_in,
+)
 from node.sessions.status.summary import SessionState
 
 KEPT_MS = 24 * 3_600_000
@@ -93,6 +105,15 @@ def _words_to_type(message: Message) -> str:
     return prompt_for(message.agent, message.text, Author.PHONE if message.phone else Author.PERSON)
 
 
+def _sign(entry: Entry) -> str:
+    """Return the text by which a message is known in the prompt that a hook reports."""
+    if entry.way == TYPED:
+        return _words_to_type(entry.message).strip()
+    if entry.way == BY_MOD:
+        return entry.message.text.strip()[: TEXT_CHARS_MAX // 2]
+    return LABEL
+
+
 @dataclass(slots=True)
 class _Handover:
     """The last messages that a session got."""
@@ -109,6 +130,7 @@ class SayDelivery:
         refusal: Returns the error for a machine that may not speak to sessions here, else None.
         marks: A session is marked while a message waits, since its Stop hook otherwise does not wait for a busy node.
         mute_lessons: Keeps the prompt that a session is about to get from teaching a lesson.
+        ask_consent: Asks the person whether an agent's mod may submit replies. The inbox sets it.
     """
 
     messages: MessageQueue
@@ -118,6 +140,8 @@ class SayDelivery:
     delivery: Delivery
     marks: Marks
     mute_lessons: Callable[[Key], Awaitable[None]]
+    mods: Mods
+    ask_consent: Callable[[str], Awaitable[None]] | None = None
     _marked: set[Key] = field(default_factory=set)
     _waking: set[Key] = field(default_factory=set)
     _last: dict[Key, _Handover] = field(default_factory=dict)
@@ -130,16 +154,33 @@ class SayDelivery:
         self.messages.notify()
 
     def way(self, entry: Entry) -> str:
-        """Return TYPED, or the reason why a message goes as text. While it waits, that can change."""
+        """Return one of AS_USER, or the reason why a message goes as text. While it waits, that can change."""
         message = entry.message
         if entry.way:
             return entry.way
         if not (message.typed or message.phone) or message.sender is None:
             return AS_TEXT
-        return TYPED if self._typist is None else self._typist.way(message.key, message.sender, message.phone)
+        if self._typist is None:
+            return TYPED
+        way = self._typist.way(message.key, message.sender, message.phone)
+        if way == TYPED:
+            return way
+        return self._way_by_mod(message) or way
+
+    def _way_by_mod(self, message: Message) -> str:
+        """Return BY_MOD for a person's message, or the reason against it; empty if no mod could take such a message."""
+        if not sessions_of(message.agent).has_mod or command_in(message.text):
+            return ""
+        if message.phone and not message.full_control:
+            return NOT_FULL
+        if not self.mods.consent():
+            return NO_CONSENT
+        if not self.mods.is_loaded(message.key):
+            return NO_MOD
+        return BY_MOD
 
     def _take_texts(self, key: Key) -> list[Entry]:
-        entries = self.messages.take(key, lambda entry: self.way(entry) != TYPED)
+        entries = self.messages.take(key, lambda entry: self.way(entry) not in AS_USER)
         for entry in entries:
             entry.way = self.way(entry)
         return entries
@@ -169,6 +210,7 @@ class SayDelivery:
         sender: NodeId | None = None,
         typed: bool = False,
         phone: str = "",
+        full_control: bool = False,
     ) -> Entry:
         """Queue a message of a machine's user or, without a sender, of a rule; returns once it is on disk.
 
@@ -197,11 +239,17 @@ class SayDelivery:
             )
         name = base32(secrets.token_bytes(5))
         now_ms = self.clock().wall_ms
-        message = Message(name, agent, session, state.body.project, text, sender, by, now_ms, typed, phone)
+        message = Message(
+            name, agent, session, state.body.project, text, sender, by, now_ms, typed, phone, full_control
+        )
         if state.body.no_hooks and not self.delivery.can_wake(message.key) and self.way(Entry(message)) != TYPED:
             hint = "restart it in its window, and send the message again"
             raise Refused("this session runs without hooks, so no message reaches it", reason="no_hooks", hint=hint)
-        return await self.messages.add(message)
+        entry = await self.messages.add(message)
+        is_undecided = self.way(entry) == NO_CONSENT and self.mods.consent() is None
+        if is_undecided and self.ask_consent and self.delivery.has_hooks(agent):
+            await self.ask_consent(agent)
+        return entry
 
     async def wait_outcome(self, entry: Entry) -> None:
         """Wait until a message is delivered, unless that is not about to happen."""
@@ -227,7 +275,7 @@ class SayDelivery:
             return "the session is paused; it gets the message when it is resumed"
         if busy := _BUSY.get(self._status(key)):
             return busy
-        if self.way(entry) != TYPED and not self.delivery.can_wake(key):
+        if self.way(entry) not in AS_USER and not self.delivery.can_wake(key):
             if (hook := find_hook(key[0])) and IDLE not in hook.events:
                 return f"{title_of(key[0])} cannot be woken; it gets the message at the end of its next turn"
             return (
@@ -273,10 +321,20 @@ class SayDelivery:
             return
         if key in self._turn_began and not event.subagent:
             self._turn_began[key].set()
+            self.messages.notify()
         for entry in self._last[key].entries if key in self._last else ():
-            sign = _words_to_type(entry.message).strip() if entry.way == TYPED else LABEL
-            if entry.state == "handed" and sign in event.text:
+            if entry.state == "handed" and _sign(entry) in event.text:
                 self.messages.settle(entry, "delivered")
+
+    def take_back(self, message: str) -> None:
+        """Send a message as text that a mod could not submit; once it has left the queue, report it as dropped."""
+        entry = self.messages.find(message)
+        if entry is None or entry.way != BY_MOD:
+            return
+        entry.way = NO_MOD
+        if entry.state != "queued":
+            self.messages.settle(entry, "dropped", "the agent did not take it")
+        self.messages.notify()
 
     def offer(self, event: HookEvent, continued: int) -> HookReply | None:
         """Give a session its messages at the end of a turn."""
@@ -320,6 +378,8 @@ class SayDelivery:
             self._finish([entry], "queued")
         elif typing.state == "untouched" and not command_in(text):
             entry.way = NOT_READY
+            if self._way_by_mod(entry.message) == BY_MOD:
+                entry.way = BY_MOD
             self._finish([entry], "queued")
         elif typing.state in ("untouched", "refused"):
             # As text a command is of no use, and while it waited it would hold up all later messages.
@@ -336,10 +396,49 @@ class SayDelivery:
             else:
                 self._finish([entry], "delivered")
 
+    async def _submit(self, key: Key, entry: Entry) -> None:
+        entry.way, is_taken = BY_MOD, False
+        try:
+            await trio.sleep_until(self.delivery.goes_on_until_s(key))
+            if entry.message.phone:
+                await self.mute_lessons(key)
+            if not self._may_wake(key):
+                return
+            self._turn_began[key] = began = trio.Event()
+            is_taken = await self.mods.submit(key, entry.message.id, without_command(entry.message.text))
+            if not is_taken:
+                entry.way = NO_MOD
+            with trio.move_on_after(TURN_S):
+                while entry.way == BY_MOD and not began.is_set():
+                    await self.messages.changed.next().wait()
+        except* MeshError:
+            entry.way = NO_MOD
+        finally:
+            # Also when the node stops: what the mod has must not be sent again after the next start.
+            self._settle_submitted(key, entry, is_taken=is_taken)
+
+    def _settle_submitted(self, key: Key, entry: Entry, *, is_taken: bool) -> None:
+        began = self._turn_began.pop(key, None)
+        self._waking.remove(key)
+        if entry.way != BY_MOD:
+            self._finish([entry], "queued")
+        elif not is_taken:
+            entry.way = ""
+            self._finish([entry], "queued")
+        elif began is not None and began.is_set():
+            self._finish([entry], "delivered")
+        else:
+            self._finish([entry], "handed", "it begins a turn when no menu is open in the agent's window")
+
     def _hand_over(self, key: Key, nursery: Supervisor) -> None:
         """Begin to give an idle session its oldest messages; a typed one goes alone."""
         first = self.messages.waiting(key)[0]
-        if self.way(first) == TYPED:
+        if self.way(first) == BY_MOD:
+            if self.messages.take(key, lambda entry: entry is first):
+                self._waking.add(key)
+                nursery.start_soon(self._submit, key, first)
+                self.messages.notify()
+        elif self.way(first) == TYPED:
             if self._typist is not None and self.messages.take(key, lambda entry: entry is first):
                 self._waking.add(key)
                 nursery.start_soon(self._type, self._typist, key, first)
@@ -387,6 +486,8 @@ class SayDelivery:
 async def open_say_delivery(say: SayDelivery, hooks: Hooks) -> AsyncIterator[SayDelivery]:
     """Deliver messages while the block runs."""
     hooks.observe(say.observe)
+    hooks.respond(LISTEN, say.mods.listen)
+    say.mods.on_failure = say.take_back
     say.delivery.senders.add(say, SenderRank.SAY)
     say.delivery.on_idle_hook.append(say.messages.notify)
     async with open_supervisor(_NAME) as nursery:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -18,6 +18,7 @@ from mesh.base.names import NodeId, base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Directory, Incoming, Member
 from node.base.agents.transcript import encodable, fit
 from node.base.config.live import LiveSettings
+from node.base.config.settings import REPLY_AS_USER
 from node.base.home.paths import Home
 from node.base.journal.journal import Journal
 from node.base.messages import say as wire
@@ -32,16 +33,20 @@ from node.base.peers.serving import serve
 from node.base.storage.databases import open_database
 from node.base.supervisor import open_supervisor
 from node.hooks.server import Hooks
+from node.sessions.delivery.mods import Mods
 from node.sessions.delivery.service import HOOK_START_S, Delivery, Key
 from node.sessions.say.delivery import OUTCOME_S, SayDelivery, check_text, open_say_delivery
 from node.sessions.say.queue import Entry, MessageQueue
-from node.sessions.say.typed import AS_TEXT, TYPED, approval_note, text_note
+from node.sessions.say.store import Message
+from node.sessions.say.typed import AS_TEXT, BY_MOD, TYPED, approval_note, text_note
 from node.sessions.transcripts.failures_and_corrections import mute_corrections
 from node.sessions.watcher import Watcher
 
 REPLY_S = OUTCOME_S + 10.0
 """Seconds that another machine has to reply; then it counts as unreachable."""
 LOOK_S = 0.25
+DRAFT = "draft"
+"""Id and text of a message that is not sent, and only asks which way it would go."""
 
 Request = wire.Say | wire.ListQueued | wire.DropQueued
 
@@ -65,9 +70,7 @@ class SayHandlers:
         text = call.text("text", bytes_max=3 * PROMPT_BYTES_MAX)
         check_text(text)
         member = find_machine(call.text("node", bytes_max=256), self._machines())
-        phone = call.optional_text("phone", bytes_max=16) or ""
-        agent, session = _name(call, "agent", 16), _name(call, "session", 64)
-        request = wire.Say(agent, session, text, call.flag("typed"), phone, call.flag("full_control"))
+        request = _say_request(call, text)
         # The message comes first: a sender who may not write to the session is refused before anything goes on.
         message = (await self._ask(member, request))[0]
         if not call.flag("resume"):
@@ -94,7 +97,15 @@ class SayHandlers:
         return message
 
     async def _list(self, call: Call) -> object:
-        """List the messages that wait; or one ``message`` in any state, as long as its ``node`` knows it."""
+        """List the messages that wait; or one ``message`` in any state, as long as its ``node`` knows it.
+
+        With ``draft``, list instead the message that the arguments of ``session.say`` would make; an older machine
+        lists none.
+        """
+        if call.flag("draft"):
+            member = find_machine(call.text("node", bytes_max=256), self._machines())
+            rows = await self._ask(member, wire.ListQueued("", DRAFT, _say_request(call, DRAFT)))
+            return {"messages": [row for row in rows if row["message"] == DRAFT], "unheard": []}
         if message := encodable(call.optional_text("message", bytes_max=16) or ""):
             member = find_machine(call.text("node", bytes_max=256), self._machines())
             rows = await self._ask(member, wire.ListQueued("", message))
@@ -177,9 +188,13 @@ class SayHandlers:
                     sender=sender.node,
                     typed=request.typed,
                     phone=request.phone,
+                    full_control=request.full_control,
                 )
             ]
             await delivery.wait_outcome(entries[0])
+        elif isinstance(request, wire.ListQueued) and (draft := request.draft):
+            unsent = Message(DRAFT, draft.agent, draft.session, "", DRAFT, sender.node, sender.name, 0)
+            entries = [Entry(replace(unsent, typed=draft.typed, phone=draft.phone, full_control=draft.full_control))]
         elif isinstance(request, wire.ListQueued) and request.message:
             entries = [found] if (found := delivery.messages.find(request.message)) else []
         elif isinstance(request, wire.ListQueued):
@@ -195,6 +210,8 @@ class SayHandlers:
     def _state(self, entry: Entry) -> wire.MessageState:
         one = entry.message
         way = self.delivery.way(entry)
+        if way == BY_MOD:  # An older machine would take a new word for a reason against it.
+            way = TYPED
         text = fit(redact(one.text), wire.PREVIEW_BYTES_MAX)
         note = text_note(one.text, AS_TEXT) if one.phone and way == TYPED and entry.state != "dropped" else ""
         reason = fit("; ".join(filter(None, (note, self.delivery.explain(entry)))), wire.REASON_BYTES_MAX)
@@ -240,6 +257,12 @@ def _row(message: wire.MessageState, member: Member) -> dict[str, Any]:
     return {"at": rfc3339(at_ms), **fields, "reason": reason or None, "typed": way == TYPED, **place}
 
 
+def _say_request(call: Call, text: str) -> wire.Say:
+    phone = call.optional_text("phone", bytes_max=16) or ""
+    agent, session = _name(call, "agent", 16), _name(call, "session", 64)
+    return wire.Say(agent, session, text, call.flag("typed"), phone, call.flag("full_control"))
+
+
 def _name(call: Call, argument: str, bytes_max: int) -> str:
     if not (text := encodable(call.text(argument, bytes_max=bytes_max))):
         raise Usage(f"the {argument} is missing")
@@ -270,12 +293,18 @@ async def open_say(
             else may(SPEAK, directory.me, directory.member(sender), live.rights()).refusal
         )
 
+    def consent() -> bool | None:
+        if REPLY_AS_USER not in live.current.stated:
+            return None
+        return live.current.sessions_reply_as_user
+
     async def mute_lessons(key: Key) -> None:
         await watcher.database.write(partial(mute_corrections, *key, read_clock().wall_ms))
 
     with closing(open_database(home, "say.db")) as database:
         queue = MessageQueue(database, journal)
-        delivery = SayDelivery(queue, watcher, read_clock, refusal, to_sessions, hooks.marks, mute_lessons)
+        mods = Mods(watcher.process_of, consent)
+        delivery = SayDelivery(queue, watcher, read_clock, refusal, to_sessions, hooks.marks, mute_lessons, mods)
         async with open_say_delivery(delivery, hooks), open_supervisor("messages to sessions") as nursery:
             handlers = SayHandlers(delivery, directory, channels)
             nursery.keep_running("messages to sessions", serve, channels, directory, PURPOSE_SAY, handlers.serve)

@@ -16,8 +16,9 @@ SCHEMA = (
     """,  # noqa: E501
     "ALTER TABLE queued ADD COLUMN typed INTEGER NOT NULL DEFAULT 0;",
     "ALTER TABLE queued ADD COLUMN phone TEXT NOT NULL DEFAULT '';",
+    "ALTER TABLE queued ADD COLUMN full_control INTEGER NOT NULL DEFAULT 0;",
 )
-_COLUMNS = "id, agent, session, project, text, sender, sender_name, at_ms, typed, phone"
+_COLUMNS = "id, agent, session, project, text, sender, sender_name, at_ms, typed, phone, full_control"
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +29,7 @@ class Message:
         sender: Machine on which the user typed it; None for a rule of this machine.
         typed: It is typed into the session's terminal where that is possible.
         phone: As in :class:`node.base.messages.say.Say`.
+        full_control: As there too.
     """
 
     id: str
@@ -40,6 +42,7 @@ class Message:
     at_ms: int
     typed: bool = False
     phone: str = ""
+    full_control: bool = False
 
     @property
     def key(self) -> tuple[str, str]:
@@ -49,7 +52,7 @@ class Message:
 
 def insert(message: Message, connection: Connection) -> None:
     """Add a message at the end."""
-    connection.execute(f"INSERT INTO queued({_COLUMNS}) VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(message))
+    connection.execute(f"INSERT INTO queued({_COLUMNS}) VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(message))
 
 
 def delete(message: Message, connection: Connection) -> None:
@@ -60,4 +63,4 @@ def delete(message: Message, connection: Connection) -> None:
 def read_all(connection: Connection) -> list[Message]:
     """Read all messages, oldest first."""
     rows = connection.execute(f"SELECT {_COLUMNS} FROM queued ORDER BY place")
-    return [replace(Message(*row), typed=bool(row[-2])) for row in rows]
+    return [replace(Message(*row), typed=bool(row[-3]), full_control=bool(row[-1])) for row in rows]

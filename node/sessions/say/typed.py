@@ -1,6 +1,7 @@
 """Typed messages: a person's message goes into the agent's input box where that is possible, and else as labelled text.
 
-Only a typed message can be a slash command, and no count of wake-ups holds it back.
+Only a typed message can be a slash command, and no count of wake-ups holds it back. Where nothing can type, the mod of
+Claude Code's plugin submits a person's words as their prompt (:mod:`node.sessions.delivery.mods`).
 """
 
 from __future__ import annotations
@@ -16,7 +17,12 @@ from node.base.agents.registry import title_of
 from node.sessions.delivery.service import Key
 
 TYPED = "typed"
-"""The way of a message that is typed. Each other way is the reason why a message goes as text."""
+"""The way of a message that is typed."""
+BY_MOD = "by_mod"
+"""The way of a message that a mod submits."""
+AS_USER = (TYPED, BY_MOD)
+"""The ways by which a message is the user's prompt. Each other way is the reason why a message goes as text."""
+NOT_FULL, NO_CONSENT, NO_MOD = "not_full", "no_consent", "no_mod"
 AS_TEXT, NO_TERMINAL, NO_BOX, NO_RIGHT, NOT_READY = "as_text", "no_terminal", "no_box", "no_right", "not_ready"
 NOT_STARTABLE = "not_startable"
 _COMMAND = re.compile(r"\s*(/[A-Za-z][\w:.-]*(?=\s|\Z)|!)")
@@ -28,6 +34,9 @@ _WHY_TEXT = {
     NO_RIGHT: "this machine may not type in the terminals there",
     NOT_STARTABLE: "the phone could not have started this session",
     NOT_READY: "a draft or a menu was in the way",
+    NOT_FULL: "this phone does not have full control",
+    NO_CONSENT: "replies as prompts are off on its machine",
+    NO_MOD: "the HiveMesh mod does not run in this session",
     "": "the session's machine runs an older version",
 }
 
@@ -65,7 +74,7 @@ def approval_note(agent: str, way: str) -> str | None:
     """Return the warning for a message that its agent does not present to the model as the user's word."""
     if way == TYPED or sessions_of(agent).takes_text_as_user:
         return None
-    note = f"{title_of(agent)} will not take this as your approval"
+    note = f"{title_of(agent)} will read this as a note, not as your reply"
     if way == AS_TEXT or way not in _WHY_TEXT:
         return note
     return f"{note}: {_WHY_TEXT[way]}"

@@ -50,8 +50,11 @@ class _Plugin(PluginPart):
     has_status_line = True
 
     def files(self, starts: Starts) -> dict[str, str]:
+        mod = Path(__file__).with_name("mod.js").read_text("utf-8")
         return {
-            self.hooks_file: json_text(self.hooks(starts)),
+            # The mod comes first, so that it exists when the hooks' file names it. Versions without mods skip that key.
+            f"{_ROOT}/hooks/mod.js": f"const COMMAND = {json.dumps(starts.hook_argv('Listen'))};\n\n{mod}",
+            self.hooks_file: json_text(self.hooks(starts) | {"modules": ["./mod.js"]}),
             self.servers_file: json_text({"mcpServers": {"hivemesh": starts.server}}),
             **{f"{_ROOT}/{name}": text for name, text in _command_files(starts.program).items()},
             self.manifest_file: json_text(manifest(starts.version)),

@@ -120,6 +120,8 @@ class Record(msgspec.Struct, gc=False, rename="camel"):
     api_error_status: Any = None
     quota_limits: Any = None
     origin: Any = None
+    prompt_source: Any = None
+    sent_at_ms: Any = None
     is_meta: bool | None = None
     is_compact_summary: bool | None = None
     tool_use_result: str | Reference | list[Any] | None = None

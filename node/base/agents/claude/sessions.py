@@ -28,6 +28,7 @@ class _Sessions(SessionsPart):
     status_folder = "sessions"
     command_pattern = r"/shell-snapshots/|pwd -P >"
     takes_text_as_user = False
+    has_mod = True
     holds_back = "after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a prompt there"
     inbox_dialog_modes = ("bypassPermissions", "plan")
 

@@ -64,6 +64,8 @@ _NOT_TURNS = ("<command-name>", "<local-command-", "<bash-input>", "<bash-stdout
 _APPS = ("claude-vscode", "claude-desktop", "claude-desktop-3p", "local-agent")
 _GENERATED = ("<task-notification>", "<teammate-message", "<scheduled-task", "Implement the following plan:")
 """Starts of prompts that nobody typed, for the versions that state no origin."""
+_OWN_MOD = {"kind": "plugin", "name": "hivemesh", "asUser": True}
+_SUBMIT_MS = 15_000
 _INTERRUPTED = "[Request interrupted"
 _DENIED = ("User rejected tool use", "Error: The user doesn't want to proceed with this tool use.")
 """Start of a tool's result after a person's No, in the versions since 2.1 and before."""
@@ -391,8 +393,19 @@ def _prompt(record: Record, text: str) -> Row | None:
     row = _row(Kind.PROMPT, record, text)
     origin = mapping(record.origin).get("kind")
     row.in_app |= origin == "human" and not row.person  # An app that is built on the SDK can say so.
-    row.generated = origin not in (None, "human") or text.lstrip().startswith(_GENERATED)
+    is_persons = origin in (None, "human") or _is_prompt_reply(record, row)
+    row.generated = not is_persons or text.lstrip().startswith(_GENERATED)
     return row
+
+
+def _is_prompt_reply(record: Record, row: Row) -> bool:
+    """Tell whether a prompt is a person's reply that HiveMesh's mod has just submitted.
+
+    That of a phone must teach no lesson, and is known only by its time. So one that has waited does not count.
+    """
+    if record.origin != _OWN_MOD or type(record.sent_at_ms) is not int or row.at_ms is None:
+        return False
+    return row.at_ms - record.sent_at_ms < _SUBMIT_MS
 
 
 def _attachment(record: Record) -> Row | None:

@@ -338,6 +338,8 @@ class SessionsPart:
     """:meth:`wake` starts a turn in an idle session."""
     takes_text_as_user = True
     """A message that is not typed still counts as the user's word."""
+    has_mod = False
+    """Its plugin has a mod that submits a text as the user's prompt."""
     holds_back = ""
     """Says why a message that the agent has taken may not begin a turn."""
     inbox_dialog_modes: tuple[str, ...] = ()

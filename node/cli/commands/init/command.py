@@ -8,9 +8,10 @@ import time
 
 from mesh.base.errors import Usage
 from node.base.agents.abilities import abilities_of
+from node.base.agents.formats import sessions_of
 from node.base.agents.registry import all_of, get_agent, names_with, one_of, title_of
 from node.base.config.lost_settings import lost_warnings, remember_settings
-from node.base.config.settings import Settings, default_settings, load_settings, set_setting
+from node.base.config.settings import REPLY_AS_USER, Settings, default_settings, load_settings, set_setting
 from node.base.home.lock import lock_holder, make_home
 from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
@@ -197,6 +198,8 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         if value is not None:
             _set(console, key, value)
     _install(console, plan)
+    if not console.verbose:
+        allow_replies(console, [plugin for plugin, changes in plan.items() if changes])
     if arguments.status_line is not None:
         _set_status_line(console, plugins, plan, wanted=arguments.status_line)
     answer = _changes(plan)
@@ -253,9 +256,16 @@ def summarise_hooks(plugins: list[Plugin]) -> str:
     titles = {plugin.title for plugin in plugins}
     agents = _titles(plugins) if len(titles) <= 2 else f"your {len(titles)} agents"
     return (
-        f"add hooks to {agents}. They show sessions, give agents tools and mail, apply your rules, "
-        "and make even unattended agents ask before dangers such as a force push."
+        f"add hooks to {agents}. They show sessions, send your replies as prompts, add tools and mail, "
+        "apply your rules, and make even unattended agents ask before dangers like a force push."
     )
+
+
+def allow_replies(console: Console, plugins: list[Plugin]) -> None:
+    """Let the mod submit replies, if a person has agreed to :func:`summarise_hooks` and has not decided otherwise."""
+    has_mod = any(sessions_of(plugin.agent).has_mod for plugin in plugins)
+    if has_mod and console.may_ask() and console.is_typed() and REPLY_AS_USER not in _settings(console).stated:
+        _set(console, REPLY_AS_USER, "on", is_shown=False)
 
 
 def _describe_hooks(console: Console, plugins: list[Plugin]) -> None:

@@ -7,7 +7,7 @@ import copy
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
 from node.base.system.processes import DARWIN
-from node.cli.commands.init.command import install_hooks, summarise_hooks
+from node.cli.commands.init.command import allow_replies, install_hooks, summarise_hooks
 from node.cli.commands.self.service import find_service, install_service, note_network, warn_without_service
 from node.cli.console import Console, shown
 from node.cli.shared.agents.further_logins import describe_login
@@ -48,6 +48,7 @@ def offer_setup(console: Console) -> str:
     problems = []
     try:
         install_hooks(agreed, plugins)
+        allow_replies(console, plugins)
         problems += [f"{one.found}; to fix: {one.mend}" for one in list_missing(console, plugins)]
     except MeshError as error:
         problems.append(_warn(console, f"the hooks are not installed: {error.message}; again: hivemesh init"))

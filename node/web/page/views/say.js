@@ -9,6 +9,7 @@ import { action, button, draft, field, form, openAfter, problem, refusal } from 
 import { storage } from "./pictures.js";
 
 const AGAIN_MS = 2000;
+const WAY_MS = 10_000;
 const DRAFTS_MAX = 20;
 const STATES = { handed: "The agent has it.", delivered: "Delivered." };
 /** The files of each message box. Each has a `name`, and the `part` that is sent, then a `path` or an `error`. */
@@ -42,9 +43,10 @@ export function recipient(kind, id, /** @type {Session} */ row) {
     if (sent.state === "dropped") throw new Error(outcome(sent));
     return sent;
   }
+  const textNote = () => kind === "sessions" && resource(`way ${id}`, () => get(path(kind, id, "say")), { maxAgeMs: WAY_MS }).value?.approval_note;
   // A file goes to the terminals of the session's machine, which may be closed.
   const filesTo = kind === "sessions" && refusal(row, "open") === "" && id;
-  return { name: `${kind} ${id}`, formerName: row?.cleared_from && `${kind} ${row.cleared_from}`, send, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
+  return { name: `${kind} ${id}`, formerName: row?.cleared_from && `${kind} ${row.cleared_from}`, send, textNote, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
 }
 
 const filesOf = (to) => attached.get(to.name) ?? [];
@@ -135,6 +137,7 @@ export function sayBox(to, request) {
     detach(to, files);
     return sent;
   }
+  const note = draft(name) && to.textNote();
   const isUsed = drafts.has(name) || saying.busy || saying.result?.state === "queued";
   return form(isUsed ? "say" : "say.unused", () => isOff() || saying.run(send),
     to.isAtLimit && h("p.hint", "A spending limit is reached. No tool call can run until you ", h("a", { href: link("inbox") }, "allow more"), "."),
@@ -145,5 +148,5 @@ export function sayBox(to, request) {
       h("span.hint.grow", request && draft(name) && `Send does not answer the request${holdsTurn ? ": the message waits for the turn's end" : ""}.`),
       h("button", { class: !request && "primary", "aria-disabled": String(isOff()) }, "Send")),
     problem(saying.error),
-    h("p.hint", { role: "status" }, !draft(name) && said));
+    h("p.hint", { role: "status" }, !draft(name) && said, note && `${note}.`));
 }

@@ -22,13 +22,15 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
 from node.base.agents.formats import sessions_of
 from node.base.agents.parts.sessions import IdleSession
 from node.base.messages import say as wire
+from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks, is_marked
+from node.sessions.delivery.mods import Mods
 from node.sessions.delivery.service import CONTINUED_MAX, Delivery, SenderRank
 from node.sessions.say import store
 from node.sessions.say.delivery import KEPT_MS, SayDelivery, open_say_delivery
 from node.sessions.say.queue import SESSION_QUEUED_MAX, MessageQueue
-from node.sessions.say.typed import TYPED, Typing
+from node.sessions.say.typed import BY_MOD, NO_MOD, NO_TERMINAL, TYPED, Typing
 
 EVENT = HookEvent("claude", "Stop", "s", 0)
 
@@ -39,13 +41,15 @@ class Machine:
     def __init__(self, database: Database, gate_dir: str) -> None:
         self.gate_dir = gate_dir
         self.database, self.status, self.paused, self.events = database, "working", False, []
+        self.uses_mod = False
         self.restart()
 
     def restart(self) -> None:
         self.delivery = Delivery(lambda _: self.paused, lambda _: True, self.wake, AsyncMock(return_value=False))
         queue = MessageQueue(self.database, self)
+        self.mods = Mods(lambda *_: SimpleNamespace(pid=7), lambda: self.uses_mod)
         self.say = SayDelivery(
-            queue, self, read_clock, lambda _: None, self.delivery, Marks(self.gate_dir), AsyncMock()
+            queue, self, read_clock, lambda _: None, self.delivery, Marks(self.gate_dir), AsyncMock(), self.mods
         )
         self.delivery.senders.add(self.say, SenderRank.SAY)
 
@@ -110,7 +114,7 @@ async def test_the_stop_hook_waits_for_a_busy_node_as_long_as_a_message_waits(ma
 
 async def test_a_hook_that_comes_while_the_node_stops_gets_no_message_that_would_come_again(machine: Machine):
     machine.delivery.senders.remove(machine.say)
-    async with open_say_delivery(machine.say, SimpleNamespace(observe=lambda _: None)):
+    async with open_say_delivery(machine.say, SimpleNamespace(observe=lambda _: None, respond=lambda *_: None)):
         await machine.say.queue("claude", "s", "one")
     assert await machine.delivery.at_stop(EVENT) == HookReply()
     machine.restart()
@@ -243,6 +247,52 @@ async def test_a_persons_message_is_typed_once_after_the_turn_also_after_a_resta
             await machine.say.messages.changed.wait()
     assert (typed, entry.state) == ([text], state)
     assert bool((await machine.delivery.at_stop(EVENT)).text) == (state == "queued"), "then it goes as text"
+
+
+LISTENING = replace(EVENT, name="Listen", process=ProcessKey(7, 1))
+NO_TYPIST = SimpleNamespace(way=lambda key, sender, phone: NO_TERMINAL)
+
+
+@pytest.mark.parametrize(
+    ("text", "source", "is_prompt"),
+    [
+        ("Yes", {"sender": bytes(16), "typed": True}, True),
+        ("Yes", {"sender": bytes(16), "phone": wire.DIRECT_PHONE, "full_control": True}, True),
+        ("Yes", {"sender": bytes(16), "phone": wire.DIRECT_PHONE}, False),
+        ("Yes", {"sender": bytes(16), "phone": wire.RELAYED_PHONE}, False),
+        ("Yes", {"sender": bytes(16)}, False),
+        ("Yes", {"typed": True}, False),
+        ("/compact", {"sender": bytes(16), "typed": True}, False),
+        ("!ls", {"sender": bytes(16), "phone": wire.DIRECT_PHONE, "full_control": True}, False),
+    ],
+)
+async def test_only_a_persons_words_wait_for_the_mod_also_after_a_restart(
+    machine: Machine, text: str, source: dict[str, Any], is_prompt: bool
+):
+    machine.uses_mod = True
+    await machine.say.queue("claude", "s", text, **source)
+    machine.restart()
+    machine.say.use_typist(NO_TYPIST)
+    [entry] = machine.say.messages.waiting()
+    assert (machine.say.way(entry) == BY_MOD) == is_prompt
+    assert bool((await machine.delivery.at_stop(EVENT)).text) != is_prompt
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_what_the_mod_has_taken_is_sent_again_only_if_it_failed(machine: Machine, fails: bool):
+    machine.status, machine.uses_mod = "your_turn", True
+    machine.say.use_typist(NO_TYPIST)
+    async with open_say_delivery(machine.say, SimpleNamespace(observe=lambda _: None, respond=lambda *_: None)):
+        entry = await machine.say.queue("claude", "s", "/usr/bin is odd", sender=bytes(16), typed=True)
+        reply = await machine.mods.listen(LISTENING)
+        assert reply.tool_input == {"message": entry.message.id, "text": "Message:\n/usr/bin is odd"}
+        reply.on_taken(True)
+        if fails:
+            await machine.mods.listen(replace(LISTENING, text=entry.message.id))
+        await wait_all_tasks_blocked()
+    assert (entry.way == NO_MOD) == fails
+    machine.restart()
+    assert len(machine.say.messages.waiting()) == fails
 
 
 async def test_a_phones_message_is_still_a_phones_after_a_restart(machine: Machine):
