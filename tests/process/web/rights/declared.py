@@ -231,6 +231,7 @@ ITEMS: dict[str, list[Effect]] = {
     "coordination/mail/delivery/deliver.py": [DISMISSES],
     "coordination/mail/inbox_items.py": [QUOTES, QUOTES, QUOTES],
     "inbox/sources/questions.py": [Guarded("what each question needs")],
+    "inbox/sources/reply_consent.py": [ONLY_THERE],
     "inbox/sources/session_answers.py": [ANSWERS_AS_USER],
     "inbox/sources/sessions.py": [ANSWERS_AS_USER],
     "inbox/sources/unsaved.py": [DISMISSES],

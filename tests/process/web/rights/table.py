@@ -77,6 +77,7 @@ ROUTES: dict[str, dict[str, object] | Apart] = {
         me status peers workers topology hold quota spend projects ready start mail roles claims phones inbox events
         push watch openapi.json
         sessions sessions/{session} sessions/{session}/turns sessions/{session}/conversation sessions/{session}/diff
+        sessions/{session}/say
         tasks tasks/{task} tasks/{task}/output tasks/{task}/conversation tasks/{task}/diff
         terminals/{terminal}/view terminals/{terminal}/scrollback hive/lessons hive/lessons/{lesson}
         jobs jobs/{job} jobs/{job}/documents/{document} jobs/{job}/diff jobs/{job}/prs
