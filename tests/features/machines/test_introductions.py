@@ -15,6 +15,7 @@ from node.cli.console import Console
 from node.cli.shared.right_questions import inherited_by
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, until
+from tests.process.settle import settle
 from tests.process.terminals import ask, needs_tmux
 
 
@@ -68,6 +69,8 @@ def test_only_a_person_who_has_a_shell_there_allows_it(nodes: list[Node]) -> Non
     assert speakers(mini) == {laptop.id}
 
     third.run("config", "set", "name", "laptop")
+    # The laptop may show the old item with the new name, before mini has replaced that item.
+    settle([*nodes, third])
     item = only_item(laptop, f"May laptop~{third.id[:4]}")
     assert item["can_answer"]
     laptop.run("allow", item["id"])
