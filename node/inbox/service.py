@@ -81,7 +81,7 @@ async def open_inbox(node: Node, _: Supervisor) -> AsyncIterator[InboxService]:
         watcher,
         live.session_answerers,
         live.task_answerers,
-        lambda: opens_terminals_unasked(replica.me, live.rights()) or live.current.managed,
+        lambda: opens_terminals_unasked(replica.me, live.rights()) or live.is_managed(),
     )
     hooks.observe(sessions.observe, ObserverRank.PROMPTS)
     hooks.observe(unsaved.observe)

@@ -24,6 +24,7 @@ from node.machines.handlers import MachineHandlers
 from node.machines.introductions import Introductions
 from node.machines.invite_answers import InviteAnswers
 from node.machines.joint_introductions import JointIntroductions
+from node.machines.managed import Managed
 from node.machines.mesh import MESH
 from node.machines.node_handlers import NodeHandlers
 from node.machines.trust import TrustHandlers
@@ -101,7 +102,13 @@ async def _note_filled(node: Node) -> None:
         await node.live.note_filled()
 
 
-def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
+async def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
+    managed = Managed(node)
+    await managed.review()  # Before any link, and before `join --managed` can set it for the new fleet.
+    node.live.write_on_reload(managed.update_note)
+    node.wrap(replies.CONFIG_SET, managed.confirm)
+    node.warnings.append(managed.warnings)
+    nursery.keep_running(MACHINE_TRUST.name, managed.run)
     decided: StateFile[frozenset[str]] = StateFile(
         f"{node.home.gate_dir}/decided.json",
         frozenset(),
@@ -131,6 +138,7 @@ MACHINE_TRUST: Feature[TrustHandlers] = Feature(
         Operation("trust.change", "change", agents="refused", command="machine trust"),
         Operation("trust.gaps", "gaps", agents="refused", command="machine trust"),
     ),
+    wraps=(replies.CONFIG_SET,),
 )
 INTRODUCTIONS: Feature[Introductions] = Feature(
     "rights",

@@ -22,7 +22,17 @@ from node.base.operations.call import Call
 from node.base.operations.checks import Check
 from node.base.peers.approvals import may_approve
 from node.base.peers.machine_names import find_other, machine_labels
-from node.base.peers.rights import INSTALL, RUN, SHARED_RIGHTS, SPEAK, RightSettings, in_words, may, naming_command
+from node.base.peers.rights import (
+    INSTALL,
+    RUN,
+    SHARED_RIGHTS,
+    SPEAK,
+    RightSettings,
+    in_words,
+    may,
+    must_ask_command,
+    naming_command,
+)
 from node.base.storage.state_file import StateFile
 from node.inbox.check_answer import may_answer
 from node.inbox.sources.who_may_answer import lasting_refusal
@@ -66,7 +76,7 @@ class TrustHandlers:
                 "sessions.answer_from": list(now.sessions_answer_from),
                 "answer_from": list(now.answer_from),
                 "approvers": list(now.approvers),
-                "managed": now.managed,
+                "managed": self.live.is_managed(),
             },
             "machines": [_rights(me, one, self.live.rights()) for one in ([named] if named else self._others())],
         }
@@ -148,6 +158,7 @@ class TrustHandlers:
             )
         else:
             given = {right: "no" for right, word in words.items() if word in ("mine", "yes")}
+            self._check_no_takes_effect(named, words, {**noes, **given})
             changes |= self._changed_noes(named, {**noes, **given})
             if "sessions" in words:
                 changes["sessions.answer_from"] = _listed(
@@ -166,6 +177,16 @@ class TrustHandlers:
                 await self.mark_decided(named.node)
         if changes:
             await self.live.edit(partial(save_form, self.home, changes, file_hash))
+
+    def _check_no_takes_effect(self, machine: Member, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
+        """Refuse a no that the setting ``managed`` would override; only ``off`` and ``must_ask`` beat that."""
+        is_no = not {"no", "ask"}.isdisjoint(words.values())
+        if is_no and machine.node in self.live.managers() and "yes" not in noes.values():
+            raise Refused(
+                f"{machine.label} is an admin, so the setting managed gives it all rights here; nothing was changed",
+                reason="managed",
+                hint=f"to end all its rights here: {must_ask_command(machine, 'yes')}",
+            )
 
     def _current(self, entries: Sequence[str]) -> list[str]:
         """Leave out the machines whose membership has ended, which make room in a list."""

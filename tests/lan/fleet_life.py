@@ -162,8 +162,7 @@ class FleetLife:
             for window in windows:
                 find(window, re.escape(FULL_SCREEN))
                 window.keys("A")
-            exchange_digits(*windows)
-            self.answers += ["digits"] * 2
+            self.answers += exchange_digits(*windows)
             replies = {"add and remove machines": "" if promotes else "n", "answer and instruct": "y"}
             replies |= {"Remove it for good": "y" if replaces else "", "to keep?": "y", "Keep": ""}
             self._converse(windows, replies, "Paired with")

@@ -65,7 +65,7 @@ def show_digits(laptop: Window, mini: Window) -> tuple[str, ...]:
     for window, other in ((laptop, "mini"), (mini, "laptop")):
         find(window, f"{other} is on this network")
         window.keys("A")
-    question = r"type on \w+: (\d+ \d+) .* also later ones.* open terminals as you.* type here"
+    question = r"type on \w+: (\d+ \d+) .* also later ones.* full access to this account.* type here"
     return tuple(find(window, question)[1] for window in (mini, laptop))
 
 

@@ -43,7 +43,7 @@ def test_with_the_default_answers_the_second_machine_replaces_the_first(life: Fl
     until("the rule is there", lambda: "make deploy" in new.run("rule", "list").out)
     until("the limit is there", lambda: "23" in new.run("spend", "limit").out)
     assert life.answers.count("digits") == 4
-    assert len(life.answers) == 8, life.answers
+    assert len(life.answers) == 9, life.answers
 
 
 def test_the_commands_and_answers_for_three_machines_and_a_replacement(life: FleetLife) -> None:
@@ -61,7 +61,7 @@ def test_the_commands_and_answers_for_three_machines_and_a_replacement(life: Fle
     assert count() == 2
     life.wipe(laptop)
     life.pair(life.install("laptop"), replaces=laptop)
-    assert count() == 6
+    assert count() == 7  # Only the machine that has the name of the lost one must be chosen.
     assert [row["name"] for row in ask(life.admin, "peers", members=True)] == ["laptop", "nas"]
     [root] = [check for check in ask(life.admin, "doctor") if check["check"] == "root"]
     assert "no further admin can be made" in root["found"]

@@ -13,9 +13,10 @@ from tests.process.tui import Window
 pytestmark = needs("claude", "tmux")
 
 
-def exchange_digits(*windows: Window, chooses: bool = False) -> None:
-    """A screen that has seen the other machine picks it and waits. So any window may be the only one that asks."""
+def exchange_digits(*windows: Window, chooses: bool = False) -> list[str]:
+    """Return the questions that were answered. Only a machine with a warning has to be chosen."""
     undecided = list(windows)
+    answered = ["digits"] * len(windows)
 
     def choose() -> bool:
         for window in list(undecided):
@@ -23,6 +24,8 @@ def exchange_digits(*windows: Window, chooses: bool = False) -> None:
             if "type on" in text:
                 undecided.remove(window)
             elif "which machine is it" in text:
+                assert "warning" in text, text
+                answered.append("which machine is it")
                 window.keys("Enter")
                 undecided.remove(window)
         return not undecided
@@ -31,6 +34,7 @@ def exchange_digits(*windows: Window, chooses: bool = False) -> None:
     digits = [find(window, r"type on \w+: (\d+ \d+) .* type here")[1] for window in windows]
     for window, typed in zip(windows, reversed(digits), strict=True):
         window.keys(*["c", "Enter"] * chooses, typed, "Enter")
+    return answered
 
 
 def pair_on_screens(*machines: Machine) -> list[Window]:
@@ -71,8 +75,8 @@ def test_with_a_yes_to_each_question_each_machine_answers_and_teaches_both_other
         if "admin" in admin.ask("peers")[0]["roles"]:
             second, admin, third = fleet
         windows = pair_on_screens(admin, third)
-        find(windows[0], f"instruct agents here and on {second.name}, and let all")
-        answer(windows[1], rf"phones.* May {second.name} answer .*\[y/N\]", "y")
+        find(windows[0], f"as with ssh; it gets the same on {second.name}")
+        answer(windows[1], rf"May {second.name} answer .* phones.*\[y/N\]", "y")
         answer_promotion(windows, "n")
         close(windows)
 
@@ -106,7 +110,7 @@ def test_the_command_asks_the_same_and_each_no_holds() -> None:
             for question in ("run commands", "open terminals", "answer agents"):
                 answer(window, rf"On this machine, may [^?]*{question}[^?]*\? \[y/N\]$", "")
         answer(here, r"remove machines too\? \[y/N\]", "")
-        answer(there, r"phones.* May mini .*\[y/N\]", "n")
+        answer(there, r"May mini .* phones.*\[y/N\]", "n")
         for window in (here, there):
             find(window, "exit=0=")
         mini.sh(f"hivemesh deny {item_id(mini, 'has joined')}")

@@ -113,6 +113,7 @@ class LiveSettings:
         keys_of: Lists all keys that a machine has had; set once the mesh is open.
         members: Lists the machines, this one included; likewise.
         admins: Lists the owner's other admin machines; likewise.
+        managed_has_ended: The setting ``managed`` was given for an earlier membership.
         filled: Ids in ``answer_from`` that no person has put there; None until that is noted.
     """
 
@@ -135,6 +136,7 @@ class LiveSettings:
         self.keys_of: Callable[[NodeId], list[NodeId]] = lambda node: [node]
         self.members: Callable[[], list[Member]] = list
         self.admins: Callable[[], list[NodeId]] = list
+        self.managed_has_ended = False
         self.filled: StateFile[frozenset[str] | None] = StateFile(
             f"{home.gate_dir}/filled.json",
             None,
@@ -178,9 +180,13 @@ class LiveSettings:
         """Return the machines that may allow the prompts of sessions here and speak to them."""
         return self._with_managers(_machine_ids(self._settings.sessions_answer_from))
 
+    def is_managed(self) -> bool:
+        """Tell whether the setting ``managed`` is on, and was given for the present fleet."""
+        return self._settings.managed and not self.managed_has_ended
+
     def managers(self) -> frozenset[NodeId]:
         """Return the machines that have all rights here by the setting ``managed``; a no ends that for one."""
-        if not self._settings.managed:
+        if not self.is_managed():
             return frozenset()
         return frozenset(self.admins()) - {node for _, node in self.must_ask()}
 
@@ -239,11 +245,11 @@ class LiveSettings:
 
     def task_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that have the right ``approvals``; none means all of this owner."""
-        if not self._settings.managed and (self._settings.answer_from or not self._settings.must_ask_approvals):
+        if not self.is_managed() and (self._settings.answer_from or not self._settings.must_ask_approvals):
             return self.named_answerers()
         noes = self.must_ask()
         own = self.named_answerers() or [member.node for member in self.members() if member.mine and member.is_in]
-        if self._settings.managed:  # Only admins and named machines; a list that HiveMesh filled names none.
+        if self.is_managed():  # Only admins and named machines; a list that HiveMesh filled names none.
             own = sorted(self.approvers().intersection(own))
         nobody = (NodeId(bytes(16)),)
         return tuple(node for node in own if ("approvals", node) not in noes) or nobody

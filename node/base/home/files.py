@@ -138,6 +138,7 @@ PARTS = (
                 "which machines of `answer_from` you named yourself; only admins count then",
                 newly_saved=True,
             ),
+            DataFile("gate/managed.json", "checksum", RENEW, "for which fleet `managed` was set", newly_saved=True),
             DataFile(
                 "gate/learned.json",
                 "checksum",

@@ -11,11 +11,11 @@ from typing import Any
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import parse_duration_s
 from node.base import replies
-from node.base.peers.rights import SPEAK_WARNING, speak_question
 from node.cli.client import call
 from node.cli.commands.machine.offered_rights import answer_for, answerable_hosts
 from node.cli.commands.machine.remove_leave import offer_removal
 from node.cli.console import Console, counted, shown
+from node.cli.shared.right_questions import instruct_question
 from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
 
@@ -157,8 +157,8 @@ def _answer_beforehand(console: Console, invite: str) -> None:
     status = call(console.home, replies.STATUS)
     hosts = {status["node"]["id"]: shown(status["node"]["name"])} | answerable_hosts(console)
     guest = "the new machine"
-    console.warn(f"{SPEAK_WARNING} After a no, it must ask. Enter leaves the question to the inbox.")
-    question = f"{speak_question(guest, ', '.join(hosts.values()))} [y/n, or c to choose]"
+    console.warn("After a no, the new machine must ask before it runs anything. Enter leaves this to the inbox.")
+    question = f"{instruct_question(guest, ', '.join(hosts.values()))} [y/n, or c to choose]"
     if word := console.ask_without_default(question, "yes", "no", "choose"):
         answer_for(console, {"invite": invite}, guest, hosts, word)
 

@@ -23,6 +23,10 @@ PASTE_CHARS_MAX = 64 * 1024
 JOIN_S = 180.0
 """Longest wait for the next line from the node during a join, which may have to find the inviting machine on the LAN.
 """
+MANAGED = (
+    "your admin machines in this fleet, also later ones, now have full access to this account, as with ssh; "
+    "to end that: hivemesh config set managed off"
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -52,7 +56,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from node.cli.commands.init.first_start import offer_setup
     from node.cli.commands.machine.offered_rights import ask_after_join
     from node.cli.commands.self.service import offer_service, start_first_node
-    from node.cli.shared.right_questions import settle_answer_from, settle_runs
+    from node.cli.shared.right_questions import is_managed, settle_answer_from, settle_runs
 
     until_s = time.monotonic() + (parse_duration_s(arguments.keep_trying) if arguments.keep_trying else 0)
     text = _code(" ".join(arguments.code), console)
@@ -88,16 +92,21 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     console.flush()
     if invite.mine and not invite.roles & (Role.MEMBER | Role.VIEWER):
         console.note("with these roles it reads no sessions, lessons or spending of the other machines")
+    if arguments.managed or is_managed(console):
+        with suppress(MeshError):  # Waits until the node has opened its new mesh, which ends an earlier `managed`.
+            call(console.home, replies.STATUS)
     is_guided = invite.roles & Role.MEMBER and invite.life_s is None and console.asks_person()
     if arguments.managed:
-        _make_managed(console)
+        call(console.home, "config.set", {"key": "managed", "value": "on"})
     elif invite.mine and is_guided:
         ask_after_join(console)
     elif invite.mine:  # A script keeps the questions that it has always had.
         if invite.roles & Role.WORKER:
-            settle_runs(console)
+            settle_runs(console, after_join=True)
         if invite.roles & Role.MEMBER:
             settle_answer_from(console)
+    if invite.mine and is_managed(console):
+        console.warn(MANAGED)
     if invite.mine and console.asks_person():
         offer_setup(console)
     else:
@@ -117,16 +126,6 @@ def _call_until(console: Console, operation: str, args: dict[str, object], until
                 raise
             console.note(f"{shown(error.message)}; trying again")
         time.sleep(RETRY_S)
-
-
-def _make_managed(console: Console) -> None:
-    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
-        call(console.home, replies.STATUS)
-    call(console.home, "config.set", {"key": "managed", "value": "on"})
-    console.warn(
-        "your admin machines, also later ones, may now run tasks, open terminals as you, update HiveMesh, approve "
-        "tasks and instruct agents here without asking; to end that: hivemesh config set managed off"
-    )
 
 
 def _opened(text: str, console: Console, until_s: float) -> dict[str, object]:

@@ -10,7 +10,7 @@ from typing import Any
 from mesh.base.errors import MeshError
 from node.base import replies
 from node.base.config.settings import load_settings
-from node.base.peers.rights import SPEAK_WARNING, inherited_text, speak_question
+from node.base.peers.rights import SPEAK_WARNING, inherited_text
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import labelled
@@ -59,12 +59,31 @@ def settle_answer_from(console: Console) -> None:
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
 
 
-def undecided_machines(console: Console) -> dict[str, str]:
-    """Label the machines that neither have the right ``sessions`` here nor got a no, without absent namesakes."""
+def instruct_question(guest: str, host: str) -> str:
+    """Return the question by which a person at a terminal gives the right ``sessions``."""
+    return f"May {guest} answer and instruct the agents on {host}, also from paired phones, and so run commands as you?"
+
+
+def is_managed(console: Console) -> bool:
+    """Tell whether the person's admin machines have all rights here."""
+    return load_settings(console.home, console.environ).managed
+
+
+def end_managed(console: Console) -> None:
+    """After a no, switch off the setting that would override it."""
+    if is_managed(console):
+        call(console.home, "config.set", {"key": "managed", "value": "off"})
+        console.note("the setting managed is now off, so your admin machines must ask too")
+
+
+def undecided_machines(console: Console, *, with_speakers: bool = False) -> dict[str, str]:
+    """Label the machines that neither have the right ``sessions`` here nor got a no, without absent namesakes;
+    ``with_speakers`` adds those that have it.
+    """
     own = _own_members(console)
     with suppress(MeshError):  # The running node may be older.
         gaps: Any = call(console.home, "trust.gaps")
-        own = [peer for peer in own if peer["node"] in gaps["undecided"]]
+        own = [peer for peer in own if peer["node"] in gaps["undecided"] or (with_speakers and "speak" in peer["may"])]
     return {peer["node"]: _label(peer) for peer in labelled(console, own)}
 
 
@@ -75,9 +94,7 @@ def _ask_once(console: Console, question: str, labels: Mapping[str, str]) -> lis
 
 def ask_speakers(console: Console, labels: Mapping[str, str], host: str) -> dict[str, str]:
     """Ask once which machines get the right ``sessions`` on a new one; returns ``yes`` or ``no`` by id."""
-    if labels:
-        console.warn(SPEAK_WARNING)
-    agreed = _ask_once(console, speak_question("{}", host), labels)
+    agreed = _ask_once(console, instruct_question("{}", host), labels)
     return {node: "yes" if node in agreed else "no" for node in labels}
 
 
@@ -100,11 +117,10 @@ def inherited_by(console: Console, node: str) -> list[str]:
 def ask_about_new(console: Console, node: str, name: str) -> None:
     """Ask whether a new machine gets ``sessions`` here, and keeps what it inherits."""
     inherited = inherited_by(console, node)
-    console.warn(SPEAK_WARNING)
     if inherited:
         console.warn(inherited_text(inherited, "this machine"))
     has_shell = "terminals" in inherited  # That is all rights in effect, so Enter adds none and takes none away.
-    is_allowed = console.ask(speak_question(name, "this machine"), default=has_shell)
+    is_allowed = console.ask(instruct_question(name, "this machine"), default=has_shell)
     words = {"sessions": "yes"} if is_allowed else {"sessions": "no", "refused": inherited}
     call(console.home, "trust.change", {"machine": node, **words})
     if not is_allowed:
@@ -143,7 +159,7 @@ def _own_members(console: Console) -> list[replies.Peer]:
     return [peer for peer in peers if peer["mine"] and "member" in peer["roles"] and peer["state"] != "expired"]
 
 
-def settle_runs(console: Console) -> None:
+def settle_runs(console: Console, *, after_join: bool = False) -> None:
     """Ask whether the user's other machines may run tasks here, unless it was decided; without a terminal, print how to
     allow it.
 
@@ -169,3 +185,5 @@ def settle_runs(console: Console) -> None:
     default = sandboxed and not console.is_typed()
     allowed = console.ask(f"May your other machines run tasks here without asking each time? {about}", default=default)
     call(console.home, "config.set", {"key": "runs", "value": "mine" if allowed else "ask"})
+    if after_join and not allowed and console.is_typed():
+        end_managed(console)

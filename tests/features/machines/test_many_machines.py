@@ -106,7 +106,7 @@ def test_after_a_yes_the_same_invite_asks_no_more(paired: list[Node]) -> None:
 
 def test_an_answer_at_the_invite_holds_only_where_its_machine_may_answer(paired: list[Node]) -> None:
     laptop, mini = paired
-    question = "agents on laptop, mini, and teach"
+    question = "agents on laptop, mini, also from paired phones"
     waits = join(laptop, "waits", link_in(typed(laptop, ["invite"], (question, "\n"))))
     nas = join(laptop, "nas", link_in(typed(laptop, ["invite"], (question, "y\n"))))
     for host, other in (paired, paired[::-1]):

@@ -545,9 +545,9 @@ class RemoteMachine:
         # A script's answer covers these two machines, as it always did.
         hosts = answerable_hosts(console, there) if console.is_typed() else {}
         guests = self._other_members(added) if console.is_typed() else {}
-        on_new = consent([here, *guests.values()], [f"on {there}"], has_sandbox=has_sandbox)
-        console.warn(f"\nA yes would {on_new}.")
-        console.warn(f"It would {consent([there], ['here', *hosts.values()], has_sandbox=own['sandbox'] != 'none')}.")
+        on_new = consent([here, *guests.values()], f"your account on {there}")
+        console.warn(f"\nA yes gives {on_new}.")
+        console.warn(f"It also gives {consent([there], hosts=list(hosts.values()))}.")
         inherited = inherited_by(console, added["node"])
         if inherited and console.is_typed():
             console.warn(inherited_text(inherited, here))

@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
 from node.base import replies
 from node.base.config.settings import load_settings
-from node.base.peers.rights import SHARED_RIGHTS, in_words, speak_question
+from node.base.peers.rights import SHARED_RIGHTS, in_words
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.shared.right_questions import after_joining, announce, undecided_machines
+from node.cli.shared.right_questions import (
+    after_joining,
+    announce,
+    end_managed,
+    instruct_question,
+    is_managed,
+    undecided_machines,
+)
 
 CHOICES = "[y/N, or c to choose]"
 _WITH_SESSIONS = ("updates", "approvals")
 """Inherited rights that have no question of their own."""
+_ASKED = ("runs", "terminals", "sessions")
 
 ChangeSetting = Callable[[str, str, str], object]
 """Takes ``set`` or ``add``, a key and a value, as ``config`` does."""
@@ -43,24 +51,22 @@ def offered_rights(*, has_sandbox: bool) -> list[OfferedRight]:
     ]
 
 
-def consent(guests: Iterable[str], hosts: Iterable[str], *, has_sandbox: bool, takes_updates: bool = False) -> str:
-    """Say what a yes gives on one side, in the words after "would".
+def consent(guests: Sequence[str], account: str = "this account", hosts: Sequence[str] = ()) -> str:
+    """Say who gets what by a yes, in the words after "give".
 
     Args:
-        guests: The machines that get the right ``sessions``.
-        hosts: Where they get it: first the machine that gives all rights, as ``here`` or ``on NAME``, then the names
-            of others.
-        has_sandbox: That machine has a sandbox.
-        takes_updates: It installs the updates of all machines.
+        guests: The machines that the person is asked about.
+        account: The account to which all of the person's machines get access.
+        hosts: Further machines, to which only the guests get access.
     """
-    place, *others = hosts
-    further = f" and on {', '.join(others)}" if others else ""
-    return (
-        f"let {', '.join(guests)} see, answer and instruct agents {place}{further}, and let all your machines, also "
-        f"later ones, approve tasks, {'update HiveMesh, ' if takes_updates else ''}run "
-        f"{'sandboxed commands' if has_sandbox else 'commands'} and open terminals as you"
-        f"{f' {place}' if others else ''}, with all your files, without asking"
-    )
+    named = ", ".join(guests)
+    everybody = "all your machines"
+    if guests:
+        everybody = f"{named} and all your other machines"
+    sentence = f"{everybody}, also later ones, full access to {account}, as with ssh"
+    if hosts:
+        sentence += f"; {named} gets the same on {', '.join(hosts)}"
+    return sentence
 
 
 def answerable_hosts(console: Console, guest: str = "") -> dict[str, str]:
@@ -75,7 +81,7 @@ def answer_for(console: Console, about: Mapping[str, str], guest: str, hosts: Ma
     yes_on = [
         node
         for node, host in hosts.items()
-        if word == "yes" or (word == "choose" and console.ask(speak_question(guest, host)))
+        if word == "yes" or (word == "choose" and console.ask(instruct_question(guest, host)))
     ]
     if hosts:
         call(console.home, "trust.change", {**about, "yes_on": yes_on, "no_on": sorted(hosts.keys() - set(yes_on))})
@@ -85,22 +91,48 @@ def ask_after_join(console: Console) -> None:
     """On a machine that has just joined, ask once what the person's other machines may do here."""
     with after_joining(console):
         announce(console, to_inviter=True)
-        status = call(console.home, replies.STATUS)
-        has_sandbox = status["sandbox"] != "none"
-        guests = undecided_machines(console)
-        sentence = consent(list(guests.values()) or ["no further machine"], ["here"], has_sandbox=has_sandbox)
-        word = console.ask_word(f"Will you {sentence}? {CHOICES}", "choose")
+        guests = undecided_machines(console, with_speakers=True)  # A machine may return to its earlier fleet.
+        word = console.ask_word(f"Give {consent(list(guests.values()))}? {CHOICES}", "choose")
+        has_sandbox = call(console.home, replies.STATUS)["sandbox"] != "none"
         rights = [right for right in offered_rights(has_sandbox=has_sandbox) if not right.is_by_name]
         if word != "yes":
             rights = choose(console, rights, "", "this machine") if word == "choose" else []
+            end_earlier_rights(console, rights)
         grant(console, rights, "", change_here(console))
         for node, guest in guests.items():
-            speaks = word == "yes" or (word == "choose" and console.ask(speak_question(guest, "this machine")))
-            call(console.home, "trust.change", {"machine": node, "sessions": "yes" if speaks else "no"})
+            speaks = word == "yes" or (word == "choose" and console.ask(instruct_question(guest, "this machine")))
+            call(console.home, "trust.change", _answer_about(console, node, speaks=speaks))
         if "runs" not in load_settings(console.home, console.environ).stated:  # So that `init` does not ask again.
             call(console.home, "config.set", {"key": "runs", "value": "ask"})
-        if word != "yes" and (kept := inherited_rights(console)):
-            console.note(f"your machines may {' and '.join(kept)} here; to change that: hivemesh machine trust")
+
+
+def _answer_about(console: Console, node: str, *, speaks: bool) -> dict[str, object]:
+    """Return the arguments of ``trust.change`` for an answer about one machine; a no also ends an earlier naming."""
+    if speaks:
+        return {"machine": node, "sessions": "yes"}
+    words: dict[str, object] = {"machine": node, "sessions": "no"}
+    settings = load_settings(console.home, console.environ)
+    if any(node.startswith(entry.rpartition("~")[2]) for entry in (*settings.approvers, *settings.answer_from)):
+        words["approvals"] = "no"
+    return words
+
+
+def end_earlier_rights(console: Console, chosen: Sequence[OfferedRight]) -> None:
+    """On a new machine, end the settings by which all of the person's machines would get more than was chosen."""
+    given = {right.option for right in chosen}
+    if "terminals" in given:  # A shell can install an update anyway.
+        given.add("updates")
+    end_managed(console)
+    trust: Any = call(console.home, "trust.show")
+    keys = {"runs": "runs", "terminals": "terminals.allow", "updates": "updates"}
+    ended = {option: "ask" for option, key in keys.items() if option not in given and trust["settings"][key] == "mine"}
+    if ended:
+        call(console.home, "trust.change", ended)
+        console.note(f"your machines must now ask to {in_words(list(ended))} here")
+    gaps: Any = call(console.home, "trust.gaps")
+    for node, inherited in gaps.get("inherited", {}).items():
+        if "runs" in inherited and "runs" not in given:  # By a line of the policy.
+            call(console.home, "trust.change", {"machine": node, "refused": ["runs"]})
 
 
 def choose(
@@ -124,14 +156,14 @@ def store_answers(
     A new guest loses what it has ``inherited``. With None this machine is the new one, and the noes were for all.
     """
     given = {right.option for right in chosen}
-    words: dict[str, object] = {"machine": guest_id, "sessions": "yes" if "sessions" in given else "no"}
     try:
+        words = _answer_about(console, guest_id, speaks="sessions" in given)
         if inherited is None:
-            trust: Any = call(console.home, "trust.show")
-            for option, key in (("runs", "runs"), ("terminals", "terminals.allow")):
-                if option not in given and trust["settings"][key] == "mine":
-                    words[option] = "ask"
+            if not given.issuperset(_ASKED):
+                end_earlier_rights(console, chosen)
         else:
+            if is_managed(console):  # Else the guest would get all rights if it became an admin.
+                inherited = list(SHARED_RIGHTS)
             given.update(_WITH_SESSIONS if "sessions" in given else ())
             words["refused"] = [right for right in inherited if right not in given]
         call(console.home, "trust.change", words)

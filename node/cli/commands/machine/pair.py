@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import select
 import sys
 import threading
+import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
 from node.base import replies
-from node.base.config.settings import load_settings
 from node.cli.client import Conversation, NodeError, call, stream
 from node.cli.commands.machine.key_promote import offer_promotion
 from node.cli.commands.machine.offered_rights import (
@@ -42,6 +43,8 @@ from node.cli.shared.right_questions import (
 LINE_BYTES_MAX = 256
 """Bytes of a typed line; the rest is ignored."""
 POLL_S = 0.1
+ALONE_S = 2.0
+"""Time for which a machine must stay the only one that was found, before it is chosen without a question."""
 _AGAIN = {
     "number": "this number is not in the list",
     "malformed": "the code has six digits",
@@ -166,7 +169,7 @@ def _converse(console: Console, screen: _Screen) -> object:
                     conversation.signal(f"choose {event['number']}")
                     continue
                 console.json(event) if console.as_json else screen.show(event)
-                typing.ask(_question(event), screen.preset)
+                typing.ask(_question(event), screen.preset, screen.wait_s)
         finally:
             if typing.asks and not console.as_json:
                 screen.end_line()
@@ -186,12 +189,14 @@ class _Screen:
 
     Attributes:
         preset: Answer for an empty line, or empty.
+        wait_s: Time after which that answer is given without a line.
     """
 
     def __init__(self, console: Console) -> None:
         self._console = console
         self._found = 0
         self.preset = ""
+        self.wait_s = math.inf
 
     def picks(self, event: Mapping[str, Any]) -> bool:
         """Tell whether an event names a machine that is chosen without a question."""
@@ -223,11 +228,14 @@ class _Screen:
     def _show_found(self, event: Mapping[str, Any], name: str) -> None:
         self._found += 1
         self.preset = "1" if self._found == 1 else ""
-        if self._found > 1:
+        if self._found > 1 and self.wait_s == math.inf:
             self.end_line()
         warning = f"   warning: {shown(event['warning'])}" if event.get("warning") else ""
         where = shown(", ".join(event["addresses"][:2]))
         self._console.warn(f"  {event['number']}  {name}   {where}{warning}", quotes=True)
+        self._ask_which(event)
+
+    def _ask_which(self, event: Mapping[str, Any]) -> None:
         self._prompt(
             "which machine is it? Enter for 1, or Ctrl-C: " if self._found == 1 else "which machine is it? Its number: "
         )
@@ -266,8 +274,7 @@ class _RightsScreen(_Screen):
     def __init__(self, console: Console, offered: str = "", *, is_full_screen: bool = False) -> None:
         super().__init__(console)
         status = call(console.home, replies.STATUS)
-        self._has_sandbox = status["sandbox"] != "none"
-        self.rights = offered_rights(has_sandbox=self._has_sandbox)
+        self.rights = offered_rights(has_sandbox=status["sandbox"] != "none")
         self.chooses, self.issuer_key = False, ""
         self.hosts: dict[str, str] = {}
         self._offered = offered
@@ -287,16 +294,24 @@ class _RightsScreen(_Screen):
     def show(self, event: Mapping[str, Any]) -> None:
         if event.get("kind") == "looking" and self._is_full_screen:
             self._console.warn("\nOn the other machine, run `hivemesh` and press A. Ctrl-C goes back.", quotes=True)
+        elif event.get("kind") == "looking":
+            self._console.warn("On the other machine, run `hivemesh machine pair`.", quotes=True)
         else:
             super().show(event)
 
+    def _ask_which(self, event: Mapping[str, Any]) -> None:
+        if self._found == 1 and not event.get("warning"):
+            self.wait_s = ALONE_S
+        else:
+            self.wait_s = math.inf
+            super()._ask_which(event)
+
     def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
         self.preset, self.issuer_key = "", event["fingerprint"]
-        takes_updates = load_settings(self._console.home, self._console.environ).updates == "mine"
+        self.wait_s = math.inf
         self.hosts = answerable_hosts(self._console, name) if event["role"] == "issuer" else {}
-        hosts = ["here", *self.hosts.values()]
-        effect = consent(["it"], hosts, has_sandbox=self._has_sandbox, takes_updates=takes_updates)
-        self._ask_digits(str(event["digits"]), name, f"{effect}. For fewer rights, type c.")
+        effect = consent(["it"], hosts=list(self.hosts.values()))
+        self._ask_digits(str(event["digits"]), name, f"give {effect}. For fewer rights, type c.")
 
 
 class TypedLines:
@@ -318,20 +333,23 @@ class TypedLines:
         self._lock = threading.Lock()
         self._question: str | None = None
         self._preset = ""
+        self._due_s = math.inf
         self._held = b""
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True, name="typing")
 
-    def ask(self, question: str | None, preset: str) -> None:
+    def ask(self, question: str | None, preset: str, wait_s: float) -> None:
         """Set the question that the next line answers.
 
         Args:
             question: ``choose`` or ``digits``; None keeps the present one.
             preset: Answer for an empty line; if it is empty too, the line is ignored.
+            wait_s: Time after which an empty line is assumed.
         """
         if question is not None:
             with self._lock:
                 self._question, self._preset = question, preset
+                self._due_s = time.monotonic() + wait_s
 
     @property
     def asks(self) -> bool:
@@ -368,6 +386,8 @@ class TypedLines:
         while b"\n" not in self._held:
             if self._over.is_set():
                 return None
+            if time.monotonic() > self._due_s:
+                return ""
             if not select.select([self._descriptor], [], [], POLL_S)[0]:
                 continue
             piece = os.read(self._descriptor, LINE_BYTES_MAX)

@@ -6,10 +6,11 @@ import json
 import os
 
 import pytest
+import trio
 
 from mesh.base.errors import Refused, Unreachable
 from node.base.home.paths import find_home
-from node.cli.commands.machine.pair import pair_with_rights
+from node.cli.commands.machine.pair import ALONE_S, pair_with_rights
 from node.cli.console import Console
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
@@ -84,6 +85,23 @@ def test_a_script_on_a_terminal_is_led_through_and_keeps_its_question(tmp_path):
     assert [verb for verb, _ in daemon.asked] == ["pair", "config.set"]
 
 
+@pytest.mark.parametrize("warning", [None, "it has the same name as this machine"])
+def test_a_person_is_not_asked_about_the_only_machine_unless_it_has_a_warning(tmp_path, warning):
+    async def pair(call) -> object:
+        await call.event(found(1, "studio", warning))
+        with trio.move_on_after(2 * ALONE_S):
+            raise Unreachable(f"got {await call.signals.receive()}")
+        raise Unreachable("got nothing")
+
+    with (
+        FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair, "status": {"sandbox": "none"}}),
+        terminal(tmp_path) as screen,
+    ):
+        assert screen.end() == 4
+    assert ("got nothing" if warning else "got choose 1") in screen.text
+    assert ("which machine" in screen.text) == bool(warning)
+
+
 def test_two_machines_are_chosen_by_number_and_a_borrowed_name_is_marked(tmp_path):
     async def pair(call) -> object:
         await call.event(found(1, "studio"))
@@ -110,7 +128,7 @@ def test_two_machines_are_chosen_by_number_and_a_borrowed_name_is_marked(tmp_pat
 
 def test_ctrl_c_and_the_end_of_what_is_typed_give_it_up(tmp_path):
     async def pair(call) -> object:
-        await call.event(found(1, "studio"))
+        await call.event(found(1, "studio", "it has the same name as this machine"))
         word = await call.signals.receive()
         raise Refused(f"given up: {word}", reason="given_up")
 

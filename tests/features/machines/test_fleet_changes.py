@@ -1,0 +1,198 @@
+"""A machine that joins, leaves, is removed and joins again: no right stands against a no, and ``managed`` applies only
+in the fleet for which it was given.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from tests.effort import soak_only
+from tests.features.fleet import open_network
+from tests.features.machines.test_many_machines import typed
+from tests.lan.fleet_life import printed
+from tests.process.nodes import Network, Node, until
+from tests.process.terminals import ask
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    with open_network(tmp_path) as network:
+        yield network
+
+
+def join(box: Node, admin: Node, *options: str, answer: str | None = None) -> None:
+    words = ["join", admin.ask("invite")["link"], "--leave-current", *options]
+    if answer is None:
+        box.run(*words)
+    else:
+        typed(box, words, ("c to choose]", answer))
+    wait_for_link(box, admin)
+
+
+def wait_for_link(box: Node, admin: Node) -> None:
+    box.run("status", code=None)  # Its node opens the new fleet, which can cut one call off.
+    until("they are linked", lambda: is_linked(admin, id_of(box)) and is_linked(box, admin.id))
+
+
+def id_of(box: Node) -> str:
+    return ask(box, "status")["node"]["id"]
+
+
+def is_linked(node: Node, other: str) -> bool:
+    return any(peer["node"] == other and peer["link"] for peer in ask(node, "peers"))
+
+
+def leave(box: Node) -> None:
+    box.run("machine", "leave", "--yes")
+    box.run("status", code=None)
+
+
+def runs_unasked(admin: Node, box: Node, *options: str) -> bool:
+    task = admin.ask("run", id_of(box), "--no-tree", "--detach", *options, "--", "true")["task"]
+    [state] = until("it is decided", lambda: {ask(admin, "task", task=task)["state"]} & {"done", "asking"})
+    if state == "asking":
+        admin.run("task", "cancel", task)
+        admin.run("wait", task, code=None)
+    return state == "done"
+
+
+def is_managed(box: Node) -> bool:
+    return box.ask("machine", "trust")["settings"]["managed"]
+
+
+@dataclass
+class Life:
+    """The steps of one machine between two fleets, beside what follows from the person's answers alone.
+
+    Attributes:
+        admin: The admin of its present fleet.
+        is_managed: It was made managed for that fleet, or for the next one.
+        is_open: It gave runs and terminals to all machines.
+        speakers: The admins that it named for its sessions.
+        refused: The admins that got a no by name.
+    """
+
+    box: Node
+    admins: list[Node]
+    admin: Node | None = None
+    is_managed: bool = False
+    is_open: bool = False
+    speakers: set[Node] = field(default_factory=set)
+    refused: set[Node] = field(default_factory=set)
+
+    def take_step(self, random: Random) -> str:
+        steps = ["join", "join --managed", "yes", "no", "set managed"]
+        if self.admin is not None:
+            steps += ["leave", "remove", "must ask"]
+        step = random.choice(steps)
+        if step == "set managed":
+            self.box.run("config", "set", "managed", "on")
+            self.is_managed = True
+        elif step == "must ask":
+            self.box.run("machine", "trust", self.admin.id, "--must-ask", "yes", "--sessions", "no")
+            self.refused.add(self.admin)
+            self.speakers.discard(self.admin)
+        elif step == "leave":
+            leave(self.box)
+            self.admin, self.is_managed = None, False
+        elif step == "remove":
+            self.admin.run("machine", "remove", id_of(self.box), "--yes")
+            until("it knows", lambda: "expelled" in " ".join(ask(self.box, "status")["warnings"]))
+            until("it is no longer managed", lambda: not is_managed(self.box))
+            self.is_managed = False
+            self._join(random.choice(self.admins), "join")
+        else:
+            self._join(random.choice([admin for admin in self.admins if admin is not self.admin]), step)
+        return step
+
+    def _join(self, admin: Node, step: str) -> None:
+        if self.admin is not None:
+            self.is_managed = False
+        self.admin = admin
+        if step == "yes":
+            join(self.box, admin, answer="y\n")
+            self.is_open = True
+            self.speakers.add(admin)
+        elif step == "no":
+            join(self.box, admin, answer="\n")
+            self.is_managed = self.is_open = False
+            self.speakers.discard(admin)
+        else:
+            join(self.box, admin, *step.split()[1:])
+            self.is_managed |= step == "join --managed"
+
+    def check(self) -> None:
+        assert is_managed(self.box) == self.is_managed
+        if self.admin is None:
+            return
+        has_all = self.is_managed and self.admin not in self.refused
+        has_shell = has_all or (self.is_open and self.admin not in self.refused)
+        assert runs_unasked(self.admin, self.box) == has_shell
+        assert runs_unasked(self.admin, self.box, "--as-me") == has_shell
+        [row] = self.box.ask("machine", "trust", self.admin.id)["machines"]
+        assert (row["updates"] == "yes") == has_all
+        assert row["sessions"] == "no" or has_all or self.admin in self.speakers
+
+
+# Each of the first two seeds takes every kind of step.
+@pytest.mark.parametrize(("seed", "steps"), [(21, 10), (2358, 10), *soak_only(*((seed, 40) for seed in range(3, 9)))])
+def test_a_seeded_life_between_two_fleets(network: Network, seed: int, steps: int) -> None:
+    life = Life(network.node("box").up(), [network.node(name).up() for name in ("ana", "ben")])
+    random = Random(seed)
+    for _ in range(steps):
+        print(life.take_step(random))
+        life.check()
+
+
+def test_a_typed_no_ends_what_a_yes_in_the_same_fleet_had_given(network: Network) -> None:
+    laptop, box = network.node("laptop").up(), network.node("box").up()
+    join(box, laptop, answer="y\n")
+    box.run("machine", "trust", "laptop", "--approvals", "yes", "--updates", "mine")
+    box.run("config", "add", "policy", "allow role=member")
+    leave(box)
+    box.run("config", "set", "managed", "on")
+    join(box, laptop, answer="n\n")
+    [row] = box.ask("machine", "trust", "laptop")["machines"]
+    assert "yes" not in [row[right] for right in ("runs", "terminals", "updates", "sessions", "approvals")]
+    assert not runs_unasked(laptop, box)
+
+
+def test_a_no_that_managed_would_override_is_refused(network: Network) -> None:
+    laptop, box = network.node("laptop").up(), network.node("box")
+    box.run("config", "set", "managed", "on")  # Before its first start, as an image does.
+    join(box.up(), laptop)
+    assert not [warning for warning in ask(box, "status")["warnings"] if "managed" in warning]
+    for words in (("--sessions", "no"), ("--approvals", "no"), ("--terminals", "ask")):
+        fault = box.fault("machine", "trust", "laptop", *words, code=5)
+        assert fault["reason"] == "managed"
+    assert runs_unasked(laptop, box, "--as-me")
+    box.run(*printed(fault["hint"], "machine trust .*"))
+    assert not runs_unasked(laptop, box, "--as-me")
+
+
+@pytest.mark.parametrize("is_edited_since", [False, True])
+def test_a_setting_that_an_older_version_took_to_another_fleet(network: Network, is_edited_since: bool) -> None:
+    ana, ben, box = (network.node(name).up() for name in ("ana", "ben", "box"))
+    join(box, ana, "--managed")
+    settings = box.home / "config.toml"
+    text, edited_s = settings.read_text(), settings.stat().st_mtime
+    join(box, ben)
+    box.end()
+    # Version 0.8.0 kept no note, and left the setting alone.
+    (box.home / "gate/managed.json").unlink()
+    settings.write_text(text)
+    if not is_edited_since:
+        os.utime(settings, (edited_s, edited_s))
+    wait_for_link(box.up(), ben)
+
+    assert runs_unasked(ben, box, "--as-me") == is_edited_since
+    assert ("earlier fleet" in " ".join(ask(box, "status")["warnings"])) == is_edited_since
+    box.run("config", "set", "managed", "on")
+    assert runs_unasked(ben, box, "--as-me")
+    assert "earlier fleet" not in " ".join(ask(box, "status")["warnings"])
