@@ -22,6 +22,7 @@ from node.hooks.marks import is_marked
 from node.hooks.protocol import (
     AFTER_CALL,
     ASK_AGAIN,
+    BEFORE_DENIAL,
     BY_OWN_RULES,
     CONSULT,
     COUNT,
@@ -275,6 +276,8 @@ class Hook:
             reply = self._part.reply(self._event, act, text, tool_input, self._context, mode, lasting) or {}
             if self._event == USER_PROMPT:
                 reply |= self._part.show_prompt(self._report.get("text", ""))
+            if act == "end_turn" and self._report["interactive"] and (notice := self._report["decision"].get("notice")):
+                reply |= self._part.show_end(notice)
             if reply:
                 _write(1, dumps(reply) + "\n")
             is_hidden = act == "end_turn" and self._part.hides_end_reason and self._report["interactive"] is False
@@ -499,7 +502,16 @@ class Hook:
         stricter.
         """
         self._decide()
+        if self._report["decision"].get("ends_at_prompt") and self._has_pause_ended():
+            self._decide()
         return self._with_node()
+
+    def _has_pause_ended(self) -> bool:
+        """Wait for the node, which may still be reading the prompt that has begun this turn."""
+        self._watchdog.stop()
+        reply = self._node.ask({**self._report, "name": BEFORE_DENIAL}, taken_s=GATE_S, wait_s=CONSULT_S) or {}
+        self._node.reached = False
+        return reply.get("verdict") == ASK_AGAIN
 
     def _with_node(self) -> tuple[str, str]:
         decision = self._report["decision"]

@@ -32,7 +32,9 @@ it names a message that the mod could not submit.
 """
 MOD_OFF = "off"
 """Verdict that ends such a listener."""
-OWN_REPORTS = (COUNT, CONSULT, TRIGGERED, LISTEN)
+BEFORE_DENIAL = "BeforeDenial"
+"""Name of the report by which a hook waits until the node knows whether a prompt has just ended the session's pause."""
+OWN_REPORTS = (COUNT, CONSULT, TRIGGERED, LISTEN, BEFORE_DENIAL)
 """Names of the reports that are no events of an agent."""
 BY_OWN_RULES = "by_own_rules"
 """Field of a decision to ask. It is there, and true, if the user's own ``ask`` rules are the only cause. A stage that

@@ -12,7 +12,7 @@ import trio
 from mesh.base.errors import Refused
 from node.base.journal.journal import Journal
 from node.base.storage.checksummed import store_object
-from node.hooks.gate.pauses import PAUSES, read_brakes
+from node.hooks.gate.pauses import ENDS_AT_PROMPT, PAUSES, read_brakes
 
 PAUSED_MAX = 1_000
 """Paused sessions; a further pause is refused."""
@@ -62,15 +62,19 @@ class Pauses:
             for source, pause in pauses.items()
         ]
 
-    async def pause(self, agent: str, session: str, source: str, reason: str, *, stop: bool = False) -> None:
+    async def pause(
+        self, agent: str, session: str, source: str, reason: str, *, stop: bool = False, ends_at_prompt: bool = False
+    ) -> None:
         """Deny a session's calls and end its turn; it is on the disk when this returns. With ``stop`` new prompts are
-        refused too.
+        refused too. With ``ends_at_prompt`` the person is told that their next prompt ends the pause.
 
         Raises:
             Refused, OurFault: It is not paused.
         """
         async with self._changing:
             before, pause = self.of(agent, session), {"reason": reason[:REASON_CHARS_MAX], "stop": stop}
+            if ends_at_prompt:
+                pause[ENDS_AT_PROMPT] = True
             if not before and len(self._paused) >= PAUSED_MAX:
                 raise Refused(f"{PAUSED_MAX} sessions are paused already", reason="full")
             if before.get(source) != pause:

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 
 import trio
 
+from mesh.base.clock import read_clock
 from mesh.base.errors import Refused
 from node.base.system.late_keys import DRAW_MS, INTERRUPT, LATE_MS, KeyJudge, Stamp, steady_ms
 
@@ -150,11 +151,18 @@ class KeyGuard:
         self.on_change: Callable[[], None] = lambda: None
         self.on_key: Callable[[], None] = lambda: None
         self._inputs: dict[str, _Input] = {}
+        self._sent_keys_ms = 0
         self._post, self._flushes = trio.open_memory_channel[tuple[_Input, int]](TERMINALS_MAX)
 
     def viewers(self, tty: str) -> int:
         """Count the viewers of a terminal."""
         return sum(one.viewer for one in self._inputs[tty].keyboards) if tty in self._inputs else 0
+
+    def sent_keys_ms(self) -> int:
+        """Return the last time of day at which something other than a viewer may have typed into any terminal."""
+        if any(not one.viewer for state in self._inputs.values() for one in state.keyboards):
+            return read_clock().wall_ms
+        return self._sent_keys_ms
 
     @contextmanager
     def open_keyboard(self, tty: str, *, viewer: bool = True) -> Iterator[Keyboard]:
@@ -179,6 +187,8 @@ class KeyGuard:
         finally:
             os.close(fd)
             state.keyboards.remove(keyboard)
+            if not viewer:
+                self._sent_keys_ms = read_clock().wall_ms
             if state.sized is not None and state.sized[0] is keyboard:
                 state.sized = None
             self.on_change()

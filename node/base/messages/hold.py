@@ -42,6 +42,7 @@ class Hold:
         target: Name of the project, or ``AGENT:SESSION``; else empty.
         by: Name of the machine on which it was set.
         repositories: Identities of the repositories with the project's name; only in records.
+        is_stop: A person has stopped this one session by hand, so a prompt at its keyboard ends the hold.
     """
 
     id: HoldId
@@ -55,6 +56,7 @@ class Hold:
     repositories: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HELD_REPOSITORIES_MAX)] = field(
         default=(), metadata=LATER
     )
+    is_stop: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

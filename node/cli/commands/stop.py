@@ -112,7 +112,8 @@ def _stop_one(console: Console, target: Target, reason: str | None, *, now: bool
         return Outcome([stopped("none")])
     if target.session:
         _require_pausable(target)
-        return _run(console, lambda ask: pause_session(ask, target.row, reason, now=now))
+        by_hand = console.is_typed()
+        return _run(console, lambda ask: pause_session(ask, target.row, reason, now=now, by_hand=by_hand))
     if not console.ask(shown(f"No agent runs in the {target.label} on {target.machine}. End its processes?")):
         raise Refused("nothing was stopped", reason="needs_yes")
     call(console.home, "terminal.kill", {"terminal": target.id}, timeout_s=None, on_event=console.show_event)

@@ -30,6 +30,8 @@ ACTS = ("ask", "pause", "stop", "end")
 """Values of a limit's ``then``, the mildest first."""
 _WAY_ON = " To go on, a person answers in `hivemesh inbox`."
 END_TURN = "This session is paused: end your turn."
+ENDS_AT_PROMPT = "ends_at_prompt"
+"""Field of a pause that a person's next prompt ends, and of the verdict if the session has no other."""
 
 
 def read_brakes(gate_dir: str, name: str) -> Json | None:
@@ -58,7 +60,12 @@ def pause_outcome(gate_dir: str, agent: str, session: str) -> Json | None:
     name = session[:13] if session.replace("-", "").replace("_", "").isalnum() else "NAME"
     way_on = f"To go on, a person runs `hivemesh session resume {name}`, and then sends a message."
     found = outcome("deny", "hold", because, f"a pause holds.{reason} {way_on} {END_TURN}")
-    return {**found, "ends_turn": True, "refuses_prompts": any(pause["stop"] for pause in pauses.values())}
+    found |= {"ends_turn": True, "refuses_prompts": any(pause["stop"] for pause in pauses.values())}
+    # The reason is written for the model, the notice for the person.
+    if all(pause.get(ENDS_AT_PROMPT) for pause in pauses.values()):
+        notice = f"You stopped this session. To continue, type a prompt, or run: hivemesh session resume {name}"
+        return {**found, ENDS_AT_PROMPT: True, "notice": notice}
+    return {**found, "notice": f"This session is paused.{reason} To continue: hivemesh session resume {name}"}
 
 
 def applies(line: Mapping[str, Any], agent: str, project: str | None, *, task: bool, names: Sequence[str] = ()) -> bool:
@@ -183,6 +190,8 @@ def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str, *, headles
 
 def halt_notice(gate_dir: str, agent: str, session: str, cwd: str) -> str:
     """Return the sentence that tells a person why a session cannot work; empty if it can."""
+    if notice := (pause_outcome(gate_dir, agent, session) or {}).get("notice"):
+        return str(notice)
     reason = _halt_reason(gate_dir, agent, session, cwd, "ends_turn")
     return reason and f"HiveMesh has paused this session:{reason}"
 

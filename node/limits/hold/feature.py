@@ -13,8 +13,11 @@ from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_END_COMMANDS, PURPOSE_HOLD
 from node.base.peers.record_readers import is_cut_off, make_brake_sealer
 from node.base.supervisor import Supervisor
+from node.hooks.feature import HOOKS
+from node.hooks.protocol import BEFORE_DENIAL
 from node.inbox.feature import INBOX
 from node.limits.feature import PAUSES
+from node.limits.hold.end_at_prompt import StopEnder
 from node.limits.hold.end_commands import CommandEnder
 from node.limits.hold.handlers import HoldHandlers
 from node.limits.hold.records import HoldRecords
@@ -22,6 +25,7 @@ from node.limits.hold.remote import answer_end_commands, answer_request
 from node.limits.hold.service import Holds
 from node.sessions.feature import FLEET, SAY, WATCHER
 from node.tasks.feature import TASKS
+from node.terminals.feature import KEY_GUARD, TERMINALS
 
 
 def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
@@ -41,6 +45,9 @@ def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
     ender = CommandEnder(node.get(WATCHER), holds)
     handlers = HoldHandlers(holds, node.get(TASKS), node.get(FLEET).rows, node.get(INBOX).questions, ender)
     node.get(SAY).end_stop = handlers.end_stop
+    stops = StopEnder(holds, node.get(WATCHER), node.get(TERMINALS), node.get(KEY_GUARD), nursery)
+    node.get(HOOKS).observe(stops.observe)
+    node.get(HOOKS).respond(BEFORE_DENIAL, stops.before_denial)
     node.warnings.append(handlers.warnings)
     nursery.keep_running("holds", _run, node, holds)
     return handlers

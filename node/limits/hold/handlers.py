@@ -67,6 +67,7 @@ class HoldHandlers:
     async def on(self, call: Call) -> object:
         """Set a hold, with ``sessions`` also one of each session; returns the status once the live machines have
         confirmed it. With ``commands``, the result names the commands of these sessions; ``now`` also ends them.
+        ``by_hand`` marks a person's Stop of one session.
         """
         scope, target = self._scope(call)
         if scope != MACHINE and self.holds.context.directory.me.roles.isdisjoint(roles_for(BRAKE)):
@@ -78,7 +79,9 @@ class HoldHandlers:
         reason = plain(redact(call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or ""), REASON_BYTES_MAX)
         if scope == SESSION and call.agent is not None:
             await self._check_started(call, target)
-        await self.holds.add(scope or FLEET, target, reason, by_agent=call.agent is not None, phone=_phone(call))
+        by_agent = call.agent is not None
+        is_stop = call.flag("by_hand") and scope == SESSION and not by_agent
+        await self.holds.add(scope or FLEET, target, reason, by_agent=by_agent, phone=_phone(call), is_stop=is_stop)
         if call.flag("sessions"):
             with suppress(Refused):  # There is no room for more; the result shows which sessions are paused.
                 for session in self._pausable_sessions():

@@ -13,16 +13,18 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.clock import rfc3339
+from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.records.kinds import ACCEPTANCE, HOLD
+from node.base.agents.formats import sessions_of
 from node.base.journal.journal import Journal
 from node.base.messages.hold import HELD_REPOSITORIES_MAX, PROJECT, ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
 from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
 from node.base.projects.clones import note_clones, read_clones
 from node.base.projects.identity import portable
+from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
 from node.limits.hold.merge import (
     PAGES_MAX,
@@ -38,7 +40,7 @@ from node.limits.hold.merge import (
     without,
 )
 from node.limits.hold.records import HoldRecords, plain
-from node.limits.pauses import BY_MAIL, Pauses
+from node.limits.pauses import BY_MAIL, PAUSED_MAX, Pauses
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.start_conditions import Wait, is_braked, passes_hold, wait_for_hold
 from node.tasks.state.task import REQUESTED, WORKED, Task
@@ -77,6 +79,8 @@ class Holds:
     published: dict[NodeId, Published] = field(default_factory=dict)
     trouble: str = ""
     _unstored: Sequence[Hold] = ()
+    _learned_ms: dict[str, int] = field(default_factory=dict)
+    _started_ms: int = field(default_factory=lambda: read_clock().wall_ms)
     _lock: trio.Lock = field(default_factory=trio.Lock)
     _failed: Wakeup = field(default_factory=Wakeup)
     _synced: Wakeup = field(default_factory=Wakeup)
@@ -131,6 +135,8 @@ class Holds:
     async def _store(self, holds: Sequence[Hold], ends: Sequence[HoldEnd], *, own: bool = False) -> None:
         store = self.context.store
         before = store.holds().in_force
+        for hold in holds:
+            put_newest(self._learned_ms, hold.target, read_clock().wall_ms, PAUSED_MAX)
         with trio.CancelScope(shield=True):
             await store.put_holds(holds, ends, self.context.now_ms(), own=own)
         self.context.brakes.look_again()
@@ -173,8 +179,15 @@ class Holds:
         for agent, session, source, _ in self.pauses.listed():
             if source == SOURCE and (agent, session) not in held:
                 await self.pauses.resume(agent, session, SOURCE)
+        locked = {one.target for one in in_force if not one.is_stop}
         for (agent, session), hold in held.items():
-            await self.pauses.pause(agent, session, SOURCE, hold.reason if self._is_spoken(hold) else "")
+            reason = hold.reason if self._is_spoken(hold) else ""
+            ends_at_prompt = hold.target not in locked and sessions_of(agent).marks_typed_prompts
+            await self.pauses.pause(agent, session, SOURCE, reason, ends_at_prompt=ends_at_prompt)
+
+    def learned_ms(self, target: str) -> int:
+        """Return the time by this machine's clock since which it knows the latest hold of a session."""
+        return self._learned_ms.get(target, self._started_ms)
 
     def _is_spoken(self, hold: Hold) -> bool:
         """Tell whether a hold was set here or by a machine that may speak here, because a model reads its reason as
@@ -188,10 +201,13 @@ class Holds:
             one and hold.by == plain(one.name, 64) and may(SPEAK, directory.me, one, self.rights()) for one in setters
         )
 
-    async def add(self, scope: int, target: str, reason: str, *, by_agent: bool, phone: bytes = b"") -> None:
+    async def add(
+        self, scope: int, target: str, reason: str, *, by_agent: bool, phone: bytes = b"", is_stop: bool = False
+    ) -> None:
         """Set a hold, or repeat this machine's own one as a new round; returns once it is on disk.
 
-        A new hold's id begins with ``phone``; see :func:`node.limits.hold.merge.is_only_of`.
+        A new hold's id begins with ``phone``; see :func:`node.limits.hold.merge.is_only_of`. A repeated hold is
+        a Stop only if it was one in each round.
 
         Raises:
             Refused: There are too many.
@@ -210,6 +226,7 @@ class Holds:
                     plain(context.directory.me.name, 64),
                     context.now_ms(),
                     by_agent,
+                    is_stop=is_stop,
                 )
                 same = (
                     one
@@ -220,7 +237,12 @@ class Holds:
                 if before is not None and is_only_of(phone, before):
                     return
                 if before is not None and before.round < ROUND_MAX:
-                    hold = replace(before, round=before.round + 1, reason=reason or before.reason)
+                    hold = replace(
+                        before,
+                        round=before.round + 1,
+                        reason=reason or before.reason,
+                        is_stop=is_stop and before.is_stop,
+                    )
                 elif not is_wide(hold):
                     _check_room(stored.in_force, hold)
                 await self._store([hold], (), own=True)

@@ -57,7 +57,9 @@ class Mods:
 
     def _pid(self, key: Key) -> int | None:
         process = self.process_of(*key)
-        return process and process.pid
+        if process is None:
+            return None
+        return process.pid
 
     def is_loaded(self, key: Key) -> bool:
         """Tell whether a session's listener waits, or may be about to: after a prompt, or a start of the node."""

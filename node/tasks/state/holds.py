@@ -21,10 +21,13 @@ SCHEMA = """
     ) STRICT, WITHOUT ROWID;
     CREATE INDEX hold_in_force ON hold (scope, since_ms) WHERE round > ended;
     """  # noqa: E501
+STOP_SCHEMA = "ALTER TABLE hold ADD COLUMN is_stop INTEGER NOT NULL DEFAULT 0;"
 ENDED_MAX = 1_000
 """Ended holds that are remembered; the oldest is forgotten, and a machine that was away since then can bring it back.
 """
-_IN_FORCE = "SELECT id, round, scope, target, reason, author, since_ms, by_agent, own FROM hold WHERE round > ended"
+_IN_FORCE = (
+    "SELECT id, round, scope, target, reason, author, since_ms, by_agent, own, is_stop FROM hold WHERE round > ended"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,15 +68,15 @@ def put_holds(
 ) -> None:
     """Write holds and ends, unless a later round is stored; a stored hold keeps its scope."""
     connection.executemany(
-        "INSERT INTO hold (id, round, scope, target, reason, author, since_ms, by_agent, own) VALUES (?, ?, ?, ?, ?, "
-        "?, ?, ?, ?)"
+        "INSERT INTO hold (id, round, scope, target, reason, author, since_ms, by_agent, is_stop, own)"
+        " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
         " ON CONFLICT DO UPDATE SET round = excluded.round, reason = excluded.reason, author = excluded.author, "
-        "since_ms = excluded.since_ms,"
+        "since_ms = excluded.since_ms, is_stop = excluded.is_stop,"
         " by_agent = excluded.by_agent, scope = iif(round, scope, excluded.scope), target = iif(round, target, "
         "excluded.target)"
         " WHERE excluded.round > round",
         [
-            (one.id, one.round, one.scope, one.target, one.reason, one.by, one.since_ms, int(one.by_agent), int(own))
+            (one.id, one.round, one.scope, one.target, one.reason, one.by, one.since_ms, one.by_agent, one.is_stop, own)
             for one in holds
         ],
     )
@@ -90,5 +93,5 @@ def put_holds(
 
 
 def _hold(row: tuple[Any, ...]) -> Hold:
-    id_, round_, scope, target, reason, author, since_ms, by_agent, _ = row
-    return Hold(id_, round_, scope, target, reason, author, since_ms, bool(by_agent))
+    id_, round_, scope, target, reason, author, since_ms, by_agent, _, is_stop = row
+    return Hold(id_, round_, scope, target, reason, author, since_ms, bool(by_agent), is_stop=bool(is_stop))

@@ -27,7 +27,7 @@ from node.base.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskS
 from node.tasks.state.counts import count_by_state, count_stored_bytes, count_tasks, count_unfinished
 from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
-from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
+from node.tasks.state.holds import STOP_SCHEMA, StoredHolds, hold_on, put_holds, read_holds
 from node.tasks.state.result import TaskResult
 from node.tasks.state.start_conditions import is_braked, passes_hold
 from node.tasks.state.task import (
@@ -106,6 +106,7 @@ SCHEMA = (
     CREATE INDEX job_tasks ON job_task (job);
     """,  # noqa: E501
     HISTORY_SCHEMA,
+    STOP_SCHEMA,
 )
 IS_WATCHED = """length(body) AND instr(origin, CAST('"is_watched":true' AS BLOB))"""
 """Condition for a row of ``job`` whose pull requests are watched."""

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Callable, Collection, Sequence
 
 from mesh.base.clock import parse_rfc3339_ms
 from node.base.agents.claude import transcript
-from node.base.agents.parts.sessions import LeftOut, PromptLink, SessionsPart, Skimming
+from node.base.agents.parts.sessions import LeftOut, PromptLink, SessionsPart, Skimming, TypedPrompt
 from node.base.agents.transcript import Row, TokenUsage, load_object_untrusted, word
+from node.base.system.files import open_plain
 from node.base.system.process_table import ProcessTable
 
+_TAIL_BYTES = 4 << 20
 _OWN_USER_LINE = re.compile(rb'\{"parentUuid":(?:null|"[^"]+"),"isSidechain":false,"promptId":"[^"]+","type":"user"')
 """Start of a prompt or of a call's result, outside sub-agents."""
 
@@ -29,6 +32,7 @@ class _Sessions(SessionsPart):
     command_pattern = r"/shell-snapshots/|pwd -P >"
     takes_text_as_user = False
     has_mod = True
+    marks_typed_prompts = True
     holds_back = "after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a prompt there"
     inbox_dialog_modes = ("bypassPermissions", "plan")
 
@@ -46,6 +50,16 @@ class _Sessions(SessionsPart):
         at_ms = parse_rfc3339_ms(word(row.get("timestamp")) or "")
         own = word(row.get("uuid"))
         return PromptLink(word(row.get("parentUuid")) or "", own, at_ms) if own and at_ms else None
+
+    def last_typed_prompt(self, path: str) -> TypedPrompt | None:
+        handle = open_plain(path, follow=True)
+        if handle is None:
+            return None
+        with open(handle, "rb") as file:
+            file.seek(max(0, os.fstat(handle).st_size - _TAIL_BYTES))
+            lines = file.read(_TAIL_BYTES).splitlines()
+        prompts = (transcript.parse_typed_untrusted(line) for line in reversed(lines) if _OWN_USER_LINE.match(line))
+        return next(filter(None, prompts), None)
 
     def parse(self, line: bytes) -> Sequence[Row]:
         row = transcript.parse_line_untrusted(line)

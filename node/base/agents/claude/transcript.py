@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from node.base.agents.calls import tool_call
 from node.base.agents.claude.errors import stated_cause
 from node.base.agents.claude.records import Block, Counts, Record, Reference, load_record_untrusted
-from node.base.agents.parts.sessions import STATUS_BYTES_MAX
+from node.base.agents.parts.sessions import STATUS_BYTES_MAX, TypedPrompt
 from node.base.agents.pricing import WEB_SEARCH, priced_name
 from node.base.agents.say_label import labelled_part
 from node.base.agents.service_errors import names_used_up_quota
@@ -406,6 +406,22 @@ def _is_prompt_reply(record: Record, row: Row) -> bool:
     if record.origin != _OWN_MOD or type(record.sent_at_ms) is not int or row.at_ms is None:
         return False
     return row.at_ms - record.sent_at_ms < _SUBMIT_MS
+
+
+def parse_typed_untrusted(line: bytes) -> TypedPrompt | None:
+    """Parse a line of type ``user`` if it is marked as a human's prompt. A queued one was entered before its line."""
+    try:
+        record = load_record_untrusted(line)
+    except BadLine:
+        return None
+    at_ms = None
+    if record.prompt_source == "typed":
+        at_ms = _time(record)
+    elif record.prompt_source == "queued":
+        at_ms = record.sent_at_ms
+    if type(at_ms) is not int or record.is_meta or mapping(record.origin).get("kind") != "human":
+        return None
+    return TypedPrompt(_text(record), at_ms)
 
 
 def _attachment(record: Record) -> Row | None:

@@ -108,6 +108,10 @@ class HookPart:
         """Return a text that lasts as long as the session's open dialog: empty without one, None if that is unknown."""
         return "open" if self.ends_hook_with_dialog and report["interactive"] else None
 
+    def show_end(self, notice: str) -> Json:
+        """Return the fields of a reply that show the person why the gate has ended the turn."""
+        return {}
+
     def show_prompt(self, prompt: str) -> Json:
         """Return further fields of the reply to a prompt, which show the person a message that the agent hides."""
         return {}

@@ -119,6 +119,13 @@ class HistoryBase(NamedTuple):
     end_bytes: int
 
 
+class TypedPrompt(NamedTuple):
+    """A prompt that came from the agent's own input box, and the time at which it was entered."""
+
+    text: str
+    at_ms: int
+
+
 class PromptLink(NamedTuple):
     """A prompt's own id, and that of the line which it follows; empty for the first."""
 
@@ -331,6 +338,13 @@ class SessionsPart:
 
     async def resume_goal(self, folder: Path, session: str) -> None:
         """Let a paused goal go on."""
+
+    marks_typed_prompts = False
+    """Its transcript tells a typed prompt from every other."""
+
+    def last_typed_prompt(self, path: str) -> TypedPrompt | None:
+        """With ``marks_typed_prompts``, find the newest one near the end of a transcript."""
+        return None
 
     # Messages. An agent whose hook has the event ``Idle`` is woken by that hook, and needs none of these.
 
