@@ -22,6 +22,16 @@ BECAME = "became/"
 _PROGRAM = re.compile(r"gpg\.(.*\.)?(program|defaultkeycommand)", re.DOTALL)
 
 
+def with_ssh_key(key_file: Path, socket: Path, command: str) -> str:
+    """Write a command line that has an ssh agent with the key at ``socket`` while a command runs; blocks."""
+    if os.path.isfile(key_file):
+        script = f"ssh-add -- {shlex.quote(str(key_file))} && {command}"
+        return shlex.join(["ssh-agent", "-a", str(socket), "sh", "-c", script])
+    # Only the person's own agent has the key, as with `key::...` or a password manager.
+    cleanup = 'end() { rm -f "$0"; }; trap end EXIT; trap exit HUP INT TERM'
+    return shlex.join(["sh", "-c", f'{cleanup}; ln -sf "$SSH_AUTH_SOCK" "$0" && {command}', str(socket)])
+
+
 class Signer:
     """Writes the commits of one job anew."""
 
@@ -39,9 +49,7 @@ class Signer:
         key = await self._setting("--type=path", "--default=", "user.signingkey")
         if await self._setting("--default=", "gpg.format") != "ssh":
             return f"{shlex.join(['gpg', *['-u', key] * bool(key), '-s', '-o', '/dev/null', '/dev/null'])} && {command}"
-        # The node may know no agent. This one ends with its command.
-        script = f"ssh-add -- {shlex.quote(key.removesuffix('.pub'))} && {command}"
-        return shlex.join(["ssh-agent", "-a", str(self._agent), "sh", "-c", script])
+        return await trio.to_thread.run_sync(with_ssh_key, self._top / key.removesuffix(".pub"), self._agent, command)
 
     async def newest(self, commit: str) -> str:
         """Return the commit that one has become, or itself."""
