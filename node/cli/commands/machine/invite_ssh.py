@@ -41,6 +41,7 @@ from node.cli.commands.machine.offered_rights import (
     consent,
     grant,
     offered_rights,
+    overridden_settings,
     store_answers,
 )
 from node.cli.commands.machine.remove_leave import offer_removal
@@ -561,6 +562,10 @@ class RemoteMachine:
             rights_there = rights_here = []
         if answer != "no" or console.is_typed():
             store_answers(console, rights_here, added["node"], inherited)
+        is_reduced = len(rights_there) < len(offered_rights(has_sandbox=has_sandbox))
+        if is_reduced and console.is_typed() and (trust := self._try("machine", "trust")):
+            for key, value in overridden_settings(trust["settings"], rights_there).items():
+                self._try("config", "set", key, value)
         grant(console, rights_there, own["node"]["id"], partial(self._call, "config"))
         grant(console, [right for right in rights_here if not right.is_by_name], added["node"], change_here(console))
         if answer != "no":  # After Enter the others ask for themselves.

@@ -11,14 +11,7 @@ from node.base.config.settings import load_settings
 from node.base.peers.rights import SHARED_RIGHTS, in_words
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.shared.right_questions import (
-    after_joining,
-    announce,
-    end_managed,
-    instruct_question,
-    is_managed,
-    undecided_machines,
-)
+from node.cli.shared.right_questions import after_joining, announce, instruct_question, is_managed, undecided_machines
 
 CHOICES = "[y/N, or c to choose]"
 _WITH_SESSIONS = ("updates", "approvals")
@@ -117,22 +110,33 @@ def _answer_about(console: Console, node: str, *, speaks: bool) -> dict[str, obj
     return words
 
 
-def end_earlier_rights(console: Console, chosen: Sequence[OfferedRight]) -> None:
-    """On a new machine, end the settings by which all of the person's machines would get more than was chosen."""
-    given = {right.option for right in chosen}
-    if "terminals" in given:  # A shell can install an update anyway.
+def overridden_settings(settings: Mapping[str, object], chosen: Sequence[OfferedRight]) -> dict[str, str]:
+    """Return new values for the settings of ``machine trust`` that give all machines more than was chosen."""
+    given = {right.key for right in chosen}
+    if "terminals.allow" in given:  # A shell can install an update anyway.
         given.add("updates")
-    end_managed(console)
+    values = {
+        key: "ask" for key in ("runs", "terminals.allow", "updates") if key not in given and settings[key] == "mine"
+    }
+    if settings.get("managed"):
+        values["managed"] = "off"
+    return values
+
+
+def end_earlier_rights(console: Console, chosen: Sequence[OfferedRight]) -> None:
+    """On a new machine, let a no override the settings from before."""
     trust: Any = call(console.home, "trust.show")
-    keys = {"runs": "runs", "terminals": "terminals.allow", "updates": "updates"}
-    ended = {option: "ask" for option, key in keys.items() if option not in given and trust["settings"][key] == "mine"}
-    if ended:
-        call(console.home, "trust.change", ended)
-        console.note(f"your machines must now ask to {in_words(list(ended))} here")
-    gaps: Any = call(console.home, "trust.gaps")
-    for node, inherited in gaps.get("inherited", {}).items():
-        if "runs" in inherited and "runs" not in given:  # By a line of the policy.
-            call(console.home, "trust.change", {"machine": node, "refused": ["runs"]})
+    for key, value in overridden_settings(trust["settings"], chosen).items():
+        changed: Any = call(console.home, replies.CONFIG_SET, {"key": key, "value": value})
+        if changed["applied"]:
+            console.note(f"changed the earlier setting {key} to {value}")
+        else:
+            console.warn(f"warning: {key} was given as an option of `up`, and applies until HiveMesh stops")
+    if all(right.key != "runs" for right in chosen):
+        gaps: Any = call(console.home, "trust.gaps")
+        for node, inherited in gaps.get("inherited", {}).items():
+            if "runs" in inherited:  # By a line of the policy, or by that option.
+                call(console.home, "trust.change", {"machine": node, "refused": ["runs"]})
 
 
 def choose(
