@@ -20,6 +20,7 @@ from node.base.supervisor import Supervisor
 from node.base.system.build import IS_TRIAL
 from node.machines.mesh import MESH
 from node.machines.query_server.dead_links import known_url, lost_address, may_answer
+from node.machines.query_server.leftovers import read_leftovers
 from node.machines.query_server.places import ordered_file, ordered_host
 from node.machines.query_server.process import NAME, ServerProcess
 from query.access.grants import GrantRow
@@ -101,6 +102,7 @@ async def _set_and_wait(
 def _open(node: Node, nursery: Supervisor) -> ServerProcess:
     server = ServerProcess(node.home, node.live)
     node.warnings.append(partial(_warnings, node, server))
+    node.warnings.append(lambda: [left.warning for left in read_leftovers(node.get(MESH).grants, node.live.current)])
     node.wrap(replies.CONFIG_SET, partial(_set_and_wait, node, server))
     nursery.keep_running(NAME, server.run)
     return server

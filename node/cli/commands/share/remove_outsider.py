@@ -7,11 +7,14 @@ from typing import Any
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError, NotRunning, Refused, Usage
-from mesh.base.names import base32, typed_project
+from mesh.base.names import NodeId, base32, typed_project, unbase32
+from node.base import replies
+from node.base.config.settings import load_settings
 from node.cli import client
 from node.cli.commands.share.index.local_grants import all_grants, grant_names, has_grants, open_grants, publication_of
 from node.cli.commands.share.index.publish import print_unpublished
 from node.cli.console import Console, counted, shown
+from node.machines.query_server.leftovers import Leftover, read_leftovers
 
 
 class ProjectLinks:
@@ -60,6 +63,8 @@ class ProjectLinks:
                 _print_revoked(self._console, revoked[-1])
         if self._console.as_json:
             self._console.json({"project": self.project, "revoked": revoked})
+        if revoked:
+            _offer_cleanup(self._console, revoked[-1])
         return True
 
 
@@ -76,6 +81,7 @@ def revoke(console: Console, name: str) -> None:
         _revoke_project(console, links)
         return
     console.show(revoked, _print_revoked)
+    _offer_cleanup(console, revoked)
     if name != revoked["grant"] and (links := ProjectLinks(console, name)).active:
         links.warn()
         console.warn(links.hint())
@@ -85,9 +91,13 @@ def remove_via(console: Console, project: str, via: str) -> int:
     """End a project's links, and delete its index from its host; returns the exit code."""
     links = ProjectLinks(console, project)
     host = publication_of(console, links.project)
-    if host is None or host.state == "hosted":
-        raise Usage(f"{shown(project)} is not published from here", hint="see: hivemesh share index status")
+    if host is None:
+        hint = f"run this on the machine that shared it, or on {shown(via)}"
+        raise Usage(f"{shown(project)} is not published from here", hint=hint)
     name = via.partition("~")[0].casefold()
+    if host.state == "hosted":
+        own = client.call(console.home, replies.STATUS)["node"]
+        host = host._replace(name=own["name"], node=NodeId(unbase32(own["id"])))
     if not (name and (host.name.casefold().startswith(name) or base32(host.node).startswith(name))):
         raise Usage(f"{links.project} is published to {shown(host.name)}", hint="name that machine after --via")
     if links.active and not console.yes:
@@ -98,6 +108,37 @@ def remove_via(console: Console, project: str, via: str) -> int:
     console.note(f"ended {counted(len(revoked), 'link')}")
     console.show(found | {"revoked": revoked}, print_unpublished)
     return int(bool(found["problem"]))
+
+
+def _offer_cleanup(console: Console, revoked: Any) -> None:
+    """After a project's last link, offer a person to remove its copy and to close the port; a script is only told."""
+    console.flush()
+    project = revoked["project"]
+    if revoked.get("node"):
+        if not ProjectLinks(console, project).active:
+            console.note(f"to see which port or copy is left, run on {shown(revoked['node'])}: hivemesh status")
+        return
+    leftovers = []
+    with suppress(MeshError), open_grants(console) as register:
+        leftovers = read_leftovers(register, load_settings(console.home, console.environ))
+    for leftover in leftovers:
+        if leftover.project in ("", project) and not _remove_if_agreed(console, leftover):
+            console.note(shown(leftover.warning))
+
+
+def _remove_if_agreed(console: Console, leftover: Leftover) -> bool:
+    if not console.asks_person() or not console.ask(f"{shown(leftover.text)}. Remove that?"):
+        return False
+    try:
+        if leftover.project:
+            print_unpublished(console, client.call(console.home, "query.unpublish", {"project": leftover.project}))
+        else:
+            client.call(console.home, replies.CONFIG_SET, {"key": "query.serve", "value": "off"})
+            console.note("the port is closed")
+    except MeshError as error:  # The link has ended all the same.
+        console.warn(f"warning: {shown(error.message)}")
+        return False
+    return True
 
 
 def _revoke_project(console: Console, links: ProjectLinks) -> None:

@@ -84,7 +84,7 @@ def _agree(console: Console, project: str, plan: replies.ServerPlan, url: str | 
         proposed = Place(in_url(stated.hostname or ""), stated.port)
     if not proposed.host:
         raise Usage(f"no address of {machine} is known", hint="name it: --url https://HOST:8787")
-    console.warn(f"TCP port {proposed.port} of {machine} opens to everybody, until its last share ends.")
+    console.warn(f"TCP port {proposed.port} of {machine} opens to everybody, until you remove its last share.")
     if url is not None or not console.may_ask():
         place = proposed if console.ask(f"Serve them at {proposed.host}:{proposed.port}?") else None
     else:
