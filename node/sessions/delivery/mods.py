@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import trio
@@ -54,6 +55,13 @@ class Mods:
         finally:
             del self._listeners[pid]
             put_newest(self._left_s, pid, time.monotonic(), SESSIONS_MAX)
+
+    def end_if_refused(self) -> None:
+        """End all listeners once the person has turned the mod off."""
+        if self.consent() is False:
+            for listener in self._listeners.values():
+                with suppress(trio.WouldBlock):
+                    listener.send_nowait(HookReply(MOD_OFF))
 
     def _pid(self, key: Key) -> int | None:
         process = self.process_of(*key)

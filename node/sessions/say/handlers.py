@@ -304,6 +304,7 @@ async def open_say(
     with closing(open_database(home, "say.db")) as database:
         queue = MessageQueue(database, journal)
         mods = Mods(watcher.process_of, consent)
+        live.on_reload(mods.end_if_refused)
         delivery = SayDelivery(queue, watcher, read_clock, refusal, to_sessions, hooks.marks, mute_lessons, mods)
         async with open_say_delivery(delivery, hooks), open_supervisor("messages to sessions") as nursery:
             handlers = SayHandlers(delivery, directory, channels)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+import psutil
 import pytest
 
 from node.base.home.paths import control_address, find_home
@@ -120,11 +121,12 @@ def test_a_machine_that_a_script_set_up_asks_once_and_a_no_ends_the_listener(sce
     assert scene.prompts("SAY second") == 1
 
     scene.idle("asked", "second")
+    [listener] = [child for child in psutil.Process(window.pid).children() if "Listen" in child.cmdline()]
     scene.mini.run("config", "set", "sessions.reply_as_user", "off")
     scene.say(session, "SAY third")
     assert scene.prompts("SAY third") == 0
     assert not ask(scene.mini, "inbox")
-    until("the listener has ended", lambda: not any(" Listen " in line for line in scene.agents.processes().values()))
+    until("the listener has ended", lambda: not listener.is_running())
     window.close()
 
 
