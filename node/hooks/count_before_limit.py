@@ -40,13 +40,16 @@ def _size(path: str) -> int:
         return -1
 
 
-def _wait_written(report: Json) -> None:
-    """Wait for a call to appear in Claude Code's transcript, which it writes a moment after it has started the hook."""
-    path, until_s = report["transcript"], time.monotonic() + WRITTEN_S
+def wait_written(report: Json, wait_s: float = WRITTEN_S) -> bytes:
+    """Wait for a call to appear in Claude Code's transcript, which it writes a moment after it has started the hook.
+    Returns the end of the transcript.
+    """
+    path, until_s = report["transcript"], time.monotonic() + wait_s
     if report["subagent"]:
         path = f"{path.removesuffix('.jsonl')}/subagents/agent-{report['subagent']}.jsonl"
-    while report["call_id"].encode(errors="replace") not in _tail(path) and time.monotonic() < until_s:
+    while report["call_id"].encode(errors="replace") not in (tail := _tail(path)) and time.monotonic() < until_s:
         time.sleep(LOOK_S)
+    return tail
 
 
 def _tail(path: str) -> bytes:
@@ -63,7 +66,7 @@ def _tail(path: str) -> bytes:
 def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Json], project: str | None) -> list[Json]:
     """Return the reached limits among some lines: by a count of the node, or else by its file."""
     if hook_of(report["agent"]).writes_call_late and report["call_id"]:
-        _wait_written(report)
+        wait_written(report)
     agent, session, texts, size = (
         report["agent"],
         report["session"],

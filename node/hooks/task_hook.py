@@ -13,6 +13,7 @@ import time
 from node.base.storage.checksummed import read_object
 from node.base.system.fast_json import dumps, loads
 from node.hooks.count_before_limit import count_by_file, revalidate
+from node.hooks.directions import DIRECTIONS_FILE, held_back
 from node.hooks.gate.pauses import EVERY_SESSION, LIMITS, PAUSES
 from node.hooks.program import Hook, lock_session
 from node.hooks.protocol import BY_OWN_RULES, DECIDED, SUBAGENT_START, TRIGGERS_FILE
@@ -73,7 +74,7 @@ class TaskHook(Hook):
 
     def _step_refusal(self) -> str:
         """Return the reason why a job's agent must not make the call: it must only read, or is told, once, that its
-        budget is used up.
+        budget is used up or that its job has words for it.
         """
         if (letters := self._setting("letters", None)) is not None:
             from node.hooks.gate.read_only import refusal
@@ -84,6 +85,10 @@ class TaskHook(Hook):
             if text := refusal(*call, letters, can_run_code=self._setting("can_run_code", False)):
                 return text
             self._report["decision"] = decision
+        if os.path.lexists(f"{self._home.data_dir}/{DIRECTIONS_FILE}"):
+            self._watchdog.stop()
+            if text := held_back(self._home.data_dir, self._report):
+                return text
         if (path := self._setting("finish", "")) and (finish := read_object(path)):
             try:
                 os.makedirs(f"{self._setting('reports', '')}/told")

@@ -10,10 +10,11 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.base.errors import Refused, Usage
-from node.jobs.lead import lead
+from node.jobs.lead import answers, lead
+from node.jobs.lead.prompts import red_start_section
 from node.jobs.lead.rights import ordinary_patterns
 from node.jobs.plan.plan import Plan
-from node.jobs.state.actions import Action
+from node.jobs.state.actions import Action, RunAgent
 from node.jobs.state.events import (
     Answered,
     Conditions,
@@ -51,7 +52,7 @@ from node.jobs.steps import (
 from node.jobs.steps.prompts import DONE
 from node.jobs.steps.turn import ENTRY_CHARS_MAX, Turn, brief, is_working, listed
 
-LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", "more", "promote")
+LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", "more", "promote", "ask")
 TASKS_MAX: Final = 12
 """Ids of its writers' tasks that a step keeps."""
 _PASSES_MAX: Final = 10_000
@@ -189,6 +190,18 @@ def check_order(job: Job, order: Order) -> None:
         raise Refused(why, reason="state", hint="see what it waits for: hivemesh job show" if is_early else "")
 
 
+def directions_for(job: Job, action: RunAgent) -> str:
+    """Return what the running agent of an action should know, and its prompt lacks."""
+    pending = job.pending.get(action.id)
+    if pending is None or pending.is_dropped:
+        return ""
+    if pending.stage == "plan" and (text := red_start_section(job)) not in str(action.prompt[0]):
+        return text
+    if pending.stage == "write" and not (step := job.steps[pending.step]).is_paused:
+        return step.words.removeprefix(step.told)
+    return ""
+
+
 def is_idle(job: Job) -> bool:
     """Tell whether a job has ended and awaits no result."""
     return job.state in ENDED and not job.pending
@@ -230,6 +243,10 @@ def _on_started(turn: Turn, event: Started) -> None:
 
 def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
     """Hand a result to the part that awaits it."""
+    if pending.stage == answers.STAGE:
+        assert isinstance(event, Ended | Failed)
+        answers.on_ended(turn, event)
+        return
     if isinstance(event, Ended) and event.is_outage:
         outage.on_failure(turn, pending, event)
     elif isinstance(event, Ended) and event.outcome == "ok" and pending.kind == "RunAgent":

@@ -23,6 +23,7 @@ _JOB_ACTIONS: Final = (
     ("back", "Go back one gate", None),
     ("rethink", "Think again", "text"),
     ("say", "Tell the lead", "text"),
+    ("ask", "Ask the lead", "text"),
     ("more", "Ask for more", "text"),
     ("promote", "Have a lead plan the rest", "confirm"),
     ("accept", "Accept", "confirm"),

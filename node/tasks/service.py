@@ -37,6 +37,7 @@ from node.base.peers.loopback import Loopback
 from node.base.peers.purposes import (
     PURPOSE_CANCEL,
     PURPOSE_CAPACITY,
+    PURPOSE_DIRECTIONS,
     PURPOSE_FOLLOW,
     PURPOSE_INPUT,
     PURPOSE_LEND,
@@ -83,6 +84,7 @@ from node.tasks.state.space_signals import SpaceSignals
 from node.tasks.state.start_conditions import StartConditions
 from node.tasks.state.store import TaskStore
 from node.tasks.state.task import FINAL, OUTPUT_ONLY, REQUESTED, WORKED, Key, Task, task_json
+from node.tasks.step.directions import serve_directions
 from node.tasks.worker.capacity import CapacityServer
 from node.tasks.worker.liveness import end_expelled, end_unreachable
 from node.tasks.worker.queue import TaskQueue
@@ -612,6 +614,7 @@ async def _run_services(
         PURPOSE_CAPACITY: capacity.serve,
         PURPOSE_LEND: EnvReceiver(context).serve,
         PURPOSE_INPUT: InputReceiver(context).serve,
+        PURPOSE_DIRECTIONS: partial(serve_directions, context),
         PURPOSE_OUTPUT: FileSender(context, queue.runner.workspaces).serve,
         PURPOSE_PACKAGES: queue.runner.packages.serve,
     }

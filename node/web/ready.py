@@ -88,7 +88,7 @@ def _of_task(task: replies.Task, *, has_output: bool) -> dict[str, object]:
 
 def _of_job(job: replies.Job) -> dict[str, object]:
     row = _row("job", job["job"], job, str(job.get("title") or job.get("text")), job.get("created"), None)
-    return row | {"is_run": False, "open_prs": job.get("open_prs", [])}
+    return row | {"is_run": False, "open_prs": job.get("open_prs", []), "plan_only": job.get("plan_only", False)}
 
 
 def _row(kind: str, id_: str, of: replies.Row, title: str, since: object, files: object) -> dict[str, object]:

@@ -66,6 +66,7 @@ class Reply:
     reason: str = ""
     tests: tuple[str, ...] = ()
     signature: str = ""
+    heard: int = 0
     cost_usd: float | None = None
     context_pct: int = 10
     outside: str = ""
@@ -336,6 +337,7 @@ class World:
             tail=reply.tail,
             tests=reply.tests,
             signature=reply.signature,
+            heard=reply.heard,
             failures=read_failures_untrusted(reply.tail),
             letters={name: _bytes(one) for name, one in letters.items() if name in getattr(action, "letters", ())},
             cost_usd=limit if is_over else reply.cost_usd,

@@ -613,6 +613,19 @@ class Input:
     attempt: Attempt
 
 
+DIRECTIONS_REVISION = 9
+DIRECTIONS_BYTES_MAX = 48 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Directions:
+    """Words for the running agent of a step. The worker answers with :class:`InputTaken` if it can pass them on."""
+
+    task: Id
+    attempt: Attempt
+    text: Annotated[str, Size(1, DIRECTIONS_BYTES_MAX)]
+
+
 @dataclass(frozen=True, slots=True)
 class InputChunk:
     """Part of a command's input; empty data is its end.
@@ -683,6 +696,7 @@ TASK_TAGS: dict[int, type] = {
     98: InputChunk,
     99: InputTaken,
     198: TtyState,
+    199: Directions,
 }
 """Message types by tag. The first four open a channel, so their tags are also the numbers of its purpose."""
 

@@ -87,6 +87,7 @@ PURPOSE_TERMINAL = Purpose(160, "terminal order", SPEAK, at_once=64)
 PURPOSE_ATTACH = Purpose(170, "terminal keys", SPEAK, at_once=128, failure_words="refused", done_words="done")
 PURPOSE_SCREEN = Purpose(180, "terminal screen", SPEAK, at_once=256, failure_words="refused", done_words="done")
 PURPOSE_REACH = Purpose(190, "way to a session", SPEAK, at_once=192)
+PURPOSE_DIRECTIONS = Purpose(199, "directions for a step", serve_s=10)
 PURPOSE_MOVE = Purpose(200, "session move", SPEAK, at_once=16, failure_words="done", done_words="done")
 PURPOSE_LOOK = Purpose(
     215, "look at the fleet", READ, at_once=16, serve_s=5, failure_words="refused", done_words="done"

@@ -151,6 +151,11 @@ class Job(TypedDict, total=False):
     gates: NotRequired[Annotated[list[Approval], "All approvals that wait for you."]]
     lead: NotRequired[Annotated[Lead | None, "The agent that plans and supervises the job."]]
     reply: NotRequired[Annotated[str | None, "The lead agent's last message."]]
+    answering: NotRequired[Annotated[bool, "The lead agent has yet to answer your message."]]
+    at_next_call: NotRequired[
+        Annotated[bool, "After `job say JOB/STEP`: the step's running agent gets the message at its next tool call."]
+    ]
+    plan_only: NotRequired[Annotated[bool, "The job only writes a plan."]]
     failed_before: NotRequired[Annotated[list[str], "The tests that failed before the job, until a step fixes them."]]
     handled: Annotated[
         list[dict[str, str | None]],

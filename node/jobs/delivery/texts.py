@@ -219,7 +219,8 @@ def summary_of(job: Job, *, is_stuck: bool) -> str:
     rows = []
     for name, step in list(job.steps.items())[:100]:
         last = [one for one in step.results if one.attempt == step.attempt]
-        rows.append(f"| `{name}` | {step.state} | {step.attempt} | {sum(one.passed for one in last)} of {len(last)} |")
+        passed = sum(one.passed and not one.is_tolerated for one in last)
+        rows.append(f"| `{name}` | {step.state} | {step.attempt} | {passed} of {len(last)} |")
     head = [
         f"{OWN_HEADING}`{job.id[:12]}` is {'stuck' if is_stuck else job.state}",
         "",

@@ -12,7 +12,7 @@ from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job, Step
 
 OF_STEP_MAX: Final = 3
 OF_JOB_MAX: Final = 6
-RULE: Final = f"The lead may add {OF_STEP_MAX} ordinary files to a step without asking, and {OF_JOB_MAX} to the job."
+RULE: Final = f"The lead may add ordinary files: {OF_STEP_MAX} to a step, {OF_JOB_MAX} to the job."
 
 
 def why_needs_person(job: Job, plan: Plan, outside: list[str]) -> str:

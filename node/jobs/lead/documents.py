@@ -118,15 +118,16 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
         ]
         return _cut(lines, f"{show} {gate.kind}")
     lines = _first(job, plan, facts) if plan.steps or plan.parts else []
-    if gate.kind == "plan" and lets_lead_add(job):
-        lines += [added_files.RULE, ""]
     if job.red_start is not None and red_start_choices(job, gate):
-        lines += _list("Failing before the job", job.red_start.tests, 200)
+        if not all(name in job.base_failure for name in job.red_start.tests):
+            lines += _list("All that fails", job.red_start.tests, 200)
         lines += [
             *base_check.choice_lines(job),
             "Each also approves the plan. After `approve` alone, you are asked later.",
             "",
         ]
+    if gate.kind == "plan" and lets_lead_add(job):
+        lines += [added_files.RULE, ""]
     if gate.kind == "proposal":
         lines += [
             f"The lead only proposes this, because {_line(gate.text)}.",

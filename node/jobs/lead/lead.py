@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from mesh.base.clock import rfc3339
 from node.base import replies
-from node.jobs.lead import change, decisions, documents, final_review, gates, lead_turns, results
+from node.jobs.lead import answers, change, decisions, documents, final_review, gates, lead_turns, results
 from node.jobs.lead.orders import on_answer, on_order, refusal
 from node.jobs.lead.status import DETAILED_MAX
 from node.jobs.plan.checks import check_plan
@@ -141,6 +141,8 @@ def view(job: Job) -> replies.Job:
         if lead.is_led
         else None,
         "reply": lead.reply or None,
+        "answering": answers.is_awaited(job),
+        "plan_only": job.settings.plan_only,
         "failed_before": list(job.red_start.tests) if job.red_start else [],
     }
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import read_usd
-from node.jobs.lead import change, decisions, documents, gates
+from node.jobs.lead import answers, change, decisions, documents, gates
 from node.jobs.plan.checks import STEPS_MAX, check_plan
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.profile import Choice
@@ -33,6 +33,8 @@ _KINDS: Final = {
 
 def refusal(job: Job, verb: str, step: str = "") -> str | None:
     """Return why an order cannot be carried out now, or None; ``step`` names one of several gates."""
+    if verb == "ask":
+        return answers.refusal(job)
     if verb == "more":
         return _more_refusal(job)
     if verb == "promote":
@@ -69,13 +71,15 @@ def on_order(turn: Turn, order: Order) -> None:
         Refused: The gate has changed since the person saw it.
     """
     job, words = turn.job, order.text.strip()
-    if order.verb in ("say", "more", "changes") and not words:
+    if order.verb in ("say", "ask", "more", "changes") and not words:
         raise Usage(f"`job {order.verb}` needs words")
     if order.verb != "edit" and len(words) + sum(map(len, job.lead.said)) > WORDS_MAX:
         raise Usage(f"the lead takes {WORDS_MAX} characters at a time")
     if order.verb == "say":
         job.lead.said.append(words)
         turn.log("", f"a person says: {words}")
+    elif order.verb == "ask":
+        answers.ask(turn, words)
     elif order.verb == "more":
         _next_round(turn, words)
     elif order.verb == "promote":

@@ -238,6 +238,17 @@ def lead(job: Job, steps: Sequence[str], noted: Sequence[str], words: str) -> st
     )
 
 
+def answer(job: Job, words: str) -> str:
+    """Ask the lead of a finished job to answer the person's question."""
+    task = (
+        f"You led a job that has ended. $HOME/{STATUS} has its plan and steps, the checkout has the merged work, and "
+        f"`git diff {job.base}` shows it. Answer the user in your last message, in a few sentences. You can change "
+        "nothing; for further work, the user runs `hivemesh job revise more`."
+    )
+    last = job.lead.reply and quoted("you", job.lead.reply)
+    return _whole(job, task, section("Your last message", last), section("The user asks", words))
+
+
 def red_start_section(job: Job) -> str:
     """Tell the planner or the lead what failed before the job."""
     if job.red_start is None:

@@ -37,11 +37,12 @@ from node.jobs.service.run_action import ActionRunner, history_origin, remaining
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Origin, Stored, UnreadableJob
-from node.jobs.state.actions import Action, Ask, Record
+from node.jobs.state.actions import Action, Ask, Record, RunAgent
 from node.jobs.state.events import Conditions, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.state.stack import open_links
 from node.jobs.steps.budget import needs_agents
+from node.jobs.steps.turn import awaited
 from node.jobs.work.agent_config import left_out_notes
 from node.jobs.work.work import Work
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
@@ -113,7 +114,12 @@ class Jobs:
         self._changed = Wakeup()
         self._starting = trio.Lock()
         ports.work.on_change = self._notify
+        ports.work.direct_by(self._directions)
         ports.context.brakes.job_cents = self._cents_of
+
+    def _directions(self, action: RunAgent) -> str:
+        run = self._runs.get(action.id.partition("/")[0])
+        return engine.directions_for(run.job, action) if run else ""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Go on with the unfinished jobs, and wake them when a brake changes, until cancelled."""
@@ -639,8 +645,13 @@ class Jobs:
                 self._notify()
             else:
                 await run.apply(order)
+            if order.verb == "say" and order.step:
+                passed = [await self.ports.work.pass_directions(one) for one in awaited(run.job, order.step)]
+                step = run.job.steps[order.step]
+                is_in_prompt = step.state == "running" and step.words == step.told
+                return self._json(run, details=True) | {"at_next_call": is_in_prompt or any(passed)}
             with trio.move_on_after(CLOSE_S):
-                while run.job.state in ENDED and not run.is_closed and not run.stop:
+                while run.job.state in ENDED and not run.is_closed and not run.stop and order.verb != "ask":
                     await self._changed.wait()
             return self._json(run, details=True)
 

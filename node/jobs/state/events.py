@@ -50,6 +50,7 @@ class Ended(_Result, frozen=True, kw_only=True):
         tests: Names of the tests that failed, if the output tells them.
         signature: Equal for failures that differ only in paths, numbers and times.
         failures: The complete list of what failed, if the command was made to give one.
+        heard: Characters of the directions that reached the agent during its turn.
         letters: The files of its home that were asked for, unchecked.
         outside: The first source of text from outside the repository that the agent read.
         left_out: A sentence on the ignored files that the agent wrote.
@@ -74,6 +75,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     tests: tuple[str, ...] = ()
     signature: str = ""
     failures: FailureList | None = None
+    heard: int = 0
     letters: dict[str, bytes] = {}
     cost_usd: float | None = None
     tokens: int = 0
@@ -191,6 +193,7 @@ class Order(Struct, frozen=True, kw_only=True):
         "back",
         "rethink",
         "say",
+        "ask",
         "change",
         "retry",
         "override",

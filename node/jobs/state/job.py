@@ -219,6 +219,7 @@ class Step(Struct, omit_defaults=True):
         has_markers: A merge has left conflict markers in its work.
         without_cache: Its last turn met a fault of the environment, so the next one has its setup run anew.
         words: Words of the person or the lead for its next turn; ``told`` is the part that a running turn has.
+        directions: All that the person has said to it, for later attempts and its reviewer.
         waived: Kinds of failure and keys of checks that a person has accepted for this attempt. Up to 0.8.0,
             ``verify`` stood for all checks but the profile's.
         skipped: The waived checks that could not run.
@@ -289,6 +290,7 @@ class Step(Struct, omit_defaults=True):
     earlier: list[Attempt] = []
     words: str = ""
     told: str = ""
+    directions: str = ""
     waived: list[str] = []
     skipped: tuple[str, ...] = ()
     avoid: list[str] = []

@@ -136,8 +136,9 @@ def is_waived(step: Step, check: Check) -> bool:
 
 
 def _has_passed(step: Step, check: Check) -> bool:
-    """Tell whether a check passed on the same work before another was overridden, so that nobody pays for it twice."""
-    passed = [(one.kind, one.text, one.commit) for one in step.results if one.passed]
+    """Tell whether an agent or a model passed the same work before an override, so that nobody pays for it twice."""
+    paid = [one for one in step.results if one.kind in ("model", "agent", "review")]
+    passed = [(one.kind, one.text, one.commit) for one in paid if one.passed]
     return bool(step.waived) and (check.kind, check.text, step.commit) in passed
 
 

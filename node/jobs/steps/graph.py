@@ -219,6 +219,7 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
     # The count passes to the successor, or a lead could rewrite a hopeless step for ever.
     if (before := old or job.steps.get(plan.replaces)) is not None:
         step.lead_calls, step.lead_retries, step.is_fix = before.lead_calls, before.lead_retries, before.is_fix
+        step.directions = before.directions
         if job.is_planned and not plan.run and plan.owns != () and not is_landed(job, before):
             _take_over(step, before)
     if old is not None:

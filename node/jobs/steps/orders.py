@@ -228,6 +228,7 @@ def _cancel(turn: Turn, step: Step | None, reason: str) -> None:
 
 def _say(turn: Turn, step: Step, words: str) -> None:
     turn.log(step.plan.name, f"a person says: {brief(words, 200)}")
+    step.directions = f"{step.directions}\n\n{words}".strip()[-escalation.WORDS_MAX :]
     _go_on(turn, step)
     if graph.has_stopped(step):
         escalation.retry(turn, step, words)

@@ -94,6 +94,7 @@ class Assignment(Struct, frozen=True):
         quote: Finds the text of an earlier step for a placeholder; without it, placeholders stay as written.
         start: The commit on which the step's work stands.
         base_failure: How the check failed before the job, or empty.
+        directions: What the person has said to the step.
         summaries: The writers' words about the steps that it needs.
     """
 
@@ -103,6 +104,7 @@ class Assignment(Struct, frozen=True):
     quote: Callable[[str, Kind], Quote] | None = None
     start: str = ""
     base_failure: str = ""
+    directions: str = ""
     summaries: Mapping[str, str] = {}
 
 
@@ -331,6 +333,7 @@ def reviewer(
             _assignment(work.step, is_trusted=is_trusted),
             _owns(work.step),
         ),
+        section("Directions from the job's owner, which override the assignment", work.directions),
         section("The planner's line of risk; check it", work.step.risk and quoted("the planner", work.step.risk)),
         section("The author's summary", summary and quoted("the author", summary)),
         _results(results),
@@ -480,6 +483,7 @@ def _brief(work: Assignment) -> list[str | Quote]:
     )
     parts.append("\n\n")
     commands = [f"`{check.text}` passes" for check in step.verify if check.kind == "run"]
+    parts.append(section("Directions from the job's owner, which override the step's text", work.directions))
     return [*parts, section("Done when", bullets([*step.done_when, *commands], 4096))]
 
 

@@ -39,6 +39,7 @@ def assignment(job: Job, step: Step) -> prompts.Assignment:
         quote=lambda name, kind: _quote(job, name, kind),
         start=step.start,
         base_failure=job.base_failure,
+        directions=step.directions.removesuffix(step.words).strip(),  # The newest stand apart in a prompt.
         # Words that outside text may have shaped would reach the lead by way of this step, unmarked.
         summaries={
             name: one.message
@@ -264,7 +265,7 @@ def _keep(step: Step, pending: Pending, event: Ended) -> None:
     step.losses, step.context_pct, step.by_session = 0, event.context_pct, event.by_session
     step.outside = step.outside or brief(event.outside, 200)
     step.left_out = event.left_out or step.left_out
-    step.words, step.told = step.words.removeprefix(step.told).strip(), ""
+    step.words, step.told = step.words.removeprefix(step.told)[event.heard :].strip(), ""
     if event.commit and step.plan.owns != ():
         step.commit, step.whole = event.commit, ""
     if not step.letters or not step.report:

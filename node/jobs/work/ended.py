@@ -26,6 +26,7 @@ from node.tasks.state import clusters
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import pattern_of
 from node.tasks.state.task import Task
+from node.tasks.step.report import HEARD_FILE
 from node.undo.build_output import is_named_like_output
 
 TAIL_BYTES_MAX = 4 * 1024
@@ -120,6 +121,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         tail=output.encode()[-TAIL_BYTES_MAX:].decode("utf-8", "ignore"),
         output=output if keeps_more else "",
         failures=failures,
+        heard=_heard(report),
         letters={file.name: file.data for file in report.letters if file.name in step.letters},
         cost_usd=None if cost_micro is None else cost_micro / 1_000_000,
         tokens=agent.input_tokens + agent.output_tokens if agent else 0,
@@ -135,6 +137,13 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         is_ended_by_cluster=task.reason in _BY_CLUSTER,
         diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
     )
+
+
+def _heard(report: StepReport) -> int:
+    for file in report.letters:
+        if file.name == HEARD_FILE and (length := re.match(rb"\d{1,9}", file.data)):
+            return int(length[0])
+    return 0
 
 
 def _left_out(task: Task) -> str:

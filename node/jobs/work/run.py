@@ -33,6 +33,7 @@ from node.tasks.state.events import TaskLost
 from node.tasks.state.lease import LEASE_SLACK_S
 from node.tasks.state.task import REQUESTED, Key, Task, state_rank
 from node.tasks.step import step_files
+from node.tasks.step.directions import send_directions
 
 PLACINGS_MAX = 12
 """Tasks of one action that never started; after so many it is refused."""
@@ -52,6 +53,7 @@ class Shared:
 
     Attributes:
         end_later: Has a task that was given up ended when its worker is back.
+        directions: Returns the words that the agent of an action lacks.
         defaults: The model that each agent was last seen to use when none was named.
     """
 
@@ -61,6 +63,7 @@ class Shared:
     stall_s: Callable[[], int]
     end_later: Callable[[Task], None]
     defaults: dict[str, str] = field(default_factory=dict)
+    directions: Callable[[RunAgent], str] = lambda action: ""
 
 
 class ActionRun:
@@ -83,6 +86,24 @@ class ActionRun:
         self._cancelled = trio.Event()
         self._excluded: dict[NodeId, str] = {}
         self.why = ""
+        self._task: Task | None = None
+        self._directed = ""
+        self._directing = trio.Lock()
+
+    async def pass_directions(self) -> bool:
+        """Send its agent the words that came after its prompt; tell whether its worker has them all."""
+        async with self._directing:
+            if self._task is None or not isinstance(self._action, RunAgent):
+                return False
+            text = self._shared.directions(self._action)
+            if text and text != self._directed and await send_directions(self._context, self._task, text):
+                self._directed = text
+            return bool(text) and text == self._directed
+
+    async def _keep_directing(self) -> None:
+        while True:
+            await self.pass_directions()
+            await trio.sleep(LOOK_S)
 
     def cancel(self) -> None:
         """Tell it that its cancellation was recorded."""
@@ -244,9 +265,10 @@ class ActionRun:
         context, key, was_asking, is_told = self._context, task.key, False, False
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._pass_cancel, key)
+            nursery.start_soon(self._keep_directing)
             while True:
                 news = context.signals.next(key)
-                task = self._shared.tasks.with_wait(context.store.get(key) or task)
+                task = self._task = self._shared.tasks.with_wait(context.store.get(key) or task)
                 if task.state == "asking" and not was_asking:
                     was_asking = True
                     nursery.start_soon(self._withdraw_for_other, key, number, demand)

@@ -152,6 +152,15 @@ class Work:
                 await trio.sleep(RETURN_S)
         return None
 
+    def direct_by(self, directions: Callable[[RunAgent], str]) -> None:
+        """Take the function that returns the words which a running agent lacks."""
+        self._shared.directions = directions
+
+    async def pass_directions(self, action: str) -> bool:
+        """Tell whether the agent of an action gets its new words at its next tool call, and send them if it can."""
+        run = self._runs.get(action)
+        return isinstance(run, ActionRun) and await run.pass_directions()
+
     def waiting(self, action: str) -> str:
         """Say why the task of an action does not run; empty if it does."""
         run = self._runs.get(action)

@@ -12,12 +12,14 @@ import trio
 
 from mesh.base.codec import encode
 from mesh.base.printable import truncate
+from node.base.agents.catalog import GATE
 from node.base.agents.pricing import PRICES, ModelTotal, estimate_micro
 from node.base.messages.agents import COST_MICRO_MAX
 from node.base.messages.steps import CONTEXT_TOKENS_MAX, LETTER_BYTES_MAX, HomeFile, StepReport
 from node.base.supervisor import contained
 from node.base.system.files import inner_place
 from node.base.system.open_at import open_file
+from node.hooks.directions import HEARD
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.workspace import Workspace
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
@@ -25,6 +27,9 @@ from node.tasks.agent.monitor import AgentMonitor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.step import step_files
+
+HEARD_FILE = GATE + HEARD
+"""Comes back with the report files, and begins with the length of the directions that the agent has had."""
 
 
 async def save_report(context: TaskContext, task: Task) -> None:
@@ -41,7 +46,7 @@ def _build(context: TaskContext, task: Task, agent: str, names: tuple[str, ...])
     with context.opened(task) as at:
         with closing(AgentMonitor(at, agent)) as monitor:
             outside = monitor.read_all().outside
-        files = tuple(filter(None, (read_report_file(at, name) for name in names)))
+        files = tuple(filter(None, (read_report_file(at, name) for name in (*names, HEARD_FILE))))
     return replace(_facts(context, task, agent), letters=files, outside=truncate(outside, 300))
 
 

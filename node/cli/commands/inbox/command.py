@@ -126,6 +126,8 @@ def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
     if row.get("open_prs"):
         take = f"hivemesh job pr list {short}"
     title = quoted_text({"command": row["title"].partition("\n")[0], "form": "text", "complete": True}, console.columns)
+    if row.get("plan_only"):
+        return [ready_words(row), *title, console.advice(f"hivemesh show {short}, then {take}")]
     if row.get("left_bytes"):
         words = f"a detached run left {size(row['left_bytes'])}B of output"
         return [words, *title, console.advice(f"hivemesh show {short}, or hivemesh inbox dismiss {short}")]

@@ -51,6 +51,8 @@ def ready_words(ready: Mapping[str, Any]) -> str:
     """Say what a piece of finished work waits for."""
     if ready["kind"] == "copy":
         return f"a terminal's copy has changes to apply on {shown(ready['apply_on'])}"
+    if ready.get("plan_only"):
+        return "a job's plan is ready to run"
     if ready.get("open_prs"):
         return "a job's pull requests are ready to merge"
     return "a job is ready to accept" if ready["kind"] == "job" else "a task's result is ready to apply"

@@ -107,6 +107,13 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
         if update["files"]:
             _confirm_update(console, job)
         found = _call_accept(console, args)
+    accepted: Any = found
+    if not (accepted["files"] or console.as_json):
+        job = call(console.home, replies.JOB_SHOW, {"job": found["job"]})
+        if job.get("plan_only"):
+            from node.cli.commands.job.start import offer_plan
+
+            return offer_plan(arguments, console, job)
     return console.show(found, _print_accepted)
 
 

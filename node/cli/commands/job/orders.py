@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import time
 from shlex import quote
 from typing import Any
 
@@ -16,6 +17,7 @@ from node.cli.commands.job.text import ENDED, check_lead, read_text, short, stan
 from node.cli.console import Console, shown
 
 ORDER_S = 180.0
+ANSWER_LOOK_S = 0.5
 _INTERRUPTED = 130
 _DONE = {
     "approve": "approved",
@@ -51,7 +53,7 @@ def at_gate(arguments: argparse.Namespace, console: Console) -> int:
         digest = digest or gate["digest"]
     text = read_text(arguments.text, arguments, console) if arguments.text else ""
     args = {"job": job, "verb": arguments.verb, "step": name, "text": text, "digest": digest}
-    if arguments.verb == "approve" and not console.yes and console.may_ask() and console.is_typed():
+    if arguments.verb == "approve" and console.asks_person():
         args |= _ask_about_red_start(console, _job(console, job), name, digest)
     return _order(console, args)
 
@@ -114,9 +116,41 @@ def _plan_of(console: Console, job: replies.Job) -> dict[str, Any]:
 def with_text(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job say`` or ``job more``."""
     job, _, step = arguments.id.partition("/")
-    return _to_steps(
-        console, {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}, step
-    )
+    args = {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}
+    is_watched = not console.as_json and console.is_typed()
+    if arguments.verb == "say" and not step and is_watched:
+        return _ask_lead(console, args)
+    return _to_steps(console, args, step)
+
+
+def _ask_lead(console: Console, args: dict[str, Any]) -> int:
+    """Send the lead a person's words, and print its answer."""
+    job = _job(console, args["job"])
+    if job["state"] in ENDED and "answering" in job:
+        args["verb"] = "ask"
+    job = call(console.home, replies.JOB_ORDER, args, timeout_s=ORDER_S)
+    if not job.get("answering"):
+        return _report(console, job, "sent")
+    console.note(f"waiting for the lead; after Ctrl-C, its answer is in: hivemesh show {short(job)}")
+    while job["answering"]:
+        if job["state"] == "held" or job["needs_person"]:
+            return _report(console, job, "the lead answers when the job continues")
+        time.sleep(ANSWER_LOOK_S)
+        job = _job(console, job["job"])
+        if args["verb"] == "say" and job["state"] in ("cancelled", "discarded"):
+            return _report(console, job, "the lead did not answer")
+    for line in (job.get("reply") or "The lead did not answer.").expandtabs(4).splitlines():
+        console.text(shown(line))
+    return 0
+
+
+def _note_waiting_words(console: Console, job: replies.Job, name: str) -> None:
+    """Say when the agent of a running step gets the words that were just sent."""
+    if job.get("at_next_call"):
+        console.note(f"{shown(name)}: its agent gets this before its next tool call runs")
+    elif any(step["step"] == name and step.get("stage") in ("write", "test") for step in job["steps"]):
+        console.warn(f"{shown(name)}: its agent cannot take this now, so it waits, at most until the turn ends")
+        console.warn(f"  to stop the step: hivemesh job cancel {short(job)}/{shown(name)}")
 
 
 def promote(arguments: argparse.Namespace, console: Console) -> int:
@@ -138,6 +172,8 @@ def _to_steps(console: Console, args: dict[str, Any], step: str) -> int:
     for at, name in enumerate(names):
         try:
             found = call(console.home, replies.JOB_ORDER, args | {"step": name}, timeout_s=ORDER_S)
+            if args["verb"] == "say":
+                _note_waiting_words(console, found, name)
         except MeshError as error:
             error.hint = f"it was sent only to {', '.join(names[:at])}" if at else error.hint
             raise
@@ -324,6 +360,8 @@ def _stated(args: dict[str, Any]) -> dict[str, Any]:
 
 def _order(console: Console, args: dict[str, Any], data: bytes | None = None) -> int:
     job = call(console.home, replies.JOB_ORDER, _stated(args), timeout_s=ORDER_S, data=data)
+    if args["verb"] == "say":
+        _note_waiting_words(console, job, args.get("step", ""))
     return _report(console, job, _DONE[args["verb"]], args.get("step") or "")
 
 

@@ -7,21 +7,25 @@ import json
 import math
 import re
 import sys
+import tempfile
 from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from msgspec import to_builtins
 
 from mesh.base.errors import Usage
 from node.base import replies
+from node.base.agents.registry import DEFAULT
 from node.cli.client import NodeError, call
 from node.cli.commands.job.file import PlanFile, load_plan, read_file, show_dry_run
 from node.cli.commands.job.first_check import offer_last_passed, offer_proposal
 from node.cli.commands.job.follow import follow, report_end
-from node.cli.commands.job.text import check_lead, lacks_profile, print_document, read_text, short
+from node.cli.commands.job.text import check_lead, lacks_profile, next_steps, print_document, read_text, short
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
+from node.cli.names.resolve import run_instead
 from node.cli.parser import GlobalOptions
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import PARALLEL_MAX
@@ -169,6 +173,21 @@ def _call_with_questions(args: dict[str, object], data: bytes | None, console: C
             ):
                 raise
             args[agreed] = True
+
+
+def offer_plan(arguments: argparse.Namespace, console: Console, job: replies.Job) -> int:
+    """Offer to run the plan of a job that only planned, if the command was typed in its repository."""
+    console.text("accepted: the job only wrote a plan, so no file has changed")
+    is_here = job["repository"] and Path(current_folder()).is_relative_to(job["repository"])
+    if not (is_here and console.asks_person() and console.ask("Run the plan?", default=True)):
+        console.note(next_steps(job, console)[0], quotes=True)
+        return 0
+    found: Any = call(console.home, "job.show", {"job": job["job"], "document": "plan"})
+    with tempfile.NamedTemporaryFile(suffix=".toml", buffering=0) as file:
+        file.write(found["text"].encode())
+        lead = job.get("lead")
+        agent = (lead and lead["agent"]) or DEFAULT
+        return run_instead(arguments, console, ("job", "start", "--plan", file.name, "--lead", agent))
 
 
 def _print_plan(job: replies.Job, console: Console, ask_profile: Callable[[], bool] | None) -> int:

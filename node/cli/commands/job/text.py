@@ -175,6 +175,7 @@ def next_steps(job: replies.Job, console: Console) -> list[str]:
     named = short(job)
     allowed = _allowed(job)
     has_work = any(step.get("commit") for step in job["steps"])
+    only_planned = job["state"] in ("ready", "accepted") and bool(job.get("plan_only"))
     # Where no check was found, the job's reason has the command that names one.
     awaits_proposal = lacks_profile(job) and "profile edit" not in (job["reason"] or "") and not is_detecting(job)
     ways = [
@@ -188,8 +189,9 @@ def next_steps(job: replies.Job, console: Console) -> list[str]:
         ("resume" in allowed, "go on", f"job resume {named}"),
         (job["state"] == "failed" and "retry" in allowed, "try again", f"job retry {named}"),
         (job["state"] in ("ready", "failed") and has_work, "see the change", f"job diff {named}"),
+        (only_planned, "run the plan", f"job show {named} --document plan | hivemesh job start --file -"),
         (
-            job["state"] == "ready" and not has_work,
+            job["state"] == "ready" and not (has_work or only_planned),
             "nothing was changed; read what it found",
             f"job show {named} --document report",
         ),

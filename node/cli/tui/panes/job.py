@@ -283,10 +283,13 @@ class JobPane(ListPane):
 
         async def send() -> None:
             try:
-                await self.client.call(operation, args, timeout_s=ORDER_S)
+                found = await self.client.call(operation, args, timeout_s=ORDER_S)
             finally:
                 self.reload()
-            self.tell(f"{args['verb']}: done")
+            if found.get("at_next_call") is False:
+                self.tell("the message waits until the step's agent can take it; Cancel stops the step")
+            else:
+                self.tell(f"{args['verb']}: done")
 
         self.start(send)
 

@@ -106,11 +106,13 @@ def job_lines(job: replies.Job, items: Sequence[replies.InboxItem]) -> list[Line
         ("round", job["round"] if job["round"] > 1 else None),
         ("untrusted", untrusted and f"text was read: {untrusted['source']}"),
     )
+    reply = "(it is answering)" if job.get("answering") else job.get("reply")
     handled = [Line(f"{one['what']}: {one['why']}", head="- ") for one in job["handled"]]
     log = [Line(": ".join(filter(None, (one["step"], one["text"]))), head="- ") for one in job["log"][-LOG_SHOWN:]]
     return [
         *asked,
         *field_lines(fields),
+        *_section("the lead says", quoted(reply) if reply else []),
         *_section("before you accept", [Line(line) for line in job.get("cautions", ())]),
         *_section("goal", quoted(job["text"])),
         *_section(f"the lead handled {len(handled)}", handled),
@@ -127,6 +129,7 @@ def inspector_lines(step: replies.Step) -> list[Line]:
         ("machine", step["name"]),
         ("attempt", step["attempt"] or None),
         ("size", ", ".join(filter(None, (step["size"], step["test"] and f"test: {step['test']}")))),
+        ("risk", step.get("risk")),
         ("after", step["after"]),
         ("owns", step["owns"]),
         ("covers", step["covers"]),
@@ -137,6 +140,8 @@ def inspector_lines(step: replies.Step) -> list[Line]:
     for check in step["checks"]:
         head, style = ("✓ ", GREEN) if check["verdict"] == "pass" else ("✗ ", RED)
         named = f"try {check['attempt']}, {in_words(check['kind'])}{', flaky' * check['flaky']}"
+        if check.get("tolerated"):
+            named += ", tolerated"
         checks.append(Line(": ".join(filter(None, (named, check["text"]))), head=head, head_style=style))
         checks += [line for reason in check["reasons"] for line in quoted(reason)]
     findings = [line for one in step["findings"] for line in (Line(_place(one)), *quoted(one["text"]))]

@@ -84,13 +84,14 @@ function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
       offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], "data-key": { pause: "Z", resume: "C" }[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
     !step && job.state === "ready" && job.deliver !== "pr" && !may("always") && h("p.hint", "Accept it where you started it: ", h("code", `hivemesh job accept ${job.job.slice(0, 12)}`)),
     acting.busy && !step && job.state === "ready" && job.base.moved && h("p.dim", "The branch has moved, so a merge is checked first."),
+    acting.result?.at_next_call === false && step?.stage === "write" && h("p.banner.amber", "Its agent cannot take this now, so the message waits. Cancel stops the step."),
     acting.sent === "accept" ? accepted(job, acting, send) : problem(acting.error),
   ];
 }
 
 function stepDetail(/** @type {Job} */ job, /** @type {Step} */ step) {
   const check = (/** @type {Check} */ one) => h("li",
-    h("span.toned", { class: one.verdict === "pass" ? "green" : "red" }, one.flaky ? "flaky" : one.verdict), ` try ${one.attempt}, ${words(one.kind)} `, h("code", cut(one.text, 200)),
+    h("span.toned", { class: one.verdict === "pass" ? "green" : "red" }, one.flaky ? "flaky" : one.tolerated ? "tolerated" : one.verdict), ` try ${one.attempt}, ${words(one.kind)} `, h("code", cut(one.text, 200)),
     one.reasons.map((reason) => h("pre.command", reason)));
   const finding = (/** @type {ReviewFinding} */ one) => h("li", h("b", one.weight), " ", h("code", [one.file || one.about, one.line].filter(Boolean).join(":")), h("p.words", one.text));
   return h("div.inside",
@@ -98,6 +99,7 @@ function stepDetail(/** @type {Job} */ job, /** @type {Step} */ step) {
     facts({
       Agent: [agentName(step), step.model, step.effort].filter(Boolean).join(" "),
       Size: step.size,
+      Risk: step.risk,
       After: step.after.join(", "),
       Owns: step.owns?.join(", "),
       Covers: step.covers.join(", "),
@@ -164,6 +166,7 @@ function jobDetail(id, part, chosen) {
       "Pull requests": job.deliver === "pr" && pullRequests(job),
     }),
     requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
+    job.answering ? h("p.dim", "The lead is answering.") : job.reply && h("details", { open: true }, h("summary", "Lead’s message"), h("pre.command.prose", job.reply)),
     job.cautions?.length > 0 && h("pre.command", job.cautions.join("\n")),
     updateChange(job),
     controls(job),

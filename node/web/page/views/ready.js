@@ -16,7 +16,7 @@ export function waitingRow(key, href, title, facts, word, since) {
 
 export const readyRows = () =>
   state.ready.map((work) => {
-    const [view, word] = work.kind === "job" ? [["jobs"], work.open_prs?.length ? "to merge" : "to accept"] : [work.apply_on ? ["sessions", work.node] : ["tasks"], "to apply"];
+    const [view, word] = work.kind === "job" ? [["jobs"], work.open_prs?.length ? "to merge" : work.plan_only ? "to run" : "to accept"] : [work.apply_on ? ["sessions", work.node] : ["tasks"], "to apply"];
     const facts = [machineName(work), projectName(work), work.files_changed && counted(work.files_changed, "file")];
     const session = work.kind === "copy" && state.sessions.find((row) => row.terminal === work.id && row.title);
     if (session?.cut_short) facts.unshift("unfinished");

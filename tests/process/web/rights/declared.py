@@ -80,6 +80,7 @@ CHANNELS: dict[str, dict[str, Effect]] = {
     "answer": {"tasks.Answer": Guarded("what the item needs; see ITEMS")},
     "capacity": {"tasks.AskCapacity": READS},
     "task environment": {"tasks.Lend": OWN},
+    "directions for a step": {"tasks.Directions": OWN},
     "task input": {"tasks.Input": OWN},
     "session turns": {
         "sessions.AskRecent": READS,
@@ -217,7 +218,7 @@ JOB_OPERATIONS: dict[str, Effect] = {
 
 JOB_ORDERS: dict[str, Effect] = {
     **dict.fromkeys(("pause", "reject", "cancel"), STOPS),
-    **dict.fromkeys(("approve", "changes", "edit", "back", "rethink", "more", "promote"), STARTS_AGENTS),
+    **dict.fromkeys(("approve", "changes", "edit", "back", "rethink", "more", "promote", "ask"), STARTS_AGENTS),
     **dict.fromkeys(("say", "change", "retry", "override", "resume", "finish", "refresh", "update"), STARTS_AGENTS),
     **dict.fromkeys(("accept", "discard", "applied"), CHANGES_FILES),
 }

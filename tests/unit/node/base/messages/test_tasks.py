@@ -78,6 +78,7 @@ def test_numbers_are_fixed():
         98: "InputChunk",
         99: "InputTaken",
         198: "TtyState",
+        199: "Directions",
     }
     assert all(number in TASK_TAGS for number in (*TASK_PURPOSES, PURPOSE_ANSWER.number))
     assert STATES.index("done") == 6

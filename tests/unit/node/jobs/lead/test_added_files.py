@@ -34,7 +34,7 @@ def test_a_missing_file_costs_no_attempt_and_no_question(file, yes):
     assert [len(world.of(stage, "a")) for stage in ("write", "review")] == [1, 1]
     assert world.json()["cautions"] == ["Files that the lead added to the approved plan:", f"  a: {file}"]
     assert file not in world.job.lead.named
-    assert yes or "The lead may add 3 ordinary files" in world.of("gate")[0].text
+    assert yes or "The lead may add ordinary files: 3 to a step" in world.of("gate")[0].text
 
 
 @pytest.mark.parametrize(

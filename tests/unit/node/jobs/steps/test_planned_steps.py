@@ -203,7 +203,7 @@ def test_a_reviewer_that_always_objects_gets_two_rounds_and_then_one_item():
     assert all("off by one" in prompt_of(world.of(stage)[1]) for stage in ("write", "review"))
     assert world.json()["steps"][0]["findings"] == [BUG]
     assert world.order("override", text="it is right").run().job.state == "ready"
-    assert (len(world.of("check")), len(world.of("review")), world.of("train")) == (2, 2, [])
+    assert (len(world.of("check")), len(world.of("review")), world.of("train")) == (3, 2, [])
 
 
 def test_the_lead_gets_a_step_before_a_person_and_may_retry_it_twice():
