@@ -23,6 +23,10 @@ NEWER_BYTES_MAX = 4_096
 """Bytes of the paths that keep their order in time on a worker of version 0.7.0; the newest files come first."""
 WHOLE_FOLDER_REVISION = 8
 """First presence revision of machines that know ``is_whole`` and ``has_times``."""
+CHANGED_TIMES_REVISION = 9
+"""First presence revision of machines that know ``changed_times``."""
+CHANGED_TIMES_BYTES_MAX = 4_096
+"""Size of that field, enough for about 50 files; with more changes, a new commit has them."""
 TIMES, NO_VERSION = "times", "-"
 """Folder at the top of their commit. For each file of the task, one of its files has ``TIME VERSION PATH`` and a NUL:
 the nanoseconds of the last write in 20 digits, and the end of git's id. The further files have no version.
@@ -52,6 +56,8 @@ class ExtraFiles:
             NUL. Only version 0.7.0 sends and needs this.
         is_whole: The path ``.`` stands for those ignored files that the clone's answer for the folder sends.
         has_times: The commit has the folder TIMES.
+        changed_times: Lines as in TIMES, for the files of the tree that are new or were written since the commit was
+            made. Each replaces the line with its path.
     """
 
     paths: Annotated[tuple[Annotated[bytes, Size(1, EXTRA_PATH_BYTES_MAX)], ...], Count(EXTRA_PATHS_MAX)]
@@ -64,6 +70,7 @@ class ExtraFiles:
     newer: Annotated[bytes, Size(0, NEWER_BYTES_MAX)] = field(default=b"", metadata=LATER)
     is_whole: bool = field(default=False, metadata=LATER)
     has_times: bool = field(default=False, metadata=LATER)
+    changed_times: Annotated[bytes, Size(0, CHANGED_TIMES_BYTES_MAX)] = field(default=b"", metadata=LATER)
 
     @property
     def names(self) -> list[str]:
@@ -85,7 +92,8 @@ class ExtraFiles:
         """True if the commit is an id, and every path is a plain one in or beside the tree."""
         parts = {part for name in self.names for part in stored_path(name).split("/")}
         is_plain = {"", ".", ".."}.isdisjoint(parts) and "\0" not in "".join(parts)
-        return is_plain and re.fullmatch(r"([0-9a-f]{40})?", self.commit) is not None
+        has_whole_lines = self.changed_times[-1:] in (b"", b"\0")
+        return is_plain and has_whole_lines and re.fullmatch(r"([0-9a-f]{40})?", self.commit) is not None
 
 
 def some_paths(paths: Sequence[str]) -> str:

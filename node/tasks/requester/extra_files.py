@@ -28,6 +28,7 @@ from node.base.git.unpack import list_tree
 from node.base.git.untracked import check_new_untracked
 from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
 from node.base.messages.extra_files import (
+    CHANGED_TIMES_REVISION,
     EXTRA_PATH_BYTES_MAX,
     EXTRA_PATHS_MAX,
     NEWER_BYTES_MAX,
@@ -36,7 +37,7 @@ from node.base.messages.extra_files import (
     some_paths,
 )
 from node.tasks.requester.extra_listing import Listing
-from node.tasks.requester.extra_store import store_files
+from node.tasks.requester.extra_store import find_stored, store_files
 from node.tasks.requester.ignored_here import has_secret_name
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.worker_version import revision_of
@@ -171,7 +172,7 @@ async def prepare_extra_files(
         if any(map(_may_be_built, listing.files)):
             sources = in_tree if of_folder else await _list_sources(context, snapshot, git, sent)
             if (revision_of(context, worker) or 0) >= WHOLE_FOLDER_REVISION:
-                listing.times = await trio.to_thread.run_sync(listing.list_times, sources.values())
+                listing.sources = sources.values()
                 extra = replace(extra, has_times=True)
             else:
                 built = list(filter(_may_be_built, listing.files))
@@ -190,7 +191,11 @@ async def prepare_extra_files(
                         SentFiles(context, worker, "", repository.top).in_extra_files, mirror.folder
                     )
                     await check_new_untracked(tuple(listing.untracked), (), find_received)
-                extra = replace(extra, commit=await store_files(git, mirror, listing, extra.names, folder))
+                stored = None
+                if (revision_of(context, worker) or 0) >= CHANGED_TIMES_REVISION:
+                    stored = await trio.to_thread.run_sync(find_stored, mirror, listing, extra.names)
+                commit, changed_times = stored or (await store_files(git, mirror, listing, extra.names, folder), b"")
+                extra = replace(extra, commit=commit, changed_times=changed_times)
         if moving := sorted(listing.optional.difference(listing.files)):
             notes.append(f"not sent, since a program is writing them: {some_paths(moving)}")
         return extra, list(listing.files), notes

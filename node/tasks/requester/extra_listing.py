@@ -30,7 +30,7 @@ class Listing:
     Attributes:
         top: That top, without links.
         optional: Files that nobody named. One that changes while it is read is taken out of ``files``.
-        times: Contents of the files in TIMES, by their paths in the commit with a leading slash.
+        sources: The lines for TIMES of the tree's files; None if the commit gets no such folder.
         in_tree: Files to leave out, because the tree has them.
         files: States of the files, links and empty folders.
         skipped: Dependency folders, repositories' own folders, sockets and devices, which are not sent.
@@ -44,7 +44,7 @@ class Listing:
     untracked: list[UntrackedFile] = field(default_factory=list)
     size_bytes: int = 0
     optional: set[str] = field(default_factory=set)
-    times: dict[str, bytes] = field(default_factory=dict)
+    sources: Collection[str] | None = None
 
     async def add(self, git: Git, name: str) -> None:
         """Add a file or folder; of another repository, only what git does not ignore. Only a link at ``name`` itself
@@ -59,9 +59,12 @@ class Listing:
         else:
             await trio.to_thread.run_sync(self._walk, name)
 
-    def list_times(self, sources: Iterable[str]) -> dict[str, bytes]:
-        """Return the files in TIMES, given the lines of the tree's files."""
-        lines = [*sources, *(f"{state.st_mtime_ns:020} {NO_VERSION} {path}\0" for path, state in self.files.items())]
+    def list_times(self) -> dict[str, bytes]:
+        """Return the contents of the files in TIMES, by their paths in the commit with a leading slash."""
+        if self.sources is None:
+            return {}
+        lines = list(self.sources)
+        lines += (f"{state.st_mtime_ns:020} {NO_VERSION} {path}\0" for path, state in self.files.items())
         starts = range(0, len(lines), _PIECE_LINES)
         return {f"/{TIMES}/{at}": os.fsencode("".join(lines[at : at + _PIECE_LINES])) for at in starts}
 

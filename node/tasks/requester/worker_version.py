@@ -9,6 +9,7 @@ from mesh.base.names import NodeId
 from mesh.records.presence import REVISION
 from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.agents import LOGIN_REVISION
+from node.base.messages.extra_files import CHANGED_TIMES_REVISION
 from node.base.messages.tasks import TaskSpec, choice_in
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import OfferRefused
@@ -23,6 +24,7 @@ def needed_revisions(spec: TaskSpec) -> dict[str, int]:
         (spec.agent_config and spec.agent_config.attached, "--with", ACCESS_REVISION),
         (spec.git_state, "--keep-dirty", ACCESS_REVISION),
         (spec.extra_files, "--with", ACCESS_REVISION),
+        (spec.extra_files and spec.extra_files.changed_times, "the times of your files", CHANGED_TIMES_REVISION),
         (choice_in(spec), choice_in(spec), LOGIN_REVISION),
     )
     return {option: revision for is_used, option, revision in rows if is_used}

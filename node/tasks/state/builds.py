@@ -63,7 +63,9 @@ def build_of(path: str, ignored: Container[str]) -> str:
     return path if is_ignored and ("." not in names[-1] or path.endswith(_LINKED)) else ""
 
 
-def last_writes(top: Path, paths: Collection[str], counts: Callable[[int], bool] = bool) -> dict[str, int]:
+def last_writes(
+    top: Path, paths: Collection[str], counts: Callable[[int], bool] = bool, skipped: Container[str] = ()
+) -> dict[str, int]:
     """Return the latest time that counts, in ns, for those of some paths that are builds; call it in a thread."""
     times = {}
     folders = []
@@ -77,19 +79,20 @@ def last_writes(top: Path, paths: Collection[str], counts: Callable[[int], bool]
                 elif stat.S_ISREG(state.st_mode) and is_built and counts(state.st_mtime_ns):
                     times[path] = state.st_mtime_ns
     for path in folders:
-        if counted := list(filter(counts, _times_in(f"{top}/{path}", ENTRIES_MAX // len(folders)))):
+        if counted := list(filter(counts, _times_in(f"{top}/", path, ENTRIES_MAX // len(folders), skipped))):
             times[path] = max(counted)
     return times
 
 
-def _times_in(top: str, left: int) -> Iterator[int]:
-    waiting = deque([top])
+def _times_in(prefix: str, path: str, left: int, skipped: Container[str]) -> Iterator[int]:
+    waiting = deque([prefix + path])
     while waiting:
         folder = waiting.popleft()
         with suppress(OSError):
             if left:
                 with os.scandir(folder) as entries:
-                    listed = list(islice(entries, left))
+                    own = (entry for entry in entries if entry.path.removeprefix(prefix) not in skipped)
+                    listed = list(islice(own, left))
                 left -= len(listed)
                 for entry in listed:
                     if _is_by_product(entry.name):

@@ -152,6 +152,7 @@ class TaskContext:
         ignored_hashes: Hashes of ignored files by their states, so that an unchanged file is read once.
         platforms: System and processor of the machines that were asked for them.
         source_times: Cache of ``_list_sources``: by the last snapshot's indexes, its unsure files and the result.
+        extra_commits: Cache of ``read_extra_commit``.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -192,6 +193,7 @@ class TaskContext:
     ignored_hashes: dict[tuple[int, ...], bytes] = field(default_factory=dict)
     platforms: dict[NodeId, str] = field(default_factory=dict)
     source_times: dict[object, tuple[set[str], dict[str, str]]] = field(default_factory=dict)
+    extra_commits: dict[object, tuple[dict[str, str], bytes]] = field(default_factory=dict)
     builds: KnownBuilds = field(default_factory=KnownBuilds)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)

@@ -151,9 +151,9 @@ class _Search:
             with os.scandir(f"{self._top}/{path}") as entries:
                 for entry in entries:
                     inner = f"{path}/{entry.name}"
-                    if is_named_like_output(entry.name) and not entry.is_dir(follow_symlinks=False):
-                        continue
                     if self._is_sent(inner):
+                        continue
+                    if is_named_like_output(entry.name) and not entry.is_dir(follow_symlinks=False):
                         continue
                     left -= 1
                     if left < 0 or entry.name == ".git":

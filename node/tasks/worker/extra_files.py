@@ -1,7 +1,8 @@
 """Puts the files of ``--with`` in and beside a task's tree before its setup, and takes them away when it has ended.
 
-So a kept tree never has them. Untouched ones wait in a part of the workspace that no sandbox shows, from where the next
-task that names the same content gets them by a rename. Changes to those that the clone's answer sends are kept
+Untouched ones wait in a part of the workspace that no sandbox shows, from where the next task that names the same
+content gets them by a rename. Only the untouched files of a folder that is sent as it is stay in the kept tree
+(``in_place``), until a task comes that does not get them. Changes to the files that the clone's answer sends are kept
 (``changed_files``), and all others are set aside. The tree is untrusted, so no link in it is followed.
 """
 
@@ -25,7 +26,6 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed, last_line
-from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.git.unpack import FILE_MODE, FOLDER_MODE, TAKE_CONFIG, list_tree
 from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import (
@@ -33,7 +33,6 @@ from node.base.messages.extra_files import (
     EMPTY_MARK,
     INSIDE,
     MACHINE_BOUND,
-    TIMES,
     ExtraFiles,
     shown_path,
     some_paths,
@@ -47,8 +46,16 @@ from node.tasks.state.left_output import folders_of
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
 from node.tasks.worker.changed_files import blob_id_of, drop_outdated, keep_changed, put_changed, read_changed
-from node.tasks.worker.file_times import plan_times, set_source_times
-from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
+from node.tasks.worker.extra_commit import read_extra_commit
+from node.tasks.worker.file_times import plan_times, set_source_times, with_changed_times
+from node.tasks.worker.in_place import InPlace, find_untouched, read_in_place, state_of, write_in_place
+from node.tasks.worker.listed_paths import (
+    delete_empty_folders,
+    delete_paths,
+    find_states,
+    move_files,
+    with_whole_folders,
+)
 from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
 from node.tasks.worker.workspace_parts import OTHER_FILES, WORKSPACE
 from node.undo.loss import Loss
@@ -63,6 +70,9 @@ _CHANGED = "changed"
 """State of a placed file that an earlier task has changed or deleted."""
 _TOUCHED = ".touched"
 """End of the name of a file in the store that no task gets again."""
+_READ_BY_GIT = ("/.gitignore", "/.gitattributes")
+"""Files that never stay in place, since git would obey them while it cleans and updates the tree."""
+_SPECIAL = re.compile(r"[\r\n\\*?\[ ]")
 
 _log = logging.getLogger(__name__)
 
@@ -85,40 +95,46 @@ async def place_extra_files(context: TaskContext, task: Task, after_ns: int = 0)
             await run_sync(drop_outdated, folder / WORKSPACE, {})
         return patterns
     try:
-        stored = await list_tree(context.isolated_git, folder / EXTRA / "repo", extra.commit, ["."])
-        times = [stored.pop(path) for path in list(stored) if extra.has_times and path.startswith(f"{TIMES}/")]
-        entries = await _clear_the_way(context, task, _checked_entries(extra, stored))
-        lasting = {shown_path(path): entries[path] for path in _lasting(extra, entries)}
-        changed = {stored_path(path) for path in await run_sync(drop_outdated, folder / WORKSPACE, lasting)}
-        unchanged = {path: entry for path, entry in entries.items() if path not in changed}
+        stored, times = await read_extra_commit(context, folder, extra)
+        entries = _checked_entries(extra, stored)
+        in_place = _as_placed(await run_sync(read_in_place, folder / WORKSPACE))
+        arriving = {path: entry for path, entry in entries.items() if path not in in_place}
+        for path in await _clear_the_way(context, task, arriving):
+            del entries[path], arriving[path]
+        changed = await run_sync(_still_changed, folder, extra, entries)
+        unchanged = {path: entry for path, entry in arriving.items() if path not in changed}
         written = await _fill_store(context, folder, unchanged)
-        times_ns = await _plan_times(context, task, times, written, after_ns) if times else {}
+        times_ns = {}
+        if times:
+            times_ns = await _plan_times(
+                folder, task, with_changed_times(times, extra.changed_times), written, after_ns
+            )
     except GitFailed as failed:
         if (mirror := context.extra_mirror_of(task)) is not None:
             mirror.mark_damaged()
         message = f"the files of --with cannot be written ({last_line(failed.text)}); run the command again"
         raise Refused(message, reason="bad_tree") from failed
     patterns += await run_sync(_ignore_patterns, folder, extra, entries)
-    await run_sync(_place, folder, entries, changed, unpack_masks(task.spec.private_paths), times_ns)
+    await run_sync(_place, folder, arriving, in_place, changed, unpack_masks(task.spec.private_paths), times_ns)
     if extra.newer:
         times_ns = await run_sync(_newer_times, folder, extra, entries)
-    further = set(map(_path_in_tree, entries)) if times_ns else set()
-    if of_sources := {path: at_ns for path, at_ns in times_ns.items() if path not in further}:
+    if of_sources := {path: at_ns for path, at_ns in times_ns.items() if _path_in_folder(path) not in entries}:
         await run_sync(set_source_times, folder, of_sources, len(str(task.spec.tree)) // 2)
     spread_siblings(context.for_task(task.spec), task)
     return patterns
 
 
+def _still_changed(folder: Path, extra: ExtraFiles, entries: Entries) -> set[str]:
+    """Return the files that a task gets as earlier ones have changed them, and drop all other changes."""
+    sent = {path: entries.get(stored_path(path), "") for path in read_changed(folder / WORKSPACE)}
+    lasting = _lasting(extra, [stored_path(path) for path in sent if sent[path]])
+    versions = {shown_path(path): entries[path] for path in lasting}
+    return set(map(stored_path, drop_outdated(folder / WORKSPACE, versions)))
+
+
 async def _plan_times(
-    context: TaskContext, task: Task, entries: list[str], written: Collection[str], after_ns: int
+    folder: Path, task: Task, listed: bytes, written: Collection[str], after_ns: int
 ) -> dict[str, int]:
-    folder = context.folder_of(task.key)
-    repo = folder / EXTRA / "repo"
-    feed = "".join(f"{entry.split()[-1]}\n" for entry in entries).encode()
-    listed = await context.isolated_git.run(
-        ["cat-file", "--batch="], git_dir=repo, feed=feed, stdout_bytes_max=LISTED_BYTES_MAX
-    )
-    listed = listed.replace(b"\0\n\n", b"\0").strip(b"\n")  # Git puts each file between two line ends.
     # Output of an unknown age may lie in the real home, or in the cache of a setup script.
     if not after_ns and (task.spec.access.as_me or task.spec.setup):
         after_ns = time.time_ns()
@@ -132,14 +148,19 @@ def _path_in_tree(path: str) -> str:
     return shown_path(path.removeprefix(f"{EXTRA}/"))
 
 
+def _path_in_folder(path: str) -> str:
+    if path.startswith("../"):
+        return f"{EXTRA}/{stored_path(path)}"
+    return stored_path(path)
+
+
 async def lasting_versions(context: TaskContext, task: Task) -> dict[str, str]:
     """Return git's mode and id of each file of a task whose changes stay, by its path in the tree."""
     extra = task.spec.extra_files
     if extra is None or not (extra.commit and extra.lasting):
         return {}
-    repo = context.folder_of(task.key) / EXTRA / "repo"
     try:
-        stored = await list_tree(context.isolated_git, repo, extra.commit, ["."])
+        stored, _ = await read_extra_commit(context, context.folder_of(task.key), extra)
     except GitFailed:  # Placing the files fails too, and says why.
         return {}
     return {shown_path(path): stored[path] for path in _lasting(extra, stored)}
@@ -152,20 +173,68 @@ def written_so_far(folder: Path, versions: Mapping[str, str]) -> set[str]:
         for path, (entry, state) in _read_placed(folder).items()
         if state not in ("", _CHANGED) and versions.get(shown_path(path)) == entry
     }
-    present = {path: _state(status) for path, status in find_states(folder, placed).items()}
+    present = {path: state_of(status) for path, status in find_states(folder, placed).items()}
     # The last part of a state also changes with the file's mode or links.
     return {shown_path(path) for path in placed if present.get(path, "").split()[:-1] != placed[path].split()[:-1]}
 
 
-async def withdraw_extra_files(context: TaskContext, task: Task) -> str:
+async def check_in_place(
+    context: TaskContext, task: Task, record: InPlace, lasting: Mapping[str, str]
+) -> tuple[set[str], str]:
+    """Take those of the recorded files out of a kept tree that its next task does not get as they lie.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: That task, which has taken the tree.
+        record: The workspace's record.
+        lasting: From :func:`lasting_versions`.
+
+    Returns:
+        The files that stay, and sentences for the user.
+
+    Raises:
+        Refused, OSError: The tree must not be used.
+    """
+    folder = context.folder_of(task.key)
+    wanted = {}
+    if record.terms == _terms(task):
+        wanted = {path: record.states[path] for path, entry in record.entries.items() if lasting.get(path) == entry}
+    staying = await run_sync(find_untouched, folder / INSIDE, wanted)
+    if len(staying) == len(record.entries):
+        return staying, ""
+    leaving = {path: one for path, one in _as_placed(record).items() if shown_path(path) not in staying}
+    changed, _ = await run_sync(_take_back, folder, leaving, ())
+    note = ""
+    if changed:
+        note = await _remove(context, task, changed, "ignored files that were changed between runs are reset")
+    await run_sync(delete_empty_folders, folder, _folders_of(leaving))
+    entries = {path: entry for path, entry in record.entries.items() if path in staying}
+    await run_sync(write_in_place, folder / WORKSPACE, InPlace(record.terms, entries, record.states))
+    return staying, note and f"{note}. "
+
+
+def _terms(task: Task) -> str:
+    """Hash what decides, beside its content, whether and how a task gets a file in place; empty if it gets none so."""
+    extra = task.spec.extra_files
+    if extra is None or not extra.is_whole or task.spec.agent:  # An agent may have committed such a file.
+        return ""
+    return content_id(ascii((extra.paths, extra.lasting, task.spec.private_paths)).encode(), size=16).hex()
+
+
+def _as_placed(record: InPlace) -> dict[str, tuple[str, str]]:
+    return {f"{INSIDE}/{path}": (entry, record.states[path]) for path, entry in record.entries.items()}
+
+
+async def withdraw_extra_files(context: TaskContext, task: Task, *, keeps_tree: bool = False) -> str:
     """Take the files away from a task whose processes have ended, unless that was done; returns sentences for the user.
 
+    With ``keeps_tree``, the tree is about to be kept as a workspace, and so files may stay in place.
     If some cannot be taken, the workspace loses its state, without which it is not kept.
     """
     if task.spec.extra_files is None:
         return ""
     try:
-        return await _withdraw(context, task, task.spec.extra_files)
+        return await _withdraw(context, task, task.spec.extra_files, keeps_tree=keeps_tree)
     except (OSError, ValueError, Refused) as fault:
         _log.warning("the files of --with stay in the tree of task %s: %s", task.text_id, fault)
         with suppress(OSError):
@@ -174,25 +243,51 @@ async def withdraw_extra_files(context: TaskContext, task: Task) -> str:
         return ""
 
 
-async def _withdraw(context: TaskContext, task: Task, extra: ExtraFiles) -> str:
+async def _withdraw(context: TaskContext, task: Task, extra: ExtraFiles, *, keeps_tree: bool) -> str:
     folder = context.folder_of(task.key)
     if not (placed := await run_sync(_read_placed, folder)):
         return ""
     gather_siblings(folder, extra)
+    staying: dict[str, tuple[str, str]] = {}
+    if keeps_tree and _terms(task):
+        staying = await run_sync(_find_staying, folder, extra, placed)
+        placed = {path: one for path, one in placed.items() if path not in staying}
     changed, deleted = await run_sync(_take_back, folder, placed, _lasting(extra, placed))
     if (changed or deleted) and (folder / WORKSPACE).is_dir():
         changed = await run_sync(_keep_lasting, folder, extra, placed, changed, deleted)
         if reset := sorted(set(deleted) - _lasting(extra, deleted)):
             _add_note(folder, f"the next run gets deleted files of --with again: {_some_placed(reset)}")
     if changed:
-        await _remove(context, task, changed, "changes to files of --with do not come back, and are reset")
+        note = await _remove(context, task, changed, "changes to files of --with do not come back, and are reset")
+        _add_note(folder, note)
     await run_sync(delete_empty_folders, folder, _folders_of(placed))
+    if staying:
+        await run_sync(_record_staying, folder, _terms(task), staying)
     # An install may have built something in a sibling, and is not repeated while that stays the same.
     if digest := siblings_digest(folder):
         with suppress(FileNotFoundError):
             (folder / EXTRA / BESIDE).rename(_store(folder) / digest)
     (folder / EXTRA / _PLACED).unlink()
     return _read(folder, _NOTE)
+
+
+def _find_staying(folder: Path, extra: ExtraFiles, placed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, str]]:
+    """Find the untouched files that only the yes to the folder sends. A named one, such as a secret, never stays."""
+    named = tuple(f"{stored_path(name)}/" for name in extra.names if name != ".")
+    states = {
+        path: state
+        for path, (_, state) in placed.items()
+        if state and not path.lower().endswith(_READ_BY_GIT) and not f"{path}/".startswith((*named, f"{EXTRA}/"))
+    }
+    untouched = find_untouched(folder, states)
+    return {path: one for path, one in placed.items() if path in untouched}
+
+
+def _record_staying(folder: Path, terms: str, staying: Mapping[str, tuple[str, str]]) -> None:
+    paths = [path.removeprefix(f"{INSIDE}/") for path in staying]
+    entries = dict(zip(paths, (entry for entry, _ in staying.values()), strict=True))
+    states = dict(zip(paths, (state for _, state in staying.values()), strict=True))
+    write_in_place(folder / WORKSPACE, InPlace(terms, entries, states, with_whole_folders(folder / INSIDE, paths)))
 
 
 def siblings_digest(folder: Path) -> str:
@@ -241,15 +336,15 @@ def _folders_of(paths: Collection[str]) -> set[str]:
     return folders_of(paths) - {INSIDE, EXTRA, f"{EXTRA}/{BESIDE}"}
 
 
-async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> Entries:
-    """Remove what an earlier run left in the files' places, and return the files for which the tree has room."""
+async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> list[str]:
+    """Remove what an earlier run left in the files' places, and return the files for which the tree has no room."""
     folder, folders = context.folder_of(task.key), _folders_of(entries)
     there = await run_sync(find_states, folder, folders)
     obstacles = [path for path, found in there.items() if not stat.S_ISDIR(found.st_mode)]
     existing = {INSIDE, *there}
     obstacles += await run_sync(find_states, folder, [one for one in entries if one.rpartition("/")[0] in existing])
     if not obstacles:
-        return entries
+        return []
     # An agent whose conversation goes on may have committed such a file.
     sent = [
         stored_path(one) for one in await list_tree(context.isolated_git, folder / "repo", str(task.spec.tree), ["."])
@@ -257,12 +352,12 @@ async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> 
     taken = {*sent, *_folders_of(sent)}.intersection(obstacles)
     if left := [path for path in obstacles if path not in taken]:
         sender = "your ignored files" if task.spec.extra_files and task.spec.extra_files.is_whole else "--with"
-        await _remove(context, task, left, f"{sender} replaced output of an earlier run")
-    return {path: entry for path, entry in entries.items() if taken.isdisjoint({path, *_folders_of([path])})}
+        _add_note(folder, await _remove(context, task, left, f"{sender} replaced output of an earlier run"))
+    return [path for path in entries if not taken.isdisjoint({path, *_folders_of([path])})]
 
 
-async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) -> None:
-    """Delete files that a task wrote, with a note; those of the owner's tasks are set aside first."""
+async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) -> str:
+    """Delete files that a task wrote, and return a note; those of the owner's tasks are set aside first."""
     folder = context.folder_of(task.key)
     note = f"{why}: {_some_placed(paths)}"
     if (folder / WORKSPACE).is_dir() or (task.spec.agent and context.is_mine(task.key.requester)):
@@ -274,7 +369,7 @@ async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) 
         # They are saved with the run's other files.
         await run_sync(lambda: move_files(folder, folder / f"{OTHER_FILES}.part/files", find_states(folder, paths)))
     await run_sync(delete_paths, folder, paths)
-    _add_note(folder, note)
+    return note
 
 
 def _replace_last_copy(folder: Path, copy: Copy) -> None:
@@ -336,19 +431,27 @@ def _ignore_patterns(folder: Path, extra: ExtraFiles, entries: Entries) -> list[
 
 def ignore_pattern(path: str) -> str:
     """Return the line by which git ignores a path from the top of a tree."""
+    if _SPECIAL.search(path) is None:  # Nearly always, and far quicker.
+        return f"/{path}"
     return "/" + re.sub(r"[\r\n]", "?", re.sub(r"[\\*?\[ ]", r"\\\g<0>", path))
 
 
-def _state(found: os.stat_result) -> str:
-    return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}"
-
-
 def _place(
-    folder: Path, entries: Entries, changed: Collection[str], masks: Mapping[str, int], times_ns: Mapping[str, int]
+    folder: Path,
+    entries: Entries,
+    in_place: Mapping[str, tuple[str, str]],
+    changed: Collection[str],
+    masks: Mapping[str, int],
+    times_ns: Mapping[str, int],
 ) -> None:
-    placed = {}
+    """Move some files into their places, give them and those in place their new times, and record all as placed."""
+    placed = dict(in_place)
     try:
         with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
+            for parent, paths in groupby(sorted(in_place.keys() & map(stored_path, times_ns)), os.path.dirname):
+                with _named(parent), inner_place(top, os.fsencode(f"{parent}/any")) as (at, _):
+                    for path in paths:
+                        placed[path] = in_place[path][0], _set_time(at, path, times_ns)
             for parent, paths in groupby(entries, os.path.dirname):
                 inside = os.fsencode(f"{parent}/any")
                 with _named(parent), inner_place(top, inside, make=True, mode=FOLDER_MODE) as (at, _):
@@ -360,13 +463,20 @@ def _place(
                         elif name != EMPTY_MARK:
                             os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
                             _set_mode(at, path, entry, masks)
-                            if at_ns := times_ns.get(_path_in_tree(path)):
-                                os.utime(name, ns=(at_ns, at_ns), dir_fd=at, follow_symlinks=False)
-                            state = _state(os.lstat(name, dir_fd=at))
+                            state = _set_time(at, path, times_ns)
                         placed[path] = entry, state
     finally:
         (folder / EXTRA / "new").write_text(json.dumps(placed))
         (folder / EXTRA / "new").rename(folder / EXTRA / _PLACED)
+        write_in_place(folder / WORKSPACE, InPlace())
+
+
+def _set_time(at: int, path: str, times_ns: Mapping[str, int]) -> str:
+    """Give a file in an open folder its new time, if it gets one, and return its state."""
+    name = os.path.basename(path)
+    if at_ns := times_ns.get(_path_in_tree(path)):
+        os.utime(name, ns=(at_ns, at_ns), dir_fd=at, follow_symlinks=False)
+    return state_of(os.lstat(name, dir_fd=at))
 
 
 def _newer_times(folder: Path, extra: ExtraFiles, entries: Entries) -> dict[str, int]:
@@ -426,7 +536,7 @@ def _take_file(at: int, store: int, path: str, entry: str, state: str, is_lastin
     name = os.path.basename(path)
     with suppress(FileNotFoundError):
         found = os.lstat(name, dir_fd=at)
-        if _state(found) == state:
+        if state_of(found) == state:
             os.rename(name, _name_in_store(path, entry), src_dir_fd=at, dst_dir_fd=store)
         elif state.split()[1:2] == [str(found.st_size)] and blob_id_of(at, name) == entry.split()[1]:
             # Only its mode, times or number of links have changed.

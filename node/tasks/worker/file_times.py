@@ -30,6 +30,15 @@ _LAST, _POSTPONED = "times", "times.postponed"
 """Files of a workspace: the last list of times, and the times that some of its lines count as."""
 
 
+def with_changed_times(listed: bytes, changed: bytes) -> bytes:
+    """Add some lines to those of TIMES; each replaces the line with the same path."""
+    if not changed:
+        return listed
+    paths = {line.split(b" ", 2)[-1] for line in changed.split(b"\0")[:-1]}
+    kept = [line for line in listed.split(b"\0")[:-1] if line.split(b" ", 2)[-1] not in paths]
+    return b"\0".join([*kept, changed])
+
+
 def plan_times(workspace: Path, listed: bytes, written: Collection[str], after_ns: int) -> dict[str, int]:
     """Choose the new times of files by their paths in the tree, and wait until they are past. It blocks.
 

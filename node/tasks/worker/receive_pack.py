@@ -142,6 +142,9 @@ async def _ask(
     known: tuple[bytes, ...],
     kept: PartialPack | None,
 ) -> _PackStream:
+    # The requester waits to be asked for the tree, but not for these, so that round trip can be saved.
+    if transfer.of_extra_files and known == (bytes.fromhex(transfer.commit),):
+        return _PackStream(context, channel, None, is_over=True)
     parts = {AUTO_SETUP: task.spec.auto_setup, WORKSPACE: task.spec.workspace, BOUNDARY: task.spec.boundary}
     want = WantPack(known, tuple(name for name, part in parts.items() if part), of_extra_files=transfer.of_extra_files)
     if kept is not None:
@@ -157,12 +160,14 @@ class _PackStream:
         end: Message after the last chunk.
     """
 
-    def __init__(self, context: TaskContext, channel: Channel, kept: PartialPack | None) -> None:
+    def __init__(
+        self, context: TaskContext, channel: Channel, kept: PartialPack | None, *, is_over: bool = False
+    ) -> None:
         self._context = context
         self._channel = channel
         self._kept = kept
         self._after_kept = b""
-        self._over = False
+        self._over = is_over
         self._came_bytes = 0
         self.end = PackEnd()
 

@@ -520,10 +520,11 @@ class TaskRunner:
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN and not exit_.in_setup
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")
             move_back(self._context, task.key)
-            if of_extra_files := await withdraw_extra_files(self._context, task):
+            note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
+            keeps_tree = self.workspaces.keeps_tree(task, exit_)
+            if of_extra_files := await withdraw_extra_files(self._context, task, keeps_tree=keeps_tree):
                 hint, _, remarks = notes.partition(NOTE)
                 notes = hint + NOTE + of_extra_files + remarks
-            note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
             left = await self.workspaces.finish(task, exit_, self._secrets.get(task.key, []))
             with_secrets = self.workspaces.files_with_secrets(task.key)
             note += in_workspace_note(task, with_secrets, left, self._context.directory.me.unique_name)

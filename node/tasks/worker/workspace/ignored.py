@@ -75,9 +75,9 @@ def list_builds(
     """
     made = {build_of(path, ignored) for path in written}
     named = {*made, *makers, *(build_of(path, ignored) for path in ignored if not is_tool_file(path))}
-    paths = [path for path in named if 0 < len(os.fsencode(path)) <= BUILD_PATH_BYTES_MAX]
+    paths = [path for path in named if path not in tree.in_place and 0 < len(os.fsencode(path)) <= BUILD_PATH_BYTES_MAX]
     paths.sort(key=lambda path: (path.count("/"), path))
-    times_ns = last_writes(tree.path, paths[: 4 * GROUPS_MAX])
+    times_ns = last_writes(tree.path, paths[: 4 * GROUPS_MAX], skipped=tree.in_place)
     ready_ns = (tree.folder / READY).stat().st_mtime_ns  # An install may build too.
     now_ns = time.time_ns()
     builds = []

@@ -47,7 +47,8 @@ from node.tasks.state.space_signals import caller_name
 from node.tasks.state.task import FOLDER_CHARS, Key, Task
 from node.tasks.worker.changed_files import changed_from, read_changed
 from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_in
-from node.tasks.worker.extra_files import lasting_versions, withdraw_extra_files, written_so_far
+from node.tasks.worker.extra_files import check_in_place, lasting_versions, withdraw_extra_files, written_so_far
+from node.tasks.worker.in_place import read_in_place
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files
@@ -155,7 +156,7 @@ class Workspaces:
         tree, note, state, setup = self._tree(task), "", None, None
         if (self._place(name) / "git").exists():
             try:
-                state, setup = await self._reuse(task, tree, name)
+                state, setup = await self._reuse(task, tree, name, lasting)
             except _FAULTS as fault:
                 _log.info("the workspace of task %s is not used: %s", task.text_id, fault)
                 why = str(fault) if isinstance(fault, UnusableWorkspace) else "the kept one could not be updated"
@@ -212,6 +213,13 @@ class Workspaces:
         if (state := load_state(self._context.folder_of(key))) is not None:
             self._taken[key] = state.name
 
+    def keeps_tree(self, task: Task, exit_: ExitStatus) -> bool:
+        """Check whether the tree of an ended task is about to be kept as a workspace."""
+        folder = self._context.folder_of(task.key)
+        return (
+            self.is_wanted(task) and _has_ended_cleanly(exit_) and not is_kept(folder) and (folder / WORKSPACE).is_dir()
+        )
+
     async def finish(self, task: Task, exit_: ExitStatus, secrets: list[bytes]) -> LeftOutput | None:
         """List what an ended task leaves behind, and the output that was set aside; None if there is neither."""
         tree = self._tree(task)
@@ -223,6 +231,7 @@ class Workspaces:
             await run_sync(drop_empty_folder, tree.path, task)
         try:
             if has_started(tree.folder):
+                tree = await _with_in_place(tree)
                 left = await self._find_written(task, tree, state)
                 if (tree.folder / WORKSPACE / CHANGED).exists():
                     changed = await run_sync(_changed_by, task, tree)
@@ -262,7 +271,8 @@ class Workspaces:
         if ignored is not None and ignored.issubset(state.installed):
             return []
         made = read_made(tree.folder)
-        sent = {*await tree.sent_paths(), *state.carried, *state.installed, *(made[0] if made else ())}
+        sent = {*await tree.sent_paths(), *state.carried, *state.installed, *tree.in_place}
+        sent.update(made[0] if made else ())
         output = await run_sync(find_output, tree.path, sent, ignored)
         sizes = sizes_since(output, tree.started_ns())
         written = await tree.ignored_by_task(sizes) if sizes else set()
@@ -425,7 +435,9 @@ class Workspaces:
                 changed |= await run_sync(written_so_far, folder, lasting)
         return changed
 
-    async def _reuse(self, task: Task, tree: KeptTree, name: str) -> tuple[WorkspaceState, SetupState | None]:
+    async def _reuse(
+        self, task: Task, tree: KeptTree, name: str, lasting: Mapping[str, str]
+    ) -> tuple[WorkspaceState, SetupState | None]:
         folder, own = tree.folder, tree.folder / WORKSPACE
         self._place(name).rename(own)
         state = load_state(folder)
@@ -438,6 +450,13 @@ class Workspaces:
         if not await run_sync(copy_unfetched, own, tree.path):
             state.note += f"the disk lacks room for a copy of the output of {state.last_task[:12]}. "
         discard_dropped(self._context, folder, "detached")
+        record = await run_sync(read_in_place, own)
+        if record.entries:
+            staying, note = await check_in_place(self._context, task, record, lasting)
+            tree = replace(tree, in_place=staying)
+            state.note += note
+        elif state.has_in_place:  # Nothing tells which files this task may not see.
+            raise UnusableWorkspace("the kept one was incomplete")
         if await tree.update(state.altered, state.ended_ns, state.installed):
             state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
         await tree.set_modes(dict.fromkeys(state.private, 0) | unpack_masks(task.spec.private_paths))
@@ -506,6 +525,8 @@ class Workspaces:
     async def _pack(self, tree: KeptTree, state: WorkspaceState, written: set[str], *, is_set_up: bool) -> None:
         """Clean a task's tree, and move it and the home's caches into the folder that is kept."""
         folder, own = tree.folder, tree.folder / WORKSPACE
+        tree = await _with_in_place(tree)
+        state.has_in_place = bool(tree.in_place)
         # The clock may have been set back while the task ran.
         state.ended_ns = max(tree.now_ns(), time.monotonic_ns() + state.clock_ns)
         if not state.changed_ns and read_changed(own):
@@ -530,6 +551,12 @@ class Workspaces:
         await run_sync(files.move_folders, folder / "home", own / "home", _home_caches(tree))
         tree.path.rename(own / "tree")
         _save_state(folder, state)
+
+
+async def _with_in_place(tree: KeptTree) -> KeptTree:
+    """Tell the tree of an ended task which files stay in place."""
+    record = await run_sync(read_in_place, tree.folder / WORKSPACE)
+    return replace(tree, in_place={*record.entries, *record.roots})
 
 
 def _home_caches(tree: KeptTree) -> set[str]:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from node.base.git.index import read_index
 from node.base.system.files import read_plain
+from node.tasks.worker.in_place import find_untouched, read_in_place
 from node.tasks.worker.workspace_parts import WORKSPACE
 
 STATE_BYTES_MAX = 64 << 20
@@ -46,6 +47,8 @@ class WorkspaceState:
         private: The paths that were private for its last task.
         wrote_ns: The time at which a task last wrote output other than logs.
         makers: For each of its builds, the id in hex of the last task that wrote it.
+        has_in_place: Its last task left ignored files in the tree. Version 0.8.0, which would show them to any task,
+            cannot read a state with this field, and so gives the workspace up.
     """
 
     name: str
@@ -74,6 +77,7 @@ class WorkspaceState:
     makers: dict[str, str] = field(default_factory=dict)
     stamps: dict[str, str] = field(default_factory=dict)
     key: str = ""
+    has_in_place: bool = False
 
 
 def load_state(folder: Path) -> WorkspaceState | None:
@@ -96,6 +100,12 @@ def sent_paths(workspace: Path) -> set[str]:
     with suppress(OSError, ValueError):
         id_bytes = 32 if b"sha256" in (workspace / "git" / "config").read_bytes() else 20
         paths.update(read_index(workspace / "git" / "index", id_bytes=id_bytes))
+    with suppress(OSError, ValueError):
+        states = read_in_place(workspace).states
+        if states and (workspace / "tree").is_dir():
+            paths.update(find_untouched(workspace / "tree", states))
+        else:  # A task has the tree.
+            paths.update(states)
     return paths
 
 

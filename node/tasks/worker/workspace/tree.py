@@ -50,7 +50,7 @@ _FEW_FILES = 100
 """Git compares each named file with every entry of the index, so for more files a whole checkout is faster."""
 _SURVEY = "survey"
 """File with what the cleaning of a large tree saw; it holds for each folder whose change time is the same."""
-_LARGE_INDEX_BYTES = 128 << 10
+_SMALL_INDEX_BYTES, _LARGE_INDEX_BYTES = 64 << 10, 128 << 10
 _REPORT_S = 0.03
 """Time for the report of a task's end to leave, which would wait for Python's lock while a large index is read."""
 
@@ -64,12 +64,14 @@ class KeptTree:
         folder: The task's folder.
         commit: The task's commit.
         keep: Setting ``tasks.keep``.
+        in_place: The ignored files that stay in place, and folders with only such files. Nothing here touches them.
     """
 
     git: Git
     folder: Path
     commit: str
     keep: Collection[str] = ()
+    in_place: Collection[str] = ()
 
     @property
     def path(self) -> Path:
@@ -87,9 +89,15 @@ class KeptTree:
 
     async def sent_paths(self) -> list[str]:
         """List the files as they were last checked out; in a large tree git does that faster than this process."""
+        if self._is_small():
+            return list(self.sent_files())
         return _split(
             await self.git.run(["ls-files", "-z"], git_dir=self.repository, stdout_bytes_max=LISTED_BYTES_MAX)
         )
+
+    def _is_small(self) -> bool:
+        """Check whether reading the index takes less time than starting git."""
+        return (self.repository / "index").stat().st_size < _SMALL_INDEX_BYTES
 
     async def unsent_paths(self) -> list[str] | None:
         """List the other files in the tree, and as ``NAME/`` the folders without sent files; None if git cannot."""
@@ -112,15 +120,22 @@ class KeptTree:
 
     async def _list_again(self, folders: set[str], others: list[str]) -> list[str]:
         """Bring the unsent paths that :meth:`clean` saw up to date in some folders."""
-        env = {"GIT_DIR": str(self.repository), "GIT_OBJECT_DIRECTORY": str(self.folder / "repo" / "objects")}
-        args = ["ls-tree", "-t", "-z", "--name-only", self.commit, ".", *(f"./{name}/" for name in folders)]
-        sent = {".git", *_split(await self.git.run(args, cwd=self.repository, env=env))}
+        sent = {".git", *await self._sent_in(folders)}
         with opened_folder(self.path) as at:
             paths = await run_sync(
                 lambda: {join(folder, name) for folder in folders for name in list_names(at, folder)}
             )
         states = await run_sync(find_states, self.path, paths.union(others) - sent)
         return [f"{path}/" if stat.S_ISDIR(state.st_mode) else path for path, state in states.items()]
+
+    async def _sent_in(self, folders: set[str]) -> list[str]:
+        """List at least the sent files and folders that lie directly in some folders."""
+        if self._is_small():
+            sent = self.sent_files()
+            return [*sent, *folders_of(sent)]
+        env = {"GIT_DIR": str(self.repository), "GIT_OBJECT_DIRECTORY": str(self.folder / "repo" / "objects")}
+        args = ["ls-tree", "-t", "-z", "--name-only", self.commit, ".", *(f"./{name}/" for name in folders)]
+        return _split(await self.git.run(args, cwd=self.repository, env=env))
 
     async def check_out(self) -> None:
         """Write the files that are missing or differ from the commit, and remember the states of all."""
@@ -175,7 +190,7 @@ class KeptTree:
             move_files(self.path, self.folder / WORKSPACE / DROPPED / "files", moved)
 
     def _output(self, not_output: Iterable[str]) -> Collection[str]:
-        return find_output(self.path, {*self.sent_files(), *not_output})
+        return find_output(self.path, {*self.sent_files(), *self.in_place, *not_output})
 
     async def clean(
         self, output: Collection[str] = (), ignored: Collection[str] = ()
@@ -203,7 +218,7 @@ class KeptTree:
         if any(stat.S_ISLNK(mode_of(sent[path])) for path in altered):
             raise UnusableWorkspace("the task changed a symbolic link")
         # Without its rules nothing can be judged, so that waits for the next update.
-        if _has_name(altered, ".gitignore") or set(others).issubset(ignored):
+        if _has_name(altered, ".gitignore") or all(path in ignored or path in self.in_place for path in others):
             return altered, others, []
         return altered, others, await self._delete_unignored(others, sent, output)
 
@@ -238,10 +253,14 @@ class KeptTree:
             missing, others = await run_sync(files.delete_altered, self.path, sent, near)
             if missing:
                 raise UnusableWorkspace("its files were changed from outside")
-            await run_sync(files.outdate_outputs, self.path, deleted, sent, partial(self._drop, output))
+            await run_sync(self._outdate_outputs, deleted, sent, output)
             await self._delete_unignored(others, sent, output)
             (self.path / ".git").write_bytes(link)
         return deleted
+
+    def _outdate_outputs(self, deleted: list[str], sent: Collection[str], output: Collection[str]) -> None:
+        if deleted:
+            files.outdate_outputs(self.path, deleted, {*sent, *self.in_place}, partial(self._drop, output))
 
     def _delete_private_files(self) -> list[str]:
         """Delete and list the sent files of a tree that version 0.4.0 or an older one wrote with private modes."""
@@ -252,7 +271,7 @@ class KeptTree:
 
     async def delete_matches(self, patterns: Sequence[str], not_output: Iterable[str] = ()) -> None:
         """Delete the unsent files that match patterns from the top of the tree; output moves to DROPPED instead."""
-        matches = await run_sync(lambda: list(find_matches(self.path, patterns, self.sent_files())))
+        matches = await run_sync(lambda: list(find_matches(self.path, patterns, {*self.sent_files(), *self.in_place})))
         if matches:
             await run_sync(lambda: self._drop(self._output(not_output), matches))
             await run_sync(delete_paths, self.path, matches)
@@ -340,8 +359,9 @@ class KeptTree:
         deleted: list[str] = []
         seen: list[str] = []
         for _ in range(UNIGNORED_DEPTH_MAX):
+            paths = [path for path in paths if path not in self.in_place]
             if not paths:
-                await run_sync(files.outdate_outputs, self.path, deleted, sent, partial(self._drop, output))
+                await run_sync(self._outdate_outputs, deleted, sent, output)
                 await run_sync(delete_empty_folders, self.path, set(seen).difference(deleted))
                 return deleted
             ignored = await self._ignored(paths)

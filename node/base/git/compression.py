@@ -1,0 +1,52 @@
+"""Finds large files that do not shrink, such as archives and images. Git would spend 30 ms on each MB of them."""
+
+from __future__ import annotations
+
+import os
+import zlib
+from contextlib import suppress
+from pathlib import Path
+
+from node.base.system.files import open_plain
+
+LARGE_BYTES = 1 << 20
+"""Size from which a file is sampled."""
+NO_COMPRESSION = {"core.looseCompression": "0", "pack.compression": "0"}
+_SAMPLES = 16
+_SAMPLE_BYTES = 8 << 10
+_SHARE_MIN = 0.95
+
+
+def is_incompressible(path: str | Path) -> bool:
+    """Check for a large file whose samples do not shrink. A wrong answer costs only time or space. It blocks."""
+    with suppress(OSError):
+        size_bytes = os.lstat(path).st_size
+        if size_bytes < LARGE_BYTES or (handle := open_plain(path)) is None:
+            return False
+        try:
+            starts = range(0, size_bytes, size_bytes // _SAMPLES)
+            samples = b"".join(os.pread(handle, _SAMPLE_BYTES, start) for start in starts)
+        finally:
+            os.close(handle)
+        return len(zlib.compress(samples, 1)) > _SHARE_MIN * len(samples)
+    return False
+
+
+def has_mostly_incompressible(repository: Path) -> bool:
+    """Check whether nearly all bytes of a snapshot's new objects were stored as they are. It blocks."""
+    all_bytes = stored_bytes = 0
+    for file in (repository / "objects").glob("[0-9a-f][0-9a-f]/*"):
+        with suppress(OSError):
+            found = file.stat()
+            if found.st_nlink > 1:  # An earlier snapshot has it too.
+                continue
+            all_bytes += found.st_size
+            if found.st_size >= LARGE_BYTES and _begins_uncompressed(file):
+                stored_bytes += found.st_size
+    return stored_bytes > _SHARE_MIN * all_bytes
+
+
+def _begins_uncompressed(file: Path) -> bool:
+    """Read the type of the first block after zlib's two bytes (RFC 1951, 3.2.3)."""
+    with file.open("rb") as content:
+        return content.read(3)[2] & 0b110 == 0
