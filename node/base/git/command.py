@@ -78,6 +78,7 @@ class Git:
         refs: Cache of ``tree_refs``: for each work tree, a hash of its commit and refs, and the refs to send.
         history_bytes: Cache of ``history``: for each work tree, a commit and the estimated size of its history.
         restricted: Cache of ``restricted``: for each work tree, the time of its index, and paths that may be private.
+        heads: Cache of ``snapshot``: for each work tree, a commit and its content.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
         private_repositories: The repository of each folder from :meth:`for_folder`.
     """
@@ -93,6 +94,7 @@ class Git:
         self.refs: dict[Path, tuple[bytes, list[TreeRef]]] = {}
         self.history_bytes: dict[Path, tuple[str, int]] = {}
         self.restricted: dict[Path, tuple[int, list[bytes]]] = {}
+        self.heads: dict[Path, tuple[str, bytes]] = {}
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home

@@ -26,6 +26,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import OwnerId, base32
 from node.base.git.bare import cut_history, make_bare
 from node.base.git.command import Git, GitFailed
+from node.base.git.compression import NO_COMPRESSION
 from node.base.git.tree_check import is_commit_id
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import KNOWN_COMMITS_MAX
@@ -42,6 +43,8 @@ VERSIONS_KEPT = 2
 """Versions of the files of ``--with`` that stay when older ones are dropped; that happens at twice as many."""
 OLD_BYTES_MIN = 1 << 20
 """Size of a mirror's smaller packs below which its old versions stay."""
+LARGE_OLD_BYTES = 16 << 20
+"""Size of those packs from which each further version drops the oldest."""
 PRUNE_D = 30
 """Days after which old versions of files are deleted from the private repository of a folder without git."""
 _EXTRA, _PLAIN = ".with.git", ".plain.git"
@@ -75,6 +78,11 @@ class Mirror:
     def objects(self) -> Path:
         """Folder of its objects, which temporary repositories read."""
         return self.folder / "objects"
+
+    @property
+    def is_of_extra_files(self) -> bool:
+        """True if it has the files of ``--with``."""
+        return self.folder.name.endswith(_EXTRA)
 
     def has_tree(self, commit: str) -> bool:
         """Check whether a commit was received completely before and passed all checks."""
@@ -193,7 +201,7 @@ class Mirrors:
         self._arriving: list[Path] = []
         self._submissions = 0
         self._packing: dict[Path, tuple[trio.CancelScope, trio.Event]] = {}
-        # Mirrors whose old versions have lost their marks, but still fill the packs: a new task cuts a repack short.
+        # Mirrors whose old versions have lost their marks, but still fill the packs.
         self._unswept: set[Path] = set()
 
     def mirror(self, owner: OwnerId, spec: TaskSpec) -> Mirror:
@@ -253,7 +261,8 @@ class Mirrors:
         with self.keeping(folder):
             while folder in self._packing:
                 scope, over = self._packing[folder]
-                scope.cancel()
+                if folder not in self._unswept:  # Or quick runs would pile up their old versions.
+                    scope.cancel()
                 await over.wait()
             yield self._usable(mirror, sha256, in_use())
 
@@ -355,12 +364,10 @@ class Mirrors:
         filled = []
         for folder in self.folders(".git"):
             marks = Mirror(folder).marks
-            if folder in self._unswept and marks.is_dir():
+            if not (folder.name.endswith(_EXTRA) and marks.is_dir()):
+                continue
+            if folder in self._unswept or _is_filled(folder, len(os.listdir(marks))):
                 filled.append(folder)
-            elif folder.name.endswith(_EXTRA) and marks.is_dir() and len(os.listdir(marks)) > 2 * VERSIONS_KEPT:
-                *smaller, largest = sorted([0, *(pack.stat().st_size for pack in folder.glob("objects/pack/*.pack"))])
-                if sum(smaller) >= max(OLD_BYTES_MIN, largest // 2):
-                    filled.append(folder)
         return filled
 
     async def drop_old_versions(self, git: Git, folder: Path, needed: Set[str]) -> None:
@@ -385,8 +392,11 @@ class Mirrors:
                 for torn in (folder / "objects" / "pack").glob("*tmp*"):
                     torn.unlink()
                 args = ["repack", "-a", "-d", "-q"]
-                async with git.open(args, git_dir=folder, config={"pack.threads": "1"}, wrap=("nice",)):
-                    pass
+                if folder in self._unswept:  # A task may wait for it, so the objects are only copied.
+                    await git.run([*args, "--window=0"], git_dir=folder, config=NO_COMPRESSION)
+                else:
+                    async with git.open(args, git_dir=folder, config={"pack.threads": "1"}, wrap=("nice",)):
+                        pass
                 self._unswept.discard(folder)
                 Mirror(folder).mark_intact()
             except (GitFailed, Refused, OSError) as fault:
@@ -398,6 +408,15 @@ class Mirrors:
             finally:
                 del self._packing[folder]
                 over.set()
+
+
+def _is_filled(folder: Path, versions: int) -> bool:
+    if versions <= VERSIONS_KEPT:
+        return False
+    *smaller, largest = sorted([0, *(pack.stat().st_size for pack in folder.glob("objects/pack/*.pack"))])
+    if versions <= 2 * VERSIONS_KEPT and sum(smaller) < LARGE_OLD_BYTES:
+        return False
+    return sum(smaller) >= max(OLD_BYTES_MIN, largest // 3)
 
 
 def has_results(folder: Path) -> bool:

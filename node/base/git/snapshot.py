@@ -15,7 +15,7 @@ import re
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -27,6 +27,7 @@ from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
 from node.base.git.broken_links import BrokenLink, find_broken_links
 from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.compression import NO_COMPRESSION, is_incompressible
 from node.base.git.empty_folders import find_empty_folders, find_ignored, folders_above
 from node.base.git.history import History, estimate_history, find_boundary, fits, rest_fits
 from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
@@ -34,7 +35,7 @@ from node.base.git.index_listing import IndexListing
 from node.base.git.lfs import is_content_of, replace_lfs_pointers
 from node.base.git.parallel import run_both
 from node.base.git.record_state import SnapshotCommit, StagedCheckout, own_boundary, read_branch, record_state
-from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
+from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository, remember
 from node.base.git.restricted import SETTLED_NS, list_restricted
 from node.base.git.state_commit import write_commit
 from node.base.git.tree_check import case_clashes
@@ -331,12 +332,12 @@ class _Stage:
         self._reread: Collection[bytes] = ()
         self._under_filter: Collection[bytes] = ()
 
-    async def _run(self, *args: str, feed: bytes = b"") -> bytes:
+    async def _run(self, *args: str, feed: bytes = b"", config: Mapping[str, str] = {}) -> bytes:
         return await self._git.run(
             list(args),
             cwd=self._repository.top,
             env=self._env,
-            config={**self._repository.filters, **_STAGE_CONFIG},
+            config={**self._repository.filters, **_STAGE_CONFIG, **config},
             feed=feed,
             warnings=self._warnings,
         )
@@ -344,6 +345,19 @@ class _Stage:
     async def _update_index(self, paths: Collection[bytes], *options: str) -> None:
         if paths:
             await self._run("update-index", "-z", *options, "--stdin", feed=b"\0".join(paths) + b"\0")
+
+    async def _store_files(self, paths: Collection[bytes], *options: str) -> None:
+        """Stage files as they are on disk, and compress only those that shrink."""
+        if not paths:
+            return
+        top = self._repository.top
+        as_they_are = await trio.to_thread.run_sync(
+            lambda: {path for path in paths if is_incompressible(f"{top}/{os.fsdecode(path)}")}
+        )
+        await self._update_index([path for path in paths if path not in as_they_are], *options)
+        if as_they_are:
+            feed = b"\0".join(as_they_are) + b"\0"
+            await self._run("update-index", "-z", *options, "--stdin", feed=feed, config=NO_COMPRESSION)
 
     async def prepare(self) -> None:
         """Copy the index, or fill one from the commit, and find the submodules."""
@@ -449,12 +463,9 @@ class _Stage:
             changed = self._reread = await self._list_changes()
         # Deletions first: git refuses a file in place of a directory, and the reverse, while the index lists the
         # earlier one.
-        for option, paths in (
-            ("--force-remove", [path for path in changed if changed[path] == b"D"]),
-            ("--remove", [path for path in changed if changed[path] != b"D"]),
-        ):
-            # Version 4 shortens the paths, so there is less to write and to read again.
-            await self._update_index(paths, "--index-version=4", "--add", option)
+        options = ("--index-version=4", "--add")  # It shortens the paths, so there is less to write and to read again.
+        await self._update_index([path for path in changed if changed[path] == b"D"], *options, "--force-remove")
+        await self._store_files([path for path in changed if changed[path] != b"D"], *options, "--remove")
         if unread:
             fresh = (entry.partition(b"\t")[::2] for entry in (await self._run("ls-files", "-s", "-z")).split(b"\0"))
             self._local = [path for head, path in fresh if unread.get(path, head) != head]
@@ -610,7 +621,7 @@ class _Stage:
 
     async def add(self) -> None:
         """Add untracked files, LFS content and submodules to the copy of the index."""
-        await self._update_index(self._untracked, "--add", "--remove")
+        await self._store_files(self._untracked, "--add", "--remove")
         attributes = self._listed.named(b".gitattributes")
         self._in_lfs, self._pointers = await replace_lfs_pointers(
             self._run, self._repository, attributes, committed=bool(self._commit)
@@ -633,7 +644,7 @@ class _Stage:
         if base is None:
             tree, known = await self.tree(), b""
         else:
-            tree, known = await run_both(self.tree, partial(self._run, "cat-file", "commit", base))
+            tree, known = await run_both(self.tree, partial(self._read_commit, base))
         dated = _COMMITTED.search(known)
         dated_s = int(dated[1]) if dated else 0
         if base is not None and with_history and known.startswith(b"tree " + tree.encode() + b"\n"):
@@ -642,6 +653,13 @@ class _Stage:
         when_s = dated_s if dated else int(time.time())
         made = write_commit(self._sent, tree, parents, SNAPSHOT_MESSAGE, when_s)
         return SnapshotCommit(made, tree, dated_s, with_history)
+
+    async def _read_commit(self, commit: str) -> bytes:
+        last, content = self._git.heads.get(self._repository.top, ("", b""))
+        if last != commit:
+            content = await self._run("cat-file", "commit", commit)
+            remember(self._git.heads, self._repository.top, (commit, content))
+        return content
 
     async def describe(self, *, keep_dirty: bool) -> tuple[list[StagedCheckout], list[str]]:
         """Return :meth:`checkouts` if they are needed, and :meth:`notes`."""

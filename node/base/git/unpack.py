@@ -22,6 +22,7 @@ import trio
 from mesh.base.errors import Refused
 from node.base.git.bare import cut_history, make_bare, set_work_tree
 from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.compression import NO_COMPRESSION
 from node.base.git.mirror import Mirror
 from node.base.git.parallel import run_both
 from node.base.git.tree_check import (
@@ -130,7 +131,9 @@ async def take_tree_untrusted(
     try:
         make_bare(repo, sha256=len(commit) == 64, alternates=[mirror.objects] if mirror else [])
         cut_history(repo, boundary)
-        received = await index_pack(git, repo, chunks)
+        # Git copies the base of each delta into the pack. Such a mirror soon drops it, so it is not worth compressing.
+        config = NO_COMPRESSION if mirror and mirror.is_of_extra_files else {}
+        received = await index_pack(git, repo, chunks, config)
         if not received and mirror is not None and mirror.has_tree(commit):
             return
         if mirror is not None and mirror.is_intact():
@@ -165,7 +168,7 @@ async def read_chunks(fd: int, at: int) -> AsyncGenerator[bytes, None]:
         at += len(chunk)
 
 
-async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes]) -> bool:
+async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes], config: Mapping[str, str] = {}) -> bool:
     """Unpack a pack from another machine into a repository for such objects, with strict checks and limits.
 
     An incomplete pack is detected by its number of objects and its final hash.
@@ -174,6 +177,7 @@ async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes]) -> bool
         git: Git without any user's configuration.
         repo: The repository; the pack may refer to objects in it and in its alternates.
         chunks: Chunks of the pack.
+        config: Further settings of git.
 
     Returns:
         True if any data arrived.
@@ -187,7 +191,8 @@ async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes]) -> bool
     strict = "--strict=" + ",".join(f"{name}=ignore" for name in _HARMLESS)
     args = ["index-pack", "--stdin", "--fix-thin", strict, f"--max-input-size={PACK_BYTES_MAX}"]
     wrap = _limits(PACK_BYTES_MAX)
-    async with git.open(args, git_dir=repo, config=TAKE_CONFIG, wrap=wrap, time_limit_s=ARRIVAL_S_MAX) as process:
+    config = {**TAKE_CONFIG, **config}
+    async with git.open(args, git_dir=repo, config=config, wrap=wrap, time_limit_s=ARRIVAL_S_MAX) as process:
         assert process.stdin is not None
         # If git ended early, its exit code reports the reason.
         with suppress(trio.BrokenResourceError):

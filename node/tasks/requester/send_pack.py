@@ -18,6 +18,7 @@ from mesh.base.errors import Refused
 from mesh.base.ports import Channel
 from node.base.git.bare import quoted
 from node.base.git.command import Git, GitFailed, feed_all
+from node.base.git.compression import NO_COMPRESSION, has_mostly_incompressible
 from node.base.git.edits import list_edits, parent_of
 from node.base.git.history import estimate_pack, fits
 from node.base.git.parallel import run_both
@@ -228,18 +229,22 @@ async def write_pack(
     recent = _recent_on_same_parent(sent, commit, earlier)
     borrowed = b":".join(quoted(earlier[one] / "objects") for one in recent or earlier)
     env = {"GIT_DIR": str(sent), "GIT_ALTERNATE_OBJECT_DIRECTORIES": os.fsdecode(borrowed)}
+    config = {}
+    # Git has one level for the whole pack. With such a snapshot there, only this one's own objects are sent.
+    if len(recent) > 0 and await trio.to_thread.run_sync(has_mostly_incompressible, sent):
+        config = NO_COMPRESSION
     try:
         common = recent or await _find_common(git, sent, env, known)
         try:
             if recent and (edits := await list_edits(git, sent, commit, earlier[recent[0]], recent[0].hex(), env)):
-                await _pack_objects(git, sent, env, [], edits, pack)
+                await _pack_objects(git, sent, env, [], edits, pack, config)
             else:
-                await _pack(git, sent, env, commit, common, pack, may_be_large=not recent)
+                await _pack(git, sent, env, commit, common, pack, config, may_be_large=not recent)
         except GitFailed:
             # If one of those commits is incomplete here, git fails before it writes.
             if not common or os.fstat(pack).st_size:
                 raise
-            await _pack(git, sent, env, commit, [], pack, may_be_large=True)
+            await _pack(git, sent, env, commit, [], pack, {}, may_be_large=True)
     except GitFailed as failed:
         refused = explain(failed)
         if refused.reason == "incomplete":  # A task's record keeps the message without the hint.
@@ -264,7 +269,15 @@ async def _find_common(git: Git, sent: Path, env: dict[str, str], known: Iterabl
 
 
 async def _pack(
-    git: Git, sent: Path, env: dict[str, str], commit: str, common: list[bytes], pack: int, *, may_be_large: bool
+    git: Git,
+    sent: Path,
+    env: dict[str, str],
+    commit: str,
+    common: list[bytes],
+    pack: int,
+    config: dict[str, str],
+    *,
+    may_be_large: bool,
 ) -> None:
     options = ["--revs"]
     if common:
@@ -273,12 +286,14 @@ async def _pack(
     revisions = [commit, *(f"^{one.hex()}" for one in common)]
     if may_be_large:
         _check_size(await estimate_pack(git, sent, revisions, env))
-    await _pack_objects(git, sent, env, options, "".join(f"{one}\n" for one in revisions).encode(), pack)
+    await _pack_objects(git, sent, env, options, "".join(f"{one}\n" for one in revisions).encode(), pack, config)
 
 
-async def _pack_objects(git: Git, sent: Path, env: dict[str, str], options: list[str], feed: bytes, pack: int) -> None:
+async def _pack_objects(
+    git: Git, sent: Path, env: dict[str, str], options: list[str], feed: bytes, pack: int, config: dict[str, str]
+) -> None:
     args = ["pack-objects", "--stdout", "--delta-base-offset", "-q", *options]
-    async with git.open(args, cwd=sent, env=env, stdout=pack) as process:
+    async with git.open(args, cwd=sent, env=env, config=config, stdout=pack) as process:
         await feed_all(process, feed)
     _check_size(os.fstat(pack).st_size)
 

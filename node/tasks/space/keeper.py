@@ -76,6 +76,8 @@ IDLE_S = 3_600.0
 """Time between two checks while nothing is stored."""
 SETTLE_S = 1.0
 """Wait after a change, in which a task that has ended deletes its working files."""
+THIN_WAIT_S, THIN_POLL_S = 10.0, 0.02
+"""Longest wait for a moment in which no task is being made or received, to drop old versions of its files."""
 PAUSE_S_MIN, PAUSE_S_MAX = 30.0, 600.0
 PAUSE_FACTOR = 200
 """A change is checked after so many times the duration of the last check, unless the disk has filled meanwhile."""
@@ -388,6 +390,9 @@ class SpaceKeeper:
         context = self._context
         with suppress(OSError):  # The mirror was deleted meanwhile.
             for folder in context.mirrors.with_old_versions():
+                with trio.move_on_after(THIN_WAIT_S):
+                    while context.mirrors.holds(folder):  # noqa: ASYNC110 - only between quick runs of large files
+                        await trio.sleep(THIN_POLL_S)
                 last: dict[object, str] = {}
                 for task in reversed(context.store.recent(0)):
                     mirror = context.extra_mirror_of(task) if task.key.side == REQUESTED else None
