@@ -159,9 +159,8 @@ def inside_path(path: str, roots: Iterable[str], exists: Callable[[str], bool], 
         for entry in path.split(":")
         if entry.startswith("/")
     )
-    kept = [
-        entry for entry in entries if entry in partial or any(is_below(os.path.normpath(entry), root) for root in seen)
-    ]
+    starts = tuple(f"{root.rstrip('/')}/" for root in seen)
+    kept = [entry for entry in entries if entry in partial or f"{os.path.normpath(entry)}/".startswith(starts)]
     return ":".join(dict.fromkeys(entry for entry in kept if exists(entry)))
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from glob import glob
 
@@ -32,7 +33,8 @@ _IN_ANY_FOLDER = (
     "settings-security.xml",
 )
 """Logins in tools' own folders. Other secret names stay visible: tools need files like ``cacert.pem``."""
-_BELOW_ANY_FOLDER = ("*/credentials.toml", "etc/npmrc", "*/etc/npmrc", "node/*/etc/npmrc", "versions/node/*/etc/npmrc")
+_BELOW_ANY_FOLDER = {"": ("credentials.toml", "etc/npmrc"), "node/": ("etc/npmrc",), "versions/node/": ("etc/npmrc",)}
+"""Logins in each folder that lies directly in one of these."""
 _SETTINGS_IN_ANY_FOLDER = ("pip.conf", "settings.xml", "conf/settings.xml", "libexec/conf/settings.xml")
 """These and TOOL_SETTINGS are hidden only if they hold a login."""
 
@@ -85,15 +87,14 @@ def credentials_in(path: str, home: str) -> list[str]:
         *TOOL_SETTINGS,
         *filter(_has_login, list_folder(f"{home}/.gradle/init.d")),
     )
-    in_folder = (
-        *_IN_ANY_FOLDER,
-        *_SETTINGS_IN_ANY_FOLDER,
-        *(name for pattern in _BELOW_ANY_FOLDER for name in glob(pattern, root_dir=real)),
-    )
+    in_folder = (*_IN_ANY_FOLDER, *_SETTINGS_IN_ANY_FOLDER, "etc/npmrc", *_names_below(real))
     found = []
     for name, top in (*((name, home) for name in in_home), *((name, real) for name in in_folder)):
+        # Nearly all are missing, which this tells far quicker than an exception does.
+        if not os.access(name if name.startswith("/") else f"{top}/{name}", os.F_OK):
+            continue
         file = os.path.join(top, name)
-        if not os.path.exists(file) or (name in (*TOOL_SETTINGS, *_SETTINGS_IN_ANY_FOLDER) and not _has_login(file)):
+        if name in (*TOOL_SETTINGS, *_SETTINGS_IN_ANY_FOLDER) and not _has_login(file):
             continue
         # Both the name and, if it is a link into a folder of dotfiles, the file behind it.
         for one in (
@@ -103,6 +104,15 @@ def credentials_in(path: str, home: str) -> list[str]:
             if is_below(one, real) or is_below(real, one):
                 found.append(path + one[len(real) :])
     return list(dict.fromkeys(found))
+
+
+def _names_below(folder: str) -> list[str]:
+    names = []
+    for above, logins in _BELOW_ANY_FOLDER.items():
+        with suppress(OSError):
+            inner = [name for name in os.listdir(f"{folder}/{above}") if not name.startswith(".")]
+            names += [f"{above}{name}/{login}" for name in inner for login in logins]
+    return names
 
 
 def _has_login(file: str) -> bool:
