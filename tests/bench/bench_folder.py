@@ -1,34 +1,73 @@
-"""Typed runs after Enter at each question, beside those of another version, and beside ``rsync -a`` and ssh.
+"""Typed runs after Enter at each question, beside those of version 0.8.0, and beside ``rsync -a`` and ssh.
 
-``python -m tests.bench.bench_folder CHECKOUT`` edits one file a round. The subjects take turns in one interactive
-shell. Processor time counts all processes of both ends. Needs Linux, sshd, rsync, make and a C compiler.
+``python -m tests.bench.bench_folder [PART ...]`` takes about four minutes. The subjects take turns in one interactive
+shell. Processor time counts all processes of both ends. Needs Linux, sshd and rsync, and root for the part ``line``.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import pty
+import random
 import re
 import shlex
 import statistics
 import subprocess
 import sys
+import tempfile
 import time
+import zipfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
-from tests.bench.bench_commands import open_machines
-from tests.bench.bench_loop import generate
-from tests.bench.bench_rsync import FILES, LARGE_FILE_BYTES, LARGE_FILES, PAUSE_S, by_hand, repository
+from tests.bench.bench_commands import Machines, open_machines
+from tests.bench.bench_line import MINI, Line, open_ends
+from tests.bench.bench_rsync import LARGE_FILE_BYTES, LARGE_FILES, by_hand, repository
 from tests.bench.bench_usual import tree_s
 from tests.fakes.trees import write
+from tests.lan.lab import missing
+from tests.process.nodes import ROOT
 
-ROUNDS = 8
-IGNORED_FILES = 5_000
+RELEASE = ROOT / "tests/released/f605a7eb/hivemesh-0.8.0-py3-none-any.whl"
+SOURCES = 200
+EDITED = "src/part0/module0.txt"
+FIRST_ROUNDS, ROUNDS = 2, 7
+"""The first rounds send everything, and are not counted."""
+PAUSE_S = 0.4
+"""Time in which the worker puts its workspace back."""
+QUICK_RUNS, LARGE_BYTES, NEW_BYTES = 20, 50_000_000, 24_000_000
 
 
-def typed(terminal: int, tree: Path, command: list[str]) -> tuple[float, float]:
+class Spent(NamedTuple):
+    wall_s: float
+    processor_s: float
+
+
+@contextmanager
+def open_shell(environ: Mapping[str, str]) -> Iterator[int]:
+    """Start an interactive shell, and yield its terminal."""
+    shell, terminal = pty.fork()
+    if not shell:
+        os.execvpe("bash", ["bash", "--norc", "-i"], environ)
+    try:
+        yield terminal
+    finally:
+        os.close(terminal)
+        os.waitpid(shell, 0)
+
+
+def processor_s() -> float:
+    while True:
+        with suppress(FileNotFoundError, ProcessLookupError):  # A process has just ended.
+            return tree_s(os.getpid())
+
+
+def typed(terminal: int, tree: Path, command: list[str], pause_s: float = PAUSE_S) -> Spent:
     """Type a command, and return its wall time and the processor time until all is at rest."""
-    before_s, began_s, screen = tree_s(os.getpid()), time.perf_counter(), b""
+    before_s, began_s, screen = processor_s() - time.process_time(), time.perf_counter(), b""
     os.write(terminal, f"cd {shlex.quote(str(tree))}; {shlex.join(command)}; echo exit=$?.\n".encode())
     while not (ended := re.search(rb"exit=(\d+)\.", screen)):
         screen += os.read(terminal, 1 << 16)
@@ -36,52 +75,133 @@ def typed(terminal: int, tree: Path, command: list[str]) -> tuple[float, float]:
             os.write(terminal, b"\n")
     wall_s = time.perf_counter() - began_s
     assert ended[1] == b"0", screen
-    time.sleep(PAUSE_S)
-    return wall_s, tree_s(os.getpid()) - before_s
+    time.sleep(pause_s)
+    return Spent(wall_s, processor_s() - time.process_time() - before_s)
 
 
-def compare(terminal: int, what: str, edited: Path, tree: Path, commands: list[list[str]]) -> None:
-    rounds = []
-    for number in range(2 + ROUNDS):  # The first rounds send everything.
-        with edited.open("a") as file:
-            file.write(f"int edit_{number}_{time.time_ns()};\n")
-        spent = {at: typed(terminal, tree, commands[at]) for at in ((1, 0) if number % 2 else (0, 1))}
-        rounds.append((spent[0], spent[1]))
-    for kind, name in enumerate(("wall", "processor")):
-        pairs = [(ours[kind], theirs[kind]) for ours, theirs in rounds[2:]]
-        ours_ms, theirs_ms = (1000 * statistics.median(side) for side in zip(*pairs, strict=True))
-        ratio = statistics.median(ours / theirs for ours, theirs in pairs)
-        print(f"{what}, {name}: {ours_ms:.0f} ms beside {theirs_ms:.0f} ms, ratio {ratio:.2f}", flush=True)
+def in_turn(terminal: int, tree: Path, commands: list[list[str]]) -> list[Spent]:
+    """Edit one file a round, and return each command's medians."""
+    spent: list[list[Spent]] = [[] for _ in commands]
+    for number in range(FIRST_ROUNDS + ROUNDS):
+        with (tree / EDITED).open("a") as file:
+            file.write(f"edit {number}\n")
+        for turn in range(len(commands)):
+            at = (number + turn) % len(commands)
+            spent[at].append(typed(terminal, tree, commands[at]))
+    return [Spent(*map(statistics.median, zip(*rounds[FIRST_ROUNDS:], strict=True))) for rounds in spent]
+
+
+def project(folder: Path, ignored_files: int) -> Path:
+    tree = repository(folder, SOURCES, 2)
+    write(tree, {".gitignore": "data\n"})
+    git = ["git", "-c", "user.name=t", "-c", "user.email=t@example.invalid"]
+    subprocess.run([*git, "add", ".gitignore"], cwd=tree, check=True)
+    subprocess.run([*git, "commit", "-qm", "ignore"], cwd=tree, check=True)
+    write(tree, {f"data/{n // 50}/{n}.csv": f"{n},1\n" * 200 for n in range(ignored_files)})
+    return tree
+
+
+def measure_files(terminal: int, ours: Machines, released: Machines) -> None:
+    print("`true` after one edit; seconds of this version, 0.8.0, and rsync with ssh")
+    spent = {}
+    for count in (0, 1, 5_000, 19_000):
+        tree = project(ours.folder / f"ignored-{count}", count)
+        test = ["test", "-e", "data/0/0.csv"] if count else ["true"]
+        rsync = by_hand(ours.shared_ssh, ours.folder / f"there-{count}", None)
+        spent[count] = in_turn(terminal, tree, [[*ours.run, "--", *test], [*released.run, "--", *test], rsync])
+        for kind, name in enumerate(("wall", "processor")):
+            now_s, then_s, rsync_s = (one[kind] for one in spent[count])
+            line = f"  {count:,} ignored files, {name}: {now_s:.3f}, {then_s:.3f}, {rsync_s:.3f}; "
+            if count:
+                now_s, then_s = now_s - spent[0][0][kind], then_s - spent[0][1][kind]
+                line += "they add"
+            else:
+                now_s, then_s = now_s - rsync_s, then_s - rsync_s
+                line += "more than rsync with ssh"
+            print(f"{line} {now_s:.3f} and {then_s:.3f}, ratio {now_s / (then_s or 1e-9):.2f}", flush=True)
+
+
+def measure_large(terminal: int, ours: Machines) -> None:
+    tree = repository(ours.folder / "large", LARGE_FILES, 2, LARGE_FILE_BYTES)
+    rsync = by_hand(ours.shared_ssh, ours.folder / "there-large", None)
+    run, peer = in_turn(terminal, tree, [[*ours.run, "--", "true"], rsync])
+    print(f"{LARGE_FILES:,} tracked files, wall: {run.wall_s:.2f} s, rsync with ssh {peer.wall_s:.2f} s", flush=True)
+
+
+def size_bytes(folder: Path) -> int:
+    # A file that vanishes meanwhile makes du fail, but not its sum.
+    return 1024 * int(subprocess.run(["du", "-sk", folder], capture_output=True, check=False).stdout.split()[0])
+
+
+def measure_disk(terminal: int, machines: Machines) -> None:
+    tree = project(machines.folder / "disk", 1)
+    (tree / "data/large.bin").write_bytes(b"\0" + random.Random(1).randbytes(LARGE_BYTES))
+    homes = [machines.folder / "one", machines.folder / "other"]
+    before = list(map(size_bytes, homes))
+    kept, walls_s = [], []
+    for number in range(QUICK_RUNS):
+        with (tree / "data/large.bin").open("ab") as file:
+            file.write(b"edit %d\n" % number)
+        check = f"tail -n 1 data/large.bin | grep -aq 'edit {number}$'"
+        walls_s.append(typed(terminal, tree, [*machines.run, "--", "sh", "-c", check], pause_s=0).wall_s)
+        kept.append([(size_bytes(home) - start) / LARGE_BYTES for home, start in zip(homes, before, strict=True)])
+    time.sleep(5)
+    print(
+        f"{QUICK_RUNS} quick runs, each after an edit in 50 MB that do not shrink: {statistics.median(walls_s):.2f} s"
+    )
+    for end, name in enumerate(("requester", "worker")):
+        most = max(sizes[end] for sizes in kept)
+        at_rest = (size_bytes(homes[end]) - before[end]) / LARGE_BYTES
+        print(f"  the {name} keeps {at_rest:.1f} times the file, and at most {most:.1f} at a run's end", flush=True)
+
+
+def measure_line() -> None:
+    if reason := missing():
+        print(f"line: not measured, {reason}")
+        return
+    options = argparse.Namespace(tcp="cubic", checkout=ROOT)
+    with open_ends(Line(delay_s=0.050), options) as ends, open_shell(ends.laptop.environ) as terminal:
+        tree = project(ends.laptop.user / "project", 5_000)
+        ours = ends.laptop.words("run", "mini", "--", "sh", "-c", "test -e data/0/0.csv && sleep 1")
+        copy = ends.lab.command(
+            "laptop", "rsync", "-a", "--delete", "--exclude=.git", "./", f"{MINI}:{ends.mini.user}/copy"
+        )
+        theirs = ["sh", "-c", f"{shlex.join(copy)} && {shlex.join(ends.ssh)} sleep 1"]
+
+        def show(what: str, run: Spent, rsync: Spent) -> None:
+            ratio = run.wall_s / rsync.wall_s
+            print(f"  {what}: {run.wall_s:.2f} s, rsync with ssh {rsync.wall_s:.2f} s, ratio {ratio:.2f}", flush=True)
+
+        print("20 Mb/s and 100 ms, with 5,000 ignored files and a test of one second; wall time")
+        show("an edit", *in_turn(terminal, tree, [ours, theirs]))
+        for what, path in (("a new ignored file", "data/new"), ("a new file", "new"), ("that file replaced", "new")):
+            (tree / path).write_bytes(b"\0" + os.urandom(NEW_BYTES))
+            if what == "a new file":  # Or Enter would leave it out.
+                subprocess.run(["git", "add", path], cwd=tree, check=True)
+            show(f"{what}, 24 MB", typed(terminal, tree, ours), typed(terminal, tree, theirs))
 
 
 def program(checkout: Path) -> list[str]:
-    return ["env", f"PYTHONPATH={checkout.resolve()}", sys.executable, "-P", "-m", "node.cli.entry"]
+    return ["env", f"PYTHONPATH={checkout}", sys.executable, "-P", "-m", "node.cli.entry"]
 
 
-def main(checkout: Path) -> None:
-    shell, terminal = pty.fork()
-    if not shell:
-        os.execvp("bash", ["bash", "--norc", "-i"])
-    with open_machines(program(Path(__file__).parents[2])) as ours, open_machines(program(checkout)) as theirs:
-        builds, trues = ([[*side.run, "--", *argv] for side in (ours, theirs)] for argv in (["make"], ["true"]))
-        generate(tree := ours.folder / "loop")
-        compare(terminal, "edit loop", tree / "module0.c", tree, builds)
-        subprocess.run(["make", "-s"], cwd=tree, check=True)
-        compare(terminal, "edit loop, built here too", tree / "module0.c", tree, builds)
-
-        tree = repository(ours.folder / "ignored", FILES, 2)
-        write(tree, {f"data/{n // 50}/{n}.csv": f"{n},1\n" * 200 for n in range(IGNORED_FILES)})
-        write(tree, {".git/info/exclude": "data\n"})
-        rsync = by_hand(ours.shared_ssh, ours.folder / "there", None)
-        compare(terminal, "5,000 ignored files, beside rsync", tree / "src/part0/module0.txt", tree, [trues[0], rsync])
-
-        tree = repository(ours.folder / "large", LARGE_FILES, 2, LARGE_FILE_BYTES)
-        compare(terminal, "50,000 files", tree / "src/part0/module0.txt", tree, trues)
-        write(tree, {".git/info/exclude": "made.h\n", "made.h": ""})
-        compare(terminal, "50,000 files and an ignored one", tree / "src/part0/module0.txt", tree, trues)
-    os.close(terminal)
-    os.waitpid(shell, 0)
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("parts", nargs="*", metavar="PART", help="files, disk, line; large is left out unless named")
+    parts = parser.parse_args().parts or ["files", "disk", "line"]
+    with open_shell(os.environ) as terminal, open_machines(program(ROOT)) as ours:
+        if "files" in parts:
+            with tempfile.TemporaryDirectory() as unpacked, zipfile.ZipFile(RELEASE) as wheel:
+                wheel.extractall(unpacked)
+                with open_machines(program(Path(unpacked, "hivemesh/packages"))) as released:
+                    measure_files(terminal, ours, released)
+        if "disk" in parts:
+            measure_disk(terminal, ours)
+        if "large" in parts:
+            measure_large(terminal, ours)
+    if "line" in parts:
+        measure_line()
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main()
