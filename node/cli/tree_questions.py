@@ -13,6 +13,7 @@ from mesh.base.errors import MeshError, Usage
 from node.base.operations.protocol import TREE_QUESTIONS
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown, size
+from node.cli.shared.tasks.sent_paths import sent_lines
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,6 +33,8 @@ _AS_ME = (
     "Run this one again that way, and all from now on?"
 )
 _FROM_NOW_ON = ". Do that from now on?"
+_BUILDS = ". Send them when you delegate to your own machines from now on?"
+_OR_CHOOSE = "[Y/n, or c to choose]"
 _FILES = {
     "dependency": "The project needs {}, which git does not send. Send {} to your own machines from now on?",
     "secret": (
@@ -115,6 +118,12 @@ def ask_until_started(start: Callable[[], _Result], args: replies.TaskArgs, cons
                     _ask_for_folder(offers["folder"], _FROM_NOW_ON, where, console)
                 call(console.home, "run.answer", where | {"send": _ask_for_files(offers["paths"], console)})
                 continue
+            if refusal.reason in ("builds", "denied_builds") and may_ask:
+                if console.ask(shown(refusal.message) + _BUILDS, default=refusal.reason == "builds"):
+                    args.setdefault("builds_yes", []).append(refusal.message)
+                else:
+                    args.setdefault("builds_no", []).append(refusal.message)
+                continue
             if refusal.reason == "auto" and args.pop("may_offer", False):
                 args["auto_answer"] = console.ask(_AUTO)
                 continue
@@ -170,23 +179,53 @@ def _folder_words(folder: Any) -> str:
 
 
 def _ask_for_folder(folder: Any, ending: str, where: dict[str, object], console: Console) -> bool:
-    is_agreed = console.ask(_folder_words(folder) + ending, default=True)
-    call(console.home, "run.answer", where | {"folder": list(folder["machines"]) if is_agreed else []})
-    return is_agreed
+    word = console.ask_word(f"{_folder_words(folder)}{ending} {_OR_CHOOSE}", "choose", default=True)
+    _answer_for_folder(folder, word, where, console)
+    return word != "no"
+
+
+def _answer_for_folder(folder: Any, word: str, where: dict[str, object], console: Console) -> None:
+    """Store a yes or a no, or let the person type the paths that stay here."""
+    where = where | {"folder": [] if word == "no" else list(folder["machines"])}
+    if word != "choose":
+        _store_answer(where, console)
+        return
+    for line in sent_lines(folder.get("paths", ())):
+        console.warn(f"  {shown(line)}", quotes=True)
+    if kept := folder.get("kept"):
+        console.warn(f"Kept here; type one to send it again: {shown(', '.join(kept))}", quotes=True)
+    while path := console.read_answer("File or folder to keep here, or Enter to continue:").strip():
+        try:
+            _store_answer(where | {"toggle": [path]}, console)
+        except NodeError as error:
+            console.warn(shown(error.message))
+    _store_answer(where, console)
+
+
+def _store_answer(answer: dict[str, object], console: Console) -> None:
+    notes: Any = call(console.home, "run.answer", answer, timeout_s=None)
+    for note in notes or ():
+        console.warn(shown(note))
 
 
 def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> replies.TaskArgs:
     """Ask the first questions of a clone, and return the arguments that store the answers."""
     offers: Any = call(console.home, "run.offers", where)
     text = shown(message)
-    sentences = {"install": text[:1].upper() + text[1:]}
+    sentence = text[:1].upper() + text[1:]
     if folder := offers.get("folder"):
-        sentences["folder"] = _folder_words(folder)
-    each = {name: sentence + _FROM_NOW_ON for name, sentence in sentences.items()}
-    agreed = console.ask_which(". ".join(sentences.values()) + _FROM_NOW_ON, each, default=True)
-    if folder:
-        call(console.home, "run.answer", where | {"folder": list(folder["machines"]) if "folder" in agreed else []})
-    if "install" in agreed:
+        question = f"{sentence}. {_folder_words(folder)}{_FROM_NOW_ON} {_OR_CHOOSE}"
+        word = console.ask_word(question, "choose", default=True)
+        may_install = word == "yes"
+        if word == "choose":
+            may_install = console.ask(sentence + _FROM_NOW_ON, default=True)
+            if not console.ask(_folder_words(folder) + _FROM_NOW_ON, default=True):
+                word = "no"
+        _answer_for_folder(folder, word, where, console)
+    else:
+        word = "no"
+        may_install = console.ask(sentence + _FROM_NOW_ON, default=True)
+    if may_install:
         answer: replies.TaskArgs = {
             "may_install": True,
             "always_with": _ask_for_files(offers["paths"], console),
@@ -195,7 +234,7 @@ def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> 
     else:
         console.note("to be asked again, add --ask-setup")
         answer = {"must_not_install": True}
-    if "install" in agreed or not agreed:  # Else the run asks about the secrets next.
+    if may_install or word == "no":  # Else the run asks about the secrets next.
         call(console.home, "run.answer", where)
     return answer
 

@@ -34,6 +34,7 @@ from node.base.operations.task_command import why_moved
 from node.base.peers.machine_names import find_other, title
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
+from node.tasks.requester.agent_builds import lacking_note
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions, LaterOption
 from node.tasks.requester.clone_question import offers_json, store_sent
@@ -45,11 +46,13 @@ from node.tasks.requester.placement import REQUIREMENTS_MAX, Choice, Requirement
 from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.run_notes import RunNotes
+from node.tasks.requester.sent_list import list_sent
 from node.tasks.requester.told_notes import ToldNotes
 from node.tasks.requester.tracker import CANCEL_WAIT_S
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change
 from node.tasks.service import Tasks, may_read_task
+from node.tasks.space.declined import drop_everywhere
 from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, last_agent
 from node.tasks.state.install_end import find_notice_end
 from node.tasks.state.output_reader import Frame, Gap
@@ -131,13 +134,20 @@ class TaskHandlers:
             context, cwd, typed, with_folder=call.flag("typed"), is_first=is_first, has_failed=call.flag("failed")
         )
 
-    async def answer(self, call: Call) -> None:
-        """Store which of the offered files a person has agreed to send, or with ``folder`` which machines get all."""
+    async def answer(self, call: Call) -> list[str]:
+        """Store which of the offered files a person has agreed to send, or with ``folder`` which machines get all.
+
+        Returns notes about the copies of the files that the answer declines.
+        """
         cwd = Path(call.text("cwd", bytes_max=8192))
         ids = call.texts("folder", count_max=1024, bytes_max=1 << 16)
         workers = [NodeId(unbase32(id_)) for id_ in ids] if "folder" in call.args else None
         agreed = call.texts("send", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
-        await store_sent(self.tasks.context, cwd, _with_paths(call), agreed, workers)
+        toggled = call.texts("toggle", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
+        declining = await store_sent(self.tasks.context, cwd, _with_paths(call), agreed, workers, toggled)
+        if declining is None:
+            return []
+        return await drop_everywhere(self.tasks.context, declining.project, declining.repository_id)
 
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent
@@ -165,7 +175,7 @@ class TaskHandlers:
                 agent, why = agent_taking("--" + option.replace("_", "-"), agent, why)
             answers = ("may_install", "must_not_install", *(flag for flag, _ in TREE_QUESTIONS.values()))
             # Else the same command has printed it before its question.
-            if not any(map(call.flag, answers)) and "auto_answer" not in call.args:
+            if not any(map(call.flag, answers)) and {"auto_answer", "builds_yes", "builds_no"}.isdisjoint(call.args):
                 await call.event(
                     {"kind": "note", "text": f"agent: {agent} ({why})", "hint": "to use another, add --agent"}
                 )
@@ -199,6 +209,7 @@ class TaskHandlers:
             may_ask=call.flag("may_ask"),
             note=notes.append,
             detach=call.flag("detach"),
+            takes_builds=call.flag("builds") and call.agent is None,
         )
         task = await self.tasks.say(self._task(call), follow_up)
         for note in notes:
@@ -360,6 +371,7 @@ class TaskHandlers:
 
     async def _with_advice(self, call: Call, task: Task) -> replies.Task:
         not_in_folder = self.told.start_of(task.key).not_in_folder
+        builds = self.notes(call).missing_builds(task)
         shown = await self.notes(call).at_end(task, self.tasks.json(task))
         if task.reason == NO_FOLDER and task.origin:
             return shown | {"hint": way_to_make_folder(task, self._run_like(call, task))}
@@ -370,7 +382,9 @@ class TaskHandlers:
         if build := missing_build(self.tasks.context, task):
             way = way_to_make_folder(task, self._run_like(call, task), build)
             return shown | {"hint": f"your {build}/ works only here; {way}"}
-        hint = await unsent_hint(self.tasks.context, task, not_in_folder)
+        hint = await unsent_hint(self.tasks.context, task, not_in_folder, builds)
+        if builds and not hint and "notes" in shown:
+            shown["notes"].append(lacking_note(builds, task.spec.folder, may_advise=True))
         # A run with input cannot be repeated, and one of another commit would not get the option.
         may_offer = call.operation == "run" and call.flag("may_ask_as_me") and not call.args.get("ref")
         if may_offer and not hint and await take_as_me_offer(self.tasks.context, task):
@@ -569,10 +583,13 @@ class TaskHandlers:
         return task
 
     async def task(self, call: Call) -> replies.Task:
-        """Return one task."""
+        """Return one task; with ``ignored``, also the ignored files that it got, ``folded`` or ``all``."""
         task = self._task(call)
         await self._mark_seen(call, task)
-        return self.tasks.json(task)
+        shown, form = self.tasks.json(task), call.optional_text("ignored")
+        if form and call.agent is None and task.spec.extra_files and task.spec.extra_files.is_whole:
+            return shown | {"ignored_sent": await list_sent(self.tasks.context, task, is_folded=form != "all")}
+        return shown
 
     async def list_tasks(self, call: Call) -> list[replies.Task]:
         """List the tasks, newest first; for an agent, those that it may read. Of the finished ones at most
@@ -691,10 +708,18 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         may_offer=call.flag("may_offer") and agent is None,
         may_offer_auto=call.flag("may_offer") and agent is not None,
         is_typed=call.flag("typed") and agent is None and call.agent is None,
+        takes_builds=call.flag("builds") and agent is not None and call.agent is None,
+        build_answers=_build_answers(call),
         declines=call.flag("must_not_send"),
         without_folder=IN_TOP if agent else _without_folder(call),
         shell=dict(pair.partition("=")[::2] for pair in call.texts("shell", count_max=16, bytes_max=ARGV_BYTES_MAX)),
     )
+
+
+def _build_answers(call: Call) -> dict[str, bool]:
+    agreed = call.texts("builds_yes", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+    declined = call.texts("builds_no", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+    return dict.fromkeys(agreed, True) | dict.fromkeys(declined, False)
 
 
 def _without_folder(call: Call) -> int:

@@ -10,6 +10,9 @@ from node.base.messages.prompt import PROMPT_BYTES_MAX
 
 LOGIN_REVISION = 4
 """First presence revision of machines that know ``--login`` and the options of a terminal's agent."""
+LACKING_REVISION = 9
+"""First presence revision of machines that tell an agent which builds it lacks."""
+LACKING_BYTES_MAX = 2_048
 RULES_MAX = 64
 """``--allow`` options of one ``delegate`` command; more are a usage error."""
 BUDGET_CENTS_MAX = 10_000_000
@@ -40,6 +43,7 @@ class AgentSpec:
         continues: Id of an earlier task of the same requester and worker whose conversation continues, or None.
         caller: Id of the session or task on the requester that submitted it, to which its agent can write; else empty.
         login: Name of one of the worker's logins; empty for its usual one.
+        lacking: Names the build folders that exist at the requester and were not sent.
     """
 
     agent: Annotated[str, Size(1, 32)]
@@ -51,6 +55,7 @@ class AgentSpec:
     continues: Annotated[bytes, Size(16, 16)] | None = None
     caller: Annotated[str, Size(0, 128)] = field(default="", metadata=LATER)
     login: LoginName = field(default="", metadata=LATER)
+    lacking: Annotated[str, Size(0, LACKING_BYTES_MAX)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

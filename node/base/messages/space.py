@@ -18,6 +18,8 @@ TEXT_BYTES_MAX = 1_024
 PATH_BYTES_MAX = 4_096
 IDENTITY_REVISION = 7
 """Revision in the presence of machines that know the identity of the repository in :class:`DeleteFile`."""
+DROP_REVISION = 9
+"""The same for :class:`DropSent`."""
 
 _Number = Annotated[int, Range(0, (1 << 63) - 1)]
 _Word = Annotated[str, Size(0, 32)]
@@ -123,6 +125,18 @@ class SessionEnded:
     caller: Annotated[bytes, Size(16, 16)]
 
 
+@dataclass(frozen=True, slots=True)
+class DropSent:
+    """Asks a worker to delete the ignored files that it got from one of the sender's work trees.
+
+    The worker repeats it, with ``is_needed`` if an unfinished task keeps some of them there.
+    """
+
+    source: Annotated[bytes, Size(16, 16)]
+    project: _Text
+    is_needed: bool = False
+
+
 SPACE_MESSAGES = Registry(
     {
         500: AskSpace,
@@ -133,5 +147,6 @@ SPACE_MESSAGES = Registry(
         505: DeletedRow,
         506: SpaceEnd,
         507: SessionEnded,
+        509: DropSent,
     }
 )

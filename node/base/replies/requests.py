@@ -79,6 +79,9 @@ class TaskArgs(_Keywords, total=False):
     always_reach: list[str]
     auto_answer: bool
     as_me_answer: bool
+    builds: bool
+    builds_yes: list[str]
+    builds_no: list[str]
     # Only the command of an earlier version sends these.
     always_auto: bool
     always_as_me: bool

@@ -25,6 +25,13 @@ class Answer(TypedDict):
     at: Annotated[str | None, "When the answer was given."]
 
 
+class SentPath(TypedDict):
+    """An ignored file that a task got, or a folder with such files."""
+
+    path: Annotated[str, "Its path relative to the project root. That of a folder ends with `/`."]
+    files: Annotated[int, "The number of files."]
+
+
 class Result(TypedDict, total=False):
     """The changes that a task returned."""
 
@@ -248,6 +255,13 @@ class Task(_With, total=False):
         ]
     ]
     actions: NotRequired[Annotated[list[Action], "The possible actions. Only the HTTP interface adds this field."]]
+    ignored_sent: NotRequired[
+        Annotated[
+            list[SentPath] | None,
+            "Only `show` prints this field, for a task that got its folder as it is or builds. With `-v` it has each "
+            "file. Null if they are no longer stored.",
+        ]
+    ]
     notes: NotRequired[list[str]]
     install_failed: NotRequired[bool]
     offers_as_me: NotRequired[bool]

@@ -91,7 +91,10 @@ def _task(arguments: argparse.Namespace, console: Console) -> int:
     named = task_id(arguments, console)
     if arguments.id is None:
         console.note("this is the newest; for all: hivemesh task list")
-    found = with_any_name(console, "task show", named, lambda id_: call(console.home, replies.TASK, {"task": id_}))
+    args = {"ignored": "all" if console.verbose else "folded"}
+    found = with_any_name(
+        console, "task show", named, lambda id_: call(console.home, replies.TASK, args | {"task": id_})
+    )
     if console.as_json:
         console.json(found)
         return 0

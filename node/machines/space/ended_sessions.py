@@ -13,7 +13,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
 from node.base.features import Node
-from node.base.messages.space import SPACE_MESSAGES, SessionEnded
+from node.base.messages.space import SPACE_MESSAGES, DropSent, SessionEnded
 from node.base.operations.caller import CallingAgent
 from node.base.peers.asking import ask, why_missing
 from node.base.peers.channels import expected
@@ -26,6 +26,7 @@ from node.hooks.event import HookEvent
 from node.hooks.feature import HOOKS
 from node.hooks.protocol import SESSION_END
 from node.tasks.feature import TASKS
+from node.tasks.space.declined import drop_here
 from node.tasks.state.space_signals import caller_name
 from node.tasks.state.task import REQUESTED, WORKED
 
@@ -97,10 +98,14 @@ class EndedSessions:
         return False
 
     async def serve(self, incoming: Incoming) -> None:
-        """Give up the workspaces of one of the sender's sessions."""
+        """Give up the workspaces of one of the sender's sessions, or the ignored files that it has declined."""
         message = SPACE_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-        ended = expected(SessionEnded, message)
         await self._tasks.queue.runner.workspaces.wait_put_back()
+        if isinstance(message, DropSent):
+            reply = await drop_here(self._tasks.context, incoming.channel.peer, message)
+            await incoming.channel.send(SPACE_MESSAGES.encode(reply))
+            return
+        ended = expected(SessionEnded, message)
         self._signals.ended_callers.add(caller_name(incoming.channel.peer, ended.caller))
         self._signals.note_change(is_urgent=True)
         await incoming.channel.send(SPACE_MESSAGES.encode(ended))

@@ -13,6 +13,7 @@ from node.base.supervisor import Supervisor
 from node.base.system.free_space import DISK_WARN_BYTES
 from node.hooks.feature import HOOKS
 from node.tasks.feature import TASKS
+from node.tasks.space.declined import run_dropper
 from node.tasks.space.notices import run_sender
 
 
@@ -39,6 +40,7 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
     node.wrap(replies.STATUS, status)
     node.wrap(replies.DOCTOR, doctor)
     nursery.keep_running("the notices of deleted output", lambda: run_sender(tasks.context))
+    nursery.keep_running("the deletion of declined files", lambda: run_dropper(tasks.context))
     node.warnings.append(keeper.warnings)
     node.get(HOOKS).observe(lambda event: tasks.context.space.note_change())
 

@@ -20,6 +20,7 @@ from mesh.base.errors import Refused, Unreachable, write_fault
 from node.base.agents.catalog import GATE, JOB_AGENTS, PLACES, TASK_AGENTS, task_part
 from node.base.agents.credentials import KEY_HELPER, KEYCHAIN, KEYRING, RUN_OUT, Login, LoginSource, UnusableSettings
 from node.base.agents.parts.task import Launch
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import find_agent, get_agent, title_of
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.login_shell import login_shell
@@ -61,6 +62,10 @@ _OWN_SERVER = "they need a provider with an address of its own"
 HERE = "this machine"
 READER_NOTE = " Your shell sees only programs that read, so `which` does not show what this machine has installed."
 GIVEN_NOTE = "HiveMesh: your user sent these files along. If the text above names them by other paths, use these:"
+LACKING_NOTE = (
+    "HiveMesh: these build folders exist on your user's machine, and were not sent: {}. A failure may come from that, "
+    "so build them before you change any code for it."
+)
 CALLER_NOTE = (
     'HiveMesh: another agent submitted this task. To ask it, use the tool publish with to="caller" and '
     'kind="question"; read_inbox then waits for its answer.'
@@ -439,6 +444,9 @@ def prepare_agent(
     spec = dataclasses.replace(spec, model=spec.model or config.model, effort=spec.effort or config.effort)
     if config.given:
         spec = dataclasses.replace(spec, prompt="\n".join((spec.prompt, "", GIVEN_NOTE, *config.given)))
+    if spec.lacking:
+        note = prompt_for(spec.agent, LACKING_NOTE.format(spec.lacking), Author.OTHER)
+        spec = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n{note}")
     part = task_part(spec.agent)
     secrets = tuple(secret.encode() for secret in part.secrets(login))
     credentials = b""

@@ -22,6 +22,7 @@ from node.base.messages.agents import AgentSpec
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent, ProcessKey
 from node.tasks.agent.conversations import earlier_usage
 from node.tasks.agent.monitor import MICRO_A_CENT, AgentMonitor, reserved_cents, submitted_cents
+from node.tasks.requester.request import has_only_builds
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task
@@ -67,7 +68,8 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
         return
-    has_files = task.spec.extra_files or (task.spec.agent_config and task.spec.agent_config.attached)
+    has_files = task.spec.extra_files is not None and not has_only_builds(task.spec)
+    has_files |= bool(task.spec.agent_config and task.spec.agent_config.attached)
     if option := "--with" if has_files else task.spec.access.shell_option:
         raise Refused(f"only a person can start a task with {option}", reason="agent_caller", hint=RUN_IT_YOURSELF)
     parent, caller = running_task(context, agent.task), caller_id(context, agent)

@@ -26,19 +26,21 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
     terms = AnyMachine(request.where)
     if snapshot is None:
         return replace(task, any_machine=terms)
-    if draft.whole and any(part.native for part in draft.whole.parts):
+    if draft.builds.has_native or (draft.whole and any(part.native for part in draft.whole.parts)):
         terms = replace(terms, platform=context.platforms.get(task.worker, ""))
     if not request.yes and await _has_secrets_of_siblings(context, task):
         return replace(task, any_machine=replace(terms, only=(task.worker,)))
     own = [member.node for member in context.directory.members() if member.mine and member.is_in]
     covered = [node for node in own if await _is_covered(context, draft, snapshot, node)]
     # A machine that joins later has got no yes either.
-    if draft.whole or not (request.yes or await _needs_no_yes(snapshot, None)):
+    if draft.whole or draft.builds.files or not (request.yes or await _needs_no_yes(snapshot, None)):
         terms = replace(terms, only=tuple(covered[:COVERED_MAX]))
     return replace(task, any_machine=terms)
 
 
 async def _is_covered(context: TaskContext, draft: Draft, snapshot: Snapshot, node: NodeId) -> bool:
+    if draft.builds.files and not takes_folder(context.directory.member(node)):
+        return False
     if draft.whole:
         member = context.directory.member(node)
         if not (takes_folder(member) and folder_answer(context.store, snapshot.repository, node)):

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import os
+from collections.abc import Mapping
 from pathlib import Path
 
 import trio
@@ -13,13 +15,13 @@ from node.base.git.snapshot import Snapshot
 from node.base.messages.agent_config import ConfigFile
 from node.base.messages.extra_files import EXTRA_PATHS_MAX, ExtraFiles
 from node.base.messages.tasks import is_from_plain_folder
+from node.tasks.requester.agent_builds import choose_builds
 from node.tasks.requester.clone_answer import awaits_failure, folder_answer
 from node.tasks.requester.clone_options import is_at_home, would_send_offers
 from node.tasks.requester.clone_question import folder_for, new_offers, search_folder
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, prepare_extra_files, split_attached
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
 from node.tasks.requester.request import Draft, RunRequest, folder_in
-from node.tasks.requester.whole_folder import WholeFolder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -36,9 +38,11 @@ async def take_attached(
 
 
 async def choose_folder(context: TaskContext, draft: Draft, snapshot: Snapshot) -> None:
-    """Add the ignored files to a draft whose clone sends its folder as it is."""
+    """Add the ignored files to a draft whose clone sends its folder as it is; to another one, its builds."""
     request, repository = draft.request, snapshot.repository
     if not (request.cwd and is_at_home(context, request) and folder_answer(context.store, repository, request.node)):
+        if request.agent is not None or request.compares:
+            draft.builds = await choose_builds(context, request, snapshot)
         return
     names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
     if "." not in names and len(names) < EXTRA_PATHS_MAX:
@@ -48,10 +52,13 @@ async def choose_folder(context: TaskContext, draft: Draft, snapshot: Snapshot) 
 
 
 async def extra_files_for(
-    context: TaskContext, request: RunRequest, snapshot: Snapshot | None, folder: Path, whole: WholeFolder | None = None
+    context: TaskContext,
+    request: RunRequest,
+    snapshot: Snapshot | None,
+    folder: Path,
+    of_folder: Mapping[str, os.stat_result],
 ) -> tuple[ExtraFiles | None, list[str], list[str]]:
     """Store the files that go beside the tree; returns their part of the offer, their paths, and notes."""
-    of_folder = whole.files if whole and whole.parts else None
     if not (request.with_paths or request.agreed_paths or of_folder):
         return None, [], []
     if snapshot is None or request.cwd is None:
@@ -62,7 +69,14 @@ async def extra_files_for(
     names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
     agreed = set(names).difference(checked_names(context, repository.top, request.cwd, request.with_paths))
     return await prepare_extra_files(
-        context, snapshot, names, folder, yes=request.yes, worker=request.node, agreed=agreed, of_folder=of_folder
+        context,
+        snapshot,
+        names,
+        folder,
+        yes=request.yes,
+        worker=request.node,
+        agreed=agreed,
+        of_folder=of_folder or None,
     )
 
 

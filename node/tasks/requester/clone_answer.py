@@ -7,6 +7,7 @@ author.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -21,6 +22,7 @@ from mesh.base.ports import Member
 from node.base.git.repository import Repository
 from node.base.messages.access import ACCESS_REVISION, Ports
 from node.base.messages.extra_files import some_paths
+from node.tasks.requester.ignored_secrets import is_log
 from node.tasks.state.store import TaskStore
 
 ANSWER_PATHS_MAX = 32
@@ -29,6 +31,8 @@ ANSWER_PATHS_BYTES_MAX = 16 << 10
 """Bytes of these paths together; more are a usage error."""
 ASKED_MAX = 2_000
 """Ignored paths of a clone whose question is remembered; beyond that, new ones are only named."""
+NAMED_MAX = 50_000
+"""Paths of a clone of which it is stored that a note has named them."""
 
 LaterOption = Literal["auto", "as_me"]
 """Options with a question of their own, which comes when they are first of use."""
@@ -134,7 +138,7 @@ def unasked(store: TaskStore, repository: Repository, paths: Collection[str]) ->
         return []
     start = _id(b"asked", repository)
     asked = set(store.agreed_setups(start))
-    return [path for path in paths if _asked_row(start, path) not in asked] if len(asked) < ASKED_MAX else []
+    return [path for path in paths if _asked_row(start, _undated(path)) not in asked] if len(asked) < ASKED_MAX else []
 
 
 async def store_file_answer(
@@ -142,7 +146,7 @@ async def store_file_answer(
 ) -> None:
     """Add the answer about some ignored paths. Each has a row of its own, which 0.4.0 ignores."""
     asked_start, send_start = _id(b"asked", repository), _id(b"send", repository)
-    rows = [_asked_row(asked_start, path) for path in unasked(store, repository, asked)[:ASKED_MAX]]
+    rows = [_asked_row(asked_start, _undated(path)) for path in unasked(store, repository, asked)[:ASKED_MAX]]
     if not awaits_failure(store, repository):
         rows.append(_id(b"folder", repository))
     await store.replace_agreed_setups([], [*rows, *(send_start + b":" + os.fsencode(path) for path in agreed)])
@@ -184,23 +188,62 @@ async def store_declined(store: TaskStore, repository: Repository, paths: Iterab
     await store.replace_agreed_setups([], [start + b":" + os.fsencode(path) for path in paths])
 
 
+def kept_paths(store: TaskStore, repository: Repository) -> list[str]:
+    """List the ignored paths that a person keeps out of the folder as it is. Only another choice changes them."""
+    start = _id(b"kept", repository)
+    return [os.fsdecode(row.removeprefix(start + b":")) for row in store.agreed_setups(start)]
+
+
+async def store_kept(store: TaskStore, repository: Repository, paths: Iterable[str]) -> None:
+    """Replace these paths."""
+    start = _id(b"kept", repository)
+    await store.replace_agreed_setups(store.agreed_setups(start), [start + b":" + os.fsencode(path) for path in paths])
+
+
+def build_answers(store: TaskStore, repository: Repository) -> dict[str, str]:
+    """Return the letter of each answer about builds for agents, by the folder or pattern that its question named."""
+    start = _id(b"builds", repository)
+    rows = (os.fsdecode(row.removeprefix(start + b":")) for row in store.agreed_setups(start))
+    return {row[1:]: row[0] for row in rows}
+
+
+async def store_build_answer(store: TaskStore, repository: Repository, patterns: Collection[str], answer: str) -> None:
+    """Replace the answer about some of them."""
+    start = _id(b"builds", repository)
+    answers = build_answers(store, repository) | dict.fromkeys(patterns, answer)
+    rows = [start + os.fsencode(f":{letter}{pattern}") for pattern, letter in answers.items()]
+    await store.replace_agreed_setups(store.agreed_setups(start), rows)
+
+
+def all_declined(store: TaskStore, repository: Repository) -> list[str]:
+    """List the untracked and the ignored paths that a person has declined."""
+    return [*declined_paths(store, repository), *kept_paths(store, repository)]
+
+
 async def first_named(store: TaskStore, repository: Repository, topic: str, names: Collection[str]) -> list[str]:
     """Return those of some names that no note of a clone has had on a topic; from now on they count as named."""
     start = _id(b"named", repository)
     named = set(store.agreed_setups(start)) if names else set()
     rows = {name: _asked_row(start, f"{topic} {name}") for name in names}
     new = [name for name, row in rows.items() if row not in named]
-    if new and len(named) < 10 * ASKED_MAX:
+    if new and len(named) < NAMED_MAX:
         with suppress(MeshError):  # On a full disk they are named again.
             await store.replace_agreed_setups([], [rows[name] for name in new])
     return new
 
 
 async def forget_file_answers(store: TaskStore, repository: Repository) -> None:
-    """Forget all answers about a clone's files."""
-    words = (b"asked", b"send", b"folder", b"declined", b"named")
+    """Forget all answers about a clone's files, but for the paths that a person has chosen to keep here."""
+    words = (b"asked", b"send", b"folder", b"declined", b"named", b"builds")
     rows = [row for word in words for row in store.agreed_setups(_id(word, repository))]
     await store.replace_agreed_setups(rows, [])
+
+
+def _undated(path: str) -> str:
+    """Give the logs of a series one name, or each day would bring a question."""
+    if is_log(path):
+        return re.sub(r"[-.]?\d+", "", path)
+    return path
 
 
 def _asked_row(start: bytes, path: str) -> bytes:

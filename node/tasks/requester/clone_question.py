@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import sys
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from pathlib import Path
+from functools import cache
+from pathlib import Path, PurePath
 
 import trio
 from trio.to_thread import run_sync
@@ -15,6 +16,8 @@ from trio.to_thread import run_sync
 from mesh.base.errors import MeshError, Usage
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
+from mesh.base.printable import escaped_exactly
+from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import REACHED_PORTS_MAX
 from node.base.messages.extra_files import WHOLE_FOLDER_REVISION
@@ -24,21 +27,34 @@ from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
 from node.tasks.requester.clone_answer import (
     agreed_paths,
+    all_declined,
     awaits_failure,
-    declined_paths,
-    first_named,
     folder_answer,
+    kept_paths,
     store_file_answer,
     store_folder_answer,
+    store_kept,
     unasked,
     usable_paths,
 )
-from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.extra_files import checked_names, git_for
 from node.tasks.requester.extra_listing import Listing
-from node.tasks.requester.ignored_here import OfferedPath, artifact_test, list_ignored, settings_first
+from node.tasks.requester.folder_notes import first_sent
+from node.tasks.requester.ignored_here import OfferedPath, artifact_test, list_files, list_ignored, settings_first
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.requester.placement import answer_s, request_capacity
-from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, SECRET, Part, WholeFolder, choose_parts, find_parts
+from node.tasks.requester.sent_list import fold_paths
+from node.tasks.requester.whole_folder import (
+    DECLINED,
+    FOLDER_BYTES_MAX,
+    SECRET,
+    Part,
+    WholeFolder,
+    choose_parts,
+    find_clashing,
+    find_parts,
+)
+from node.tasks.requester.withheld_copies import TrackedFiles
 from node.tasks.state.context import TaskContext
 
 OFFERS_MAX = 12
@@ -46,6 +62,8 @@ OFFERS_MAX = 12
 AGREED_MAX = 24
 """Paths of a clone beyond which none is offered, which leaves room for those of ``--with``."""
 _SETTINGS_BYTES_MAX = 256 << 10
+_tracked: dict[tuple[Path, int], TrackedFiles] = {}
+"""The last list of tracked files, by its work tree and the ctime of the index."""
 
 
 def takes_folder(member: Member | None) -> bool:
@@ -59,10 +77,30 @@ async def search_folder(
     context: TaskContext, repository: Repository, ignored: Sequence[str], sent: Collection[str]
 ) -> list[Part]:
     """Search the ignored files of a work tree, but for those that are sent by their names or were declined."""
-    skipped = {*sent, *declined_paths(context.store, repository)}
     if not ignored or not _can_be_sent(context, repository.top, "."):
         return []
-    return await run_sync(find_parts, repository.top, ignored, skipped)
+    declined = all_declined(context.store, repository)
+    return await run_sync(find_parts, repository.top, ignored, sent, declined, tracked_lister(context, repository))
+
+
+def tracked_lister(context: TaskContext, repository: Repository) -> Callable[[], TrackedFiles]:
+    """Return the function by which a thread lists the tracked files. Git is asked only if the index has changed."""
+
+    @cache
+    def list_tracked() -> TrackedFiles:
+        index_ns = 0
+        with suppress(OSError):  # A new repository has no index.
+            index_ns = (repository.git_dir / "index").stat().st_ctime_ns
+        key = repository.top, index_ns
+        if (tracked := _tracked.get(key)) is None:
+            git = git_for(context, repository)
+            entries = trio.from_thread.run(list_files, git, repository.top, "--stage", "--recurse-submodules")
+            tracked = TrackedFiles(str(repository.top), entries)
+            _tracked.clear()
+            _tracked[key] = tracked
+        return tracked
+
+    return list_tracked
 
 
 async def folder_for(
@@ -70,7 +108,18 @@ async def folder_for(
 ) -> WholeFolder:
     """Choose what one machine gets of some parts, for a command that starts in a folder and returns some files."""
     is_same = not any(part.native for part in parts) or await _has_this_system(context, worker)
-    return choose_parts(parts, is_same_system=is_same, is_rebuilt=artifact_test({}, artifacts, start))
+    clashing = set() if _is_linux(context, worker) else find_clashing(parts)
+    if clashing:
+        await _has_this_system(context, worker)
+    if _is_linux(context, worker):
+        clashing = set()
+    return choose_parts(
+        parts, is_same_system=is_same, is_rebuilt=artifact_test({}, artifacts, start), clashing=clashing
+    )
+
+
+def _is_linux(context: TaskContext, worker: NodeId) -> bool:
+    return context.platforms.get(worker, "").startswith("linux")
 
 
 async def _has_this_system(context: TaskContext, worker: NodeId) -> bool:
@@ -117,7 +166,7 @@ def _folder_json(context: TaskContext, repository: Repository, parts: list[Part]
     own = filter(takes_folder, context.directory.members())
     named = [member for member in own if folder_answer(context.store, repository, member.node) is None]
     folder = choose_parts(parts, is_same_system=True, is_rebuilt=lambda path: False)
-    if not (named and folder.parts):
+    if not (named and (folder.parts or DECLINED in folder.left_out.values())):
         return None
     sizes = Counter[str]()
     for part in folder.parts:
@@ -126,28 +175,59 @@ def _folder_json(context: TaskContext, repository: Repository, parts: list[Part]
         "files": len(folder.files),
         "bytes": sizes.total(),
         "largest": [{"path": path, "bytes": size_bytes} for path, size_bytes in sizes.most_common(4) if path][:3],
+        "paths": fold_paths(folder.files),
+        "kept": kept_paths(context.store, repository),
         "machines": {base32(member.node): member.unique_name for member in named},
     }
 
 
 async def store_sent(
-    context: TaskContext, cwd: Path, typed: Sequence[str], agreed: Sequence[str], workers: Sequence[NodeId] | None
-) -> None:
+    context: TaskContext,
+    cwd: Path,
+    typed: Sequence[str],
+    agreed: Sequence[str],
+    workers: Sequence[NodeId] | None,
+    toggled: Sequence[str] = (),
+) -> Repository | None:
     """Store a person's yes to some paths from the top of a clone; its other secrets are not offered again.
 
     With ``workers``, the answer is about the folder instead: a yes for these machines, or without any a no.
+    The ``toggled`` paths are kept out of that folder from now on, or are no longer.
+
+    Returns:
+        The repository, if the answer declines files that may have been sent.
     """
     repository = await find_repository(context.own_git, cwd)
     if repository is None:
         raise Usage("this folder is not in a git repository")
     names = checked_names(context, repository.top, repository.top, agreed)
+    before = set(kept_paths(context.store, repository))
+    kept = before ^ {await _checked_choice(context, repository, path, before) for path in toggled}
+    if kept != before:
+        await store_kept(context.store, repository, kept)
     parts = await _unsent(context, repository, checked_names(context, repository.top, cwd, typed))
     if workers is None:
         await store_file_answer(context.store, repository, names, _secrets(parts))
-        return
+        return None
     await store_folder_answer(context.store, repository, workers)
-    roots = [part.root for part in parts if part.files and part.root.endswith("/")]
-    await first_named(context.store, repository, "sent", roots)  # The question has counted them.
+    await first_sent(context.store, repository, parts)  # The question has counted them.
+    if kept - before or not workers:
+        return repository
+    return None
+
+
+async def _checked_choice(context: TaskContext, repository: Repository, typed: str, kept: Collection[str]) -> str:
+    """Return a path that a person has typed as one from the top; raises Usage unless it has ignored files."""
+    path = str(PurePath(typed))
+    if path in kept:
+        return path
+    ignored = await list_ignored(context.own_git, context.own_git, repository.top)
+    is_ignored = any(is_below(path, root.rstrip("/")) or is_below(root, path) for root in ignored)
+    if ".." in path.split("/") or not (
+        is_ignored and await trio.to_thread.run_sync(os.path.lexists, repository.top / path)
+    ):
+        raise Usage(f"{escaped_exactly(typed)} is no ignored path", hint="type it as it is listed")
+    return path
 
 
 async def _unsent(context: TaskContext, repository: Repository, sent: Collection[str]) -> list[Part]:

@@ -6,33 +6,66 @@ import os
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
 
 from mesh.base.printable import escaped_exactly
 from node.base.git.repository import Repository
 from node.base.messages.extra_files import NAMED_MAX, some_paths
+from node.base.recent import put_newest
 from node.tasks.requester.clone_answer import first_named
-from node.tasks.requester.whole_folder import BOUND, FOREIGN, INSTALLED, PARTIAL, WITHHELD, WholeFolder, is_build_output
+from node.tasks.requester.whole_folder import (
+    BOUND,
+    FOREIGN,
+    INSTALLED,
+    PARTIAL,
+    WITHHELD,
+    Part,
+    WholeFolder,
+    is_build_output,
+)
 from node.tasks.state.differences import Difference
 from node.tasks.state.left_output import parents
 from node.tasks.state.store import TaskStore
 
 _SEARCHED_MAX = 1_000
+_TREES_MAX = 8
+_last_sent: dict[Path, set[str]] = {}
+"""What the last run of each work tree sent, so that the store is asked only about other paths."""
 
 
 async def first_notes(store: TaskStore, repository: Repository, whole: WholeFolder) -> tuple[list[str], list[str]]:
     """Name the sent and the left-out paths that are new to a clone; also returns the left-out ones that got a name."""
     notes = []
-    roots = [part.root for part in whole.parts if part.root.endswith("/")]
-    if sent := await first_named(store, repository, "sent", roots):
-        notes.append(f"ignored, and sent from now on: {some_paths(sent)}")
+    if sent := await first_sent(store, repository, whole.parts):
+        notes.append(f"ignored, and sent from now on: {some_paths(sent)}; to choose, add --ask-setup")
     by_reason = defaultdict[str, list[str]](list)
     names = {f"{why} {path}": path for path, why in sorted(whole.left_out.items())}
     for name in await first_named(store, repository, "left out", names):
-        by_reason[whole.left_out[names[name]]].append(names[name])
+        by_reason[reason_of(names[name], whole.left_out)].append(names[name])
     if by_reason:
         notes.append("not sent: " + "; ".join(f"{some_paths(paths)} ({why})" for why, paths in by_reason.items()))
     return notes, [path for paths in by_reason.values() for path in paths[:NAMED_MAX]]
+
+
+def reason_of(path: str, left_out: Mapping[str, str]) -> str:
+    """Say why a path is left out; for a generated folder, which file keeps it here."""
+    if left_out[path] == PARTIAL and path.endswith("/"):
+        for inner, why in sorted(left_out.items()):
+            if inner.startswith(path) and why in WITHHELD and inner != path:
+                return f"because of {escaped_exactly(inner)}"
+    return left_out[path]
+
+
+async def first_sent(store: TaskStore, repository: Repository, parts: Sequence[Part]) -> list[str]:
+    """Return the sent paths that are new to a clone. A new folder stands for its files, a build for later ones too."""
+    roots = {part.root for part in parts if part.files and part.root.endswith("/")}
+    paths = roots.union(*(part.files for part in parts if not (part.is_build or part.is_generated)))
+    unseen = paths - _last_sent.get(repository.top, set())
+    put_newest(_last_sent, repository.top, paths, _TREES_MAX)
+    new = await first_named(store, repository, "sent", sorted(unseen))
+    folders = roots.intersection(new)
+    return [path for path in new if path in folders or not is_among(path, folders)]
 
 
 def mentioned_hint(left_out: Mapping[str, str], output: str, start: str) -> str:

@@ -28,6 +28,13 @@ _ASSIGNMENT = re.compile(
     rb"""(?:_\w{1,20})?["']?[ \t]*(?:=>|[:=,>])[ \t]*(?:["'][^\s"'$<{%]{4,}["']|[\w!#*+/=@^~-]{6,}[ \t\r]*(?:$|</))"""
 )
 """Also matches the plain words that the general search takes for names."""
+_OWN_NAME = re.compile(
+    rb"""(?im)\b(\w{1,64}+)["']?[ \t]*(?:=>|[:=])[ \t]*(?:["']\1["']|(?:\1|string|number|boolean)[ \t\r]*$)"""
+)
+"""Generated code lists the fields of a record in this way, as in ``password: 'password'``, or gives their types."""
+_LOG = re.compile(r"\.log([-.](\d+|gz|old))*$")
+_CORE_DUMP = re.compile(rb"(?s)\x7fELF.{12}\x04\0|\xcf\xfa\xed\xfe.{8}\x04\0\0\0|MDMP\x93\xa7|JAVA PROFILE")
+"""The type in the header of ELF and Mach-O, a minidump, and the heap of a JVM."""
 _PIECE_BYTES, _OVERLAP_BYTES = 1_000_000, 16_000
 
 
@@ -43,6 +50,16 @@ def has_private_name(path: str, *, is_folder: bool) -> bool:
     return looks_secret(name) or is_script_of_secrets(name) or _PRIVATE_NAME.search(name) is not None
 
 
+def is_log(path: str) -> bool:
+    """Check a file's name, which may be that of a rotated log."""
+    return _LOG.search(path) is not None
+
+
+def is_trace(name: str, content: bytes) -> bool:
+    """Check for a log or a core dump, which may have anything that a program knew."""
+    return bool(content) and (is_log(name) or _CORE_DUMP.match(content) is not None)
+
+
 def has_private_content(name: str, content: bytes, *, is_built: bool) -> bool:
     """Search a file for a database's header, a key, a token and, unless a build wrote it, a password."""
     if content.startswith((b"\xff\xfe", b"\xfe\xff")):
@@ -52,6 +69,11 @@ def has_private_content(name: str, content: bytes, *, is_built: bool) -> bool:
     if b"\0" in content[:4096]:
         return False
     only_tokens = is_built or name.endswith(TEMPLATE_ENDINGS)
+    # The second search is spared nearly all files, and so is the slow removal.
+    return _has_secret(content, only_tokens) and _has_secret(_OWN_NAME.sub(b"", content), only_tokens)
+
+
+def _has_secret(content: bytes, only_tokens: bool) -> bool:
     if not only_tokens and len(content) <= SETTINGS_BYTES_MAX and _ASSIGNMENT.search(content):
         return True
     for at in range(0, len(content), _PIECE_BYTES):

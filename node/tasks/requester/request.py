@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.git.history import History
 from node.base.git.snapshot import Snapshot
@@ -16,7 +17,7 @@ from node.base.messages.agent_config import ConfigFile
 from node.base.messages.agents import AgentSpec
 from node.base.messages.place import IN_TOP
 from node.base.messages.private_paths import USUAL_UMASK
-from node.base.messages.tasks import FOLDER_BYTES_MAX, TtySpec
+from node.base.messages.tasks import FOLDER_BYTES_MAX, TaskSpec, TtySpec
 from node.base.messages.terminals import TerminalSpec
 from node.base.operations.caller import CallingAgent
 from node.tasks.requester.auto_setup import AutoSetupChoice
@@ -61,6 +62,8 @@ class RunRequest:
         may_offer: A person at a terminal can be asked about new ones.
         may_offer_auto: That person can be asked whether the clone's agents run with ``--auto``.
         is_typed: A person typed the command, and no script reads its answer.
+        takes_builds: A person typed it for an agent, which gets the builds that they have agreed to.
+        build_answers: Their answers about builds, by the question.
         is_repeated: Several tasks follow each other on the machine, so they get a kept workspace without an option.
         without_folder: Where the command starts if the worker lacks its folder.
         declines: That person has said no to the untracked files that need a yes.
@@ -99,6 +102,8 @@ class RunRequest:
     may_offer: bool = False
     may_offer_auto: bool = False
     is_typed: bool = False
+    takes_builds: bool = False
+    build_answers: Mapping[str, bool] = field(default_factory=dict)
     is_repeated: bool = False
     declines: bool = False
     without_folder: int = IN_TOP
@@ -118,6 +123,7 @@ class SubmittedTask:
         declined: The untracked files that it does not get.
         not_in_folder: If it gets its folder as it is, the reason for each path that is left out.
         named: Those of these paths that its notes name.
+        builds: Otherwise, the builds that it lacks, as in :class:`Builds`.
     """
 
     task: Task
@@ -128,6 +134,24 @@ class SubmittedTask:
     declined: tuple[str, ...] = ()
     not_in_folder: Mapping[str, str] | None = None
     named: Sequence[str] = ()
+    builds: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class Builds:
+    """The ignored builds of a work tree, for a task that does not get its folder as it is.
+
+    Attributes:
+        lacking: The folders that it does not get, each with the reason if there is a special one.
+        files: The files of the others.
+        has_native: Some of these are machine code.
+        question: The refusal that makes the command ask the person about some of them.
+    """
+
+    lacking: dict[str, str] = field(default_factory=dict)
+    files: dict[str, os.stat_result] = field(default_factory=dict)
+    has_native: bool = False
+    question: Refused | None = None
 
 
 @dataclass(slots=True)
@@ -151,6 +175,13 @@ class Draft:
     task: Task | None = None
     parts: list[Part] | None = None
     whole: WholeFolder | None = None
+    builds: Builds = field(default_factory=Builds)
+
+
+def has_only_builds(spec: TaskSpec) -> bool:
+    """Check for an agent's task whose only further files are the builds that a person has agreed to."""
+    extra = spec.extra_files
+    return spec.agent is not None and extra is not None and extra.is_whole and extra.names == ["."]
 
 
 def folder_in(top: Path, cwd: Path) -> bytes:

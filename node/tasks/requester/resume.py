@@ -33,7 +33,7 @@ from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import AutoSetupChoice, FurtherFiles, plan_setup
 from node.tasks.requester.clone_answer import usable_paths
 from node.tasks.requester.extra_files import list_again
-from node.tasks.requester.request import RunRequest
+from node.tasks.requester.request import RunRequest, has_only_builds
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
@@ -61,6 +61,7 @@ class FollowUp:
         may_ask: Such a refusal is raised. A script cannot answer it, so its agent continues in its own tree.
         note: Gets a line for the user about the tree.
         detach: Wait for the machine for days instead of ten seconds.
+        takes_builds: A person typed it, so the work tree goes with the builds that they have agreed to.
     """
 
     prompt: str
@@ -73,6 +74,7 @@ class FollowUp:
     may_ask: bool = False
     note: Callable[[str], None] = field(default=lambda _: None)
     detach: bool = False
+    takes_builds: bool = False
 
 
 def newest_task(context: TaskContext, task: Task) -> Task:
@@ -166,7 +168,9 @@ async def _continue(
             earlier,
             lessons="",
             auto_setup=auto_setup,
-            agent=dataclasses.replace(agent_request, prompt=prompt, rules=rules, continues=before.key.task),
+            agent=dataclasses.replace(
+                earlier.agent or agent_request, prompt=prompt, rules=rules, continues=before.key.task
+            ),
         )
         now_ms = context.now_ms()
         until_ms = now_ms + context.times.wait_ms(is_detached=follow_up.detach)
@@ -202,12 +206,18 @@ async def _with_present_tree(
             follow_up.note(f"{_OWN_TREE}; it gets yours once you have applied its changes")
         return None
     names, lasting = (spec.extra_files.names, spec.extra_files.lasting_names) if spec.extra_files else ([], [])
+    if spec.extra_files and spec.extra_files.is_whole:  # It stands for the builds, which are chosen anew.
+        names.remove(".")
+        lasting.remove(".")
     paths, link_notes = usable_paths(top, names)
     agreed, _ = usable_paths(top, lasting)
     request = RunRequest(
         before.worker,
         (),
         cwd=top,
+        agent=spec.agent,
+        access=spec.access,
+        takes_builds=follow_up.takes_builds,
         yes="untracked" in follow_up.confirmed,
         setup_yes="setup" in follow_up.confirmed,
         history=await _history_as_before(context, before, top),
@@ -275,7 +285,13 @@ async def _with_agents_tree(context: TaskContext, before: Task, folder: Path) ->
     tree = await _prepare_tree(context, before, folder)
     setup = await setup_in(context.isolated_git, folder / "sent", tree) if tree and before.spec.setup else b""
     git_state = await _next_git_state(context, before, folder / "sent")
-    return dataclasses.replace(before.spec, tree=tree, setup=setup, git_state=git_state)
+    spec = dataclasses.replace(before.spec, tree=tree, setup=setup, git_state=git_state)
+    extra, mirror = spec.extra_files, context.extra_mirror_of(before)
+    # Nobody named the builds, so the conversation must not end with their stored copy.
+    if extra and mirror and spec.agent and has_only_builds(spec) and not mirror.has_tree(extra.commit):
+        agent = dataclasses.replace(spec.agent, lacking="all of them")
+        return dataclasses.replace(spec, extra_files=None, agent=agent)
+    return spec
 
 
 async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str | None:

@@ -23,6 +23,7 @@ from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
+from node.tasks.requester.agent_builds import lacking_note
 from node.tasks.requester.clone_answer import is_first_note
 from node.tasks.requester.folder_notes import is_among, is_news_in_folder
 from node.tasks.requester.ignored_here import (
@@ -38,10 +39,12 @@ from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.requester.unsent_variables import VARIABLES_MAX, find_unsent_variables
+from node.tasks.requester.whole_folder import BOUND, INSTALLED, is_build_folder
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
 from node.tasks.state.ignored_files import is_of_editor
+from node.tasks.state.left_output import parents
 from node.tasks.state.task import Task
 
 NAMED_MAX = 12
@@ -84,12 +87,16 @@ class RunNotes:
             start = self.memory.start_of(task.key)
             start.not_in_folder = begun.not_in_folder
             start.named = begun.named
+        if begun.builds:
+            self.memory.start_of(task.key).builds = begun.builds
+        if task.spec.agent and self.call.agent is None and (sendable := _sendable(begun.builds)):
+            notes.append(lacking_note(sendable, task.spec.folder, may_advise=self._may_advise(task)))
         if task.spec.workspace and task.spec.workspace.is_fresh:
             self.memory.forget(task)
         if unsent is not None:
             self.memory.start_of(task.key).unsent = unsent
             if task.spec.agent and self.call.flag("detach") and self.call.flag("in_words") and self._compares(task):
-                notes = [*notes, *self._sentences(task, self._compare(task, unsent))]
+                notes = [*notes, *self._sentences(task, self._compare(task, unsent), lacks_builds=bool(begun.builds))]
         return [note for note in notes if self.is_due(task, note)]
 
     def is_due(self, task: Task, note: str) -> bool:
@@ -145,7 +152,11 @@ class RunNotes:
             new = [] if self.call.flag("later_part") else told.new_differences(differences)
             due = differences if has_failed else new
             due = [one for one in due if one.kind != "not_sent" or not is_among(one.path, start.named)]
-            notes += self._sentences(task, due)
+            lacks_builds = bool(_sendable(start.builds)) and (has_failed or task.spec.agent is not None)
+            notes += self._sentences(task, due, lacks_builds=lacks_builds)
+        lacking = _not_built_there(task, start.builds)
+        if self.call.agent is not None and lacking and (told.is_new(tuple(lacking)) or has_failed):
+            notes.append(lacking_note(lacking, task.spec.folder, may_advise=False))
         # Packages that only the install there has added say nothing about a success.
         is_relevant = not packages or any(package.here for package in packages)
         if of_packages and (has_failed or (is_relevant and told.is_new(tuple(packages or [of_packages])))):
@@ -164,6 +175,12 @@ class RunNotes:
             if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.
                 result = news
         return result | {"notes": notes}
+
+    def missing_builds(self, task: Task) -> dict[str, str]:
+        """Return the builds that a person could send with a command that has ended without them."""
+        if task.spec.agent or not self._may_advise(task):
+            return {}
+        return _sendable(_not_built_there(task, self.memory.start_of(task.key).builds))
 
     def of_parts(self, tasks: Mapping[str, Task]) -> str:
         """Say in which ignored files the parts of a split run differed at their start; empty if that is not new.
@@ -257,6 +274,8 @@ class RunNotes:
         for difference in compare(unsent, task.ignored or IgnoredFiles(), task.text_id.encode()):
             # Version 0.5.0 lists more of the editors' files.
             is_index = difference.kind == "only_there" and is_of_editor(difference.path)
+            if task.spec.agent and difference.kind == "not_sent" and _is_in_build(task, difference.path):
+                continue  # It was sent, or the note about builds names it.
             if difference.kind.startswith("changed") or not (is_index or is_artifact(difference.path)):
                 differences.append(difference)
         return differences
@@ -270,9 +289,11 @@ class RunNotes:
                 return await find_unsent(top, listed, self.context.ignored_hashes, _sent_names(task))
         return None
 
-    def _sentences(self, task: Task, differences: Sequence[Difference]) -> Iterator[str]:
-        # Nobody is advised to give files to another person's machine, or to code that is not trusted.
-        may_advise = self.context.is_mine(task.worker) and not (task.spec.access.isolated or task.spec.cluster)
+    def _may_advise(self, task: Task) -> bool:
+        """Nobody is advised to give files to another person's machine, or to code that is not trusted."""
+        return self.context.is_mine(task.worker) and not (task.spec.access.isolated or task.spec.cluster)
+
+    def _sentences(self, task: Task, differences: Sequence[Difference], *, lacks_builds: bool = False) -> Iterator[str]:
         is_brief = self.call.flag("once")
         kinds = _by_kind(differences, NOTES_MAX if is_brief else len(_WORDS))
         for kind, of_kind in kinds.items():
@@ -283,9 +304,26 @@ class RunNotes:
                 sentence += "; overlapping runs do not share files"
             elif kind in ("only_there", "changed_there"):
                 sentence += "; --fresh starts anew"
-            elif kind != "other" and may_advise and self.call.agent is None:
-                sentence += f"; to send yours, add {_with_options(task, of_kind)}"
+            elif kind != "other" and self._may_advise(task) and self.call.agent is None:
+                # Beside missing builds, only settings are a likely cause.
+                advised = [one for one in of_kind if not lacks_builds or looks_like_settings(one.path)]
+                if advised:
+                    sentence += f"; to send yours, add {_with_options(task, advised)}"
             yield sentence
+
+
+def _sendable(builds: Mapping[str, str]) -> dict[str, str]:
+    """Leave out the builds that work only here, and so are no news to the person."""
+    return {root: why for root, why in builds.items() if why not in (INSTALLED, BOUND)}
+
+
+def _not_built_there(task: Task, builds: Mapping[str, str]) -> dict[str, str]:
+    there = {f"{os.fsdecode(build.path)}/" for build in (task.ignored or IgnoredFiles()).builds}
+    return {root: why for root, why in builds.items() if root not in there}
+
+
+def _is_in_build(task: Task, path: str) -> bool:
+    return any(is_build_folder(os.fsdecode(task.origin), f"{folder}/") for folder in parents(path))
 
 
 def _by_kind(differences: Sequence[Difference], notes_max: int) -> dict[str, list[Difference]]:
@@ -345,7 +383,10 @@ def _has_new_path(kind: str, listed: replies.OutputPaths, told: Told) -> bool:
 
 def _sent_names(task: Task) -> list[str]:
     extra = task.spec.extra_files
-    return [name for name in extra.names if not (name == "." and extra.is_plain_folder)] if extra else []
+    if extra is None:
+        return []
+    is_partial = extra.is_plain_folder or (extra.is_whole and task.spec.agent is not None)
+    return [name for name in extra.names if not (name == "." and is_partial)]
 
 
 def _named(difference: Difference) -> str:

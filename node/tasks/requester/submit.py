@@ -40,6 +40,7 @@ from node.base.recent import put_newest
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
+from node.tasks.requester.agent_builds import choose_builds, with_lacking
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.any_machine import with_any_machine
@@ -254,11 +255,14 @@ class TaskSubmitter:
         # These come first, since a lock file among them decides the install.
         if snapshot is not None:
             await choose_folder(context, draft, snapshot)
-        extra_files, extra_paths, extra_notes = await extra_files_for(context, request, snapshot, folder, draft.whole)
+        of_folder = draft.whole.files if draft.whole else draft.builds.files
+        extra_files, extra_paths, extra_notes = await extra_files_for(context, request, snapshot, folder, of_folder)
         auto_setup, setup_notes = await agree_on_setup(context, request, snapshot, folder, extra_paths)
         if auto_setup is not None and repository is not None and is_at_home(context, request):
             installs = tuple(with_own_package(repository.top, install) for install in auto_setup.installs)
             auto_setup = dataclasses.replace(auto_setup, installs=installs, goes_on=True)
+        if draft.builds.question is not None:
+            raise draft.builds.question
         if repository is not None and would_offer_auto(context, request, repository):
             raise Refused("the agent would ask before each command", reason="auto", hint="add --auto")
         if snapshot and request.detach and not self._is_linked(request.node):
@@ -276,7 +280,8 @@ class TaskSubmitter:
         if request.terminal is not None:
             spec = await self._for_terminal(spec, request)
         spec = await with_identity(spec, request.cwd, context, request.node)
-        spec = context.with_fleet_use(_for_agent(spec, request.agent), request.node)
+        spec = with_lacking(context, request.node, _for_agent(spec, request.agent), draft.builds)
+        spec = context.with_fleet_use(spec, request.node)
         if (too_old := too_old_for_options(context, request.node, spec)) is not None:
             raise Refused(too_old.detail, reason=too_old.reason)
         if self.lessons is not None and context.needs_briefing(request.node):
@@ -318,7 +323,15 @@ class TaskSubmitter:
             notes = (*notes, *of_folder)
         not_in_folder = draft.whole.left_out if draft.whole else None
         return SubmittedTask(
-            task, snapshot.untracked, notes, left_out, draft.unsent, snapshot.declined, not_in_folder, named
+            task,
+            snapshot.untracked,
+            notes,
+            left_out,
+            draft.unsent,
+            snapshot.declined,
+            not_in_folder,
+            named,
+            draft.builds.lacking,
         )
 
     async def with_present_tree(self, spec: TaskSpec, request: RunRequest, folder: Path) -> tuple[TaskSpec, Snapshot]:
@@ -333,9 +346,10 @@ class TaskSubmitter:
         setup = snapshot.setup if spec.setup else b""
         if setup:
             await check_setup(self._context, setup, request)
-        extra_files, _, _ = await extra_files_for(self._context, request, snapshot, folder)
+        builds = await choose_builds(self._context, request, snapshot)
+        extra_files, _, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
         present = dataclasses.replace(
-            spec,
+            with_lacking(self._context, request.node, spec, builds),
             tree=snapshot.commit,
             boundary=snapshot.boundary,
             git_state=snapshot.git_state,
@@ -516,7 +530,7 @@ class TaskSubmitter:
             created_ms=now_ms,
             until_ms=now_ms + wait_ms,
             is_detached=run_request.detach,
-            is_typed=run_request.is_typed,
+            is_typed=run_request.is_typed or run_request.takes_builds,
             has_typed_timeout=run_request.timeout_s is not None,
             inode=inode_of(context.folder_of(key)),
             origin=os.fsencode(snapshot.repository.top) if snapshot else b"",

@@ -53,12 +53,14 @@ class Start:
         held_back: Its notes that were told before, and come again if it fails.
         not_in_folder: If it got its folder as it is, the reason for each path that was left out.
         named: Those of these paths that its first notes named.
+        builds: Otherwise the builds that it lacks, each with the reason if there is a special one.
     """
 
     unsent: Files | None = None
     held_back: list[str] = field(default_factory=list)
     not_in_folder: Mapping[str, str] | None = None
     named: Sequence[str] = ()
+    builds: Mapping[str, str] = field(default_factory=dict)
 
 
 class ToldNotes:

@@ -18,8 +18,9 @@ from node.base.git.repository import Repository, find_repository
 from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
 from node.tasks.environment.detect import upwards
+from node.tasks.requester.agent_builds import lacking_note
 from node.tasks.requester.clone_answer import is_first_note, is_unanswered, store_later_answer
-from node.tasks.requester.folder_notes import mentioned_hint
+from node.tasks.requester.folder_notes import is_among, mentioned_hint
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.state.builds import is_configured_build
@@ -62,10 +63,13 @@ def missing_build(context: TaskContext, task: Task) -> str:
     return next((path for path in folders if not path.startswith("..") and is_configured_build(top / path)), "")
 
 
-async def unsent_hint(context: TaskContext, task: Task, not_in_folder: Mapping[str, str] | None = None) -> str:
+async def unsent_hint(
+    context: TaskContext, task: Task, not_in_folder: Mapping[str, str] | None, builds: Mapping[str, str]
+) -> str:
     """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one.
 
-    ``not_in_folder`` has the paths that were left out of a folder that was sent as it is.
+    ``not_in_folder`` has the paths that were left out of a folder that was sent as it is. Of the missing
+    ``builds``, all are named at once.
     """
     output = os.fsdecode(_output_to_explain(context, task) or b"")
     if hint := mentioned_hint(not_in_folder or {}, output, os.fsdecode(task.spec.folder)):
@@ -74,7 +78,7 @@ async def unsent_hint(context: TaskContext, task: Task, not_in_folder: Mapping[s
     clues = _clues(context, task)
     with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.
         if (clues.paths or clues.variables) and (repository := await find_repository(context.own_git, Path(top))):
-            return await _find_unsent(context, task, repository, clues, not_in_folder)
+            return await _find_unsent(context, task, repository, clues, not_in_folder, builds)
     return ""
 
 
@@ -115,7 +119,12 @@ async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
 
 
 async def _find_unsent(
-    context: TaskContext, task: Task, repository: Repository, clues: Clues, not_in_folder: Mapping[str, str] | None
+    context: TaskContext,
+    task: Task,
+    repository: Repository,
+    clues: Clues,
+    not_in_folder: Mapping[str, str] | None,
+    builds: Mapping[str, str],
 ) -> str:
     top, start = repository.top, os.fsdecode(task.spec.folder)
     extra = task.spec.extra_files
@@ -128,6 +137,8 @@ async def _find_unsent(
             feed = os.fsencode("\0".join(inside))
             ignored = await context.own_git.run(["check-ignore", "--stdin", "-z"], cwd=top, feed=feed)
             unsent += [path.removeprefix("./") for path in os.fsdecode(ignored).split("\0")[:-1]]
+    if len(builds) > 1 and any(is_among(f"{path}/", builds) for path in unsent):
+        return lacking_note(builds, task.spec.folder, may_advise=True)
     git = context.own_git
     listed = list(not_in_folder or ()) if is_whole else await list_ignored(git, git, top)
     ignored_files = await find_unsent(top, listed, context.ignored_hashes, sent)

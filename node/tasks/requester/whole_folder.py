@@ -5,31 +5,34 @@ from __future__ import annotations
 import os
 import re
 import stat
-import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from functools import cache, lru_cache, partial
+from functools import cache, partial
 from pathlib import Path
+from typing import NamedTuple
+from unicodedata import normalize
 
-from node.base.git.tree_check import BadTree, check_path, is_git_name
+from node.base.git.tree_check import BadTree, case_clashes, check_path, is_git_name
 from node.base.messages.extra_files import EMPTY_MARK, MACHINE_BOUND, stored_path
 from node.base.system.files import read_plain
-from node.tasks.requester.ignored_secrets import DATABASE_MARKS, has_private_content, has_private_name
+from node.tasks.requester.archive_members import is_archive, list_members_untrusted
+from node.tasks.requester.ignored_secrets import DATABASE_MARKS, has_private_content, has_private_name, is_trace
+from node.tasks.requester.withheld_copies import Member, TrackedFiles, WithheldFiles, describe_members, read_once
 from node.tasks.state.builds import is_configured_build
-from node.tasks.state.ignored_files import EDITORS_FOLDERS, OF_EDITOR, SETTLED_NS
-from node.tasks.state.left_output import parents
+from node.tasks.state.ignored_files import EDITORS_FOLDERS, OF_EDITOR
+from node.tasks.state.left_output import folders_of, parents
 from node.undo.build_output import TOOL_FOLDERS, is_named_like_output, is_tool_folder
 
 FOLDER_BYTES_MAX = 200_000_000
 """Size of all ignored files that are sent; above it, the largest parts are left out."""
 FOLDER_FILES_MAX = 20_000
 """Number of these files, with the same effect."""
-VERDICTS_MAX = 50_000
 
 INSTALLED, BOUND, NESTED, LARGE = "installed or cached", "absolute paths", "another repository", "too large"
 FOREIGN, SECRET, UNREADABLE, PARTIAL = "for another system", "may be private", "unreadable", "rest of that build"
+COPY, DECLINED, CLASH = "copy of a withheld file", "as you chose", "names differ only by case"
 """Reasons for which a path is left out."""
-WITHHELD = (SECRET, UNREADABLE, PARTIAL)
+WITHHELD = (SECRET, COPY, DECLINED, UNREADABLE, PARTIAL, CLASH)
 """Those of them for which the worker has nothing in the path's place."""
 _PLAIN, _NATIVE = "", "native"
 _NATIVE_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"!<arch>")
@@ -42,6 +45,19 @@ _OF_BUILD = re.compile(
     r"|\.deps/|\.libs/|\.dirstamp)$"
 )
 _NO_BUILD = re.compile(r"(^|/)(vendor|coverage|htmlcov|Pods|bower_components)/|\.log$")
+_GENERATED = re.compile(r"(^|/)(gen|generated|__generated__)/")
+_GENERATED_MARK = re.compile(rb"(?i)@generated|(code|auto)[- ]?generated|do not edit")
+_OF_PACKAGE = ("lib", "es", "esm", "cjs")
+"""Ignored folders that are builds if they lie beside a ``package.json``."""
+
+
+class _Verdict(NamedTuple):
+    """A file's kind, or the reason to leave it out; None for one that nobody misses."""
+
+    kind: str | None
+    is_by_name: bool = False
+    is_generated: bool = False
+    members: tuple[Member, ...] = ()
 
 
 @dataclass(slots=True)
@@ -52,6 +68,8 @@ class Part:
         files: The files and empty folders in it that could be sent.
         left_out: The reason for each other path in it.
         native: Those of the files that are machine code.
+        archives: The members of those that are archives.
+        is_generated: It is a folder that a tool has written, and of no use in part.
         why_not: The reason for which none of it is sent, if any.
     """
 
@@ -59,6 +77,8 @@ class Part:
     files: dict[str, os.stat_result] = field(default_factory=dict)
     left_out: dict[str, str] = field(default_factory=dict)
     native: list[str] = field(default_factory=list)
+    archives: dict[str, tuple[Member, ...]] = field(default_factory=dict)
+    is_generated: bool = False
     size_bytes: int = 0
     why_not: str = ""
 
@@ -86,23 +106,92 @@ def is_build_output(path: str) -> bool:
     return (is_named_like_output(path) or _OF_BUILD.search(path) is not None) and _NO_BUILD.search(path) is None
 
 
-def find_parts(top: Path, ignored: Iterable[str], skipped: Collection[str]) -> list[Part]:
-    """Search the paths that git lists as ignored, but for some that are dealt with otherwise. It blocks."""
-    around = cache(partial(_find_around, str(top), skipped))
+def is_build_folder(top: Path | str, root: str) -> bool:
+    """Check whether one of git's ignored entries is a folder with a build or with generated code, by its name."""
+    above, name = os.path.split(root.removesuffix("/"))
+    if not root.endswith("/") or name in ("venv", ".venv", ".nyc_output") or _INSTALLED.search(name):
+        return False
+    if name in _OF_PACKAGE:
+        return os.path.lexists(f"{top}/{above}/package.json")
+    return is_build_output(f"{name}/") or _GENERATED.search(root) is not None
+
+
+def find_parts(
+    top: Path,
+    ignored: Iterable[str],
+    sent: Collection[str],
+    declined: Collection[str],
+    tracked: Callable[[], TrackedFiles],
+) -> list[Part]:
+    """Search the paths that git lists as ignored. It blocks.
+
+    Args:
+        top: Top of the work tree.
+        ignored: Those paths.
+        sent: Paths that are sent by their names, and so are not searched.
+        declined: Paths that the person keeps here.
+        tracked: Lists the tracked files, which few searches need.
+    """
+    reasons = dict.fromkeys(declined, DECLINED) | dict.fromkeys(sent, "")
+    around = cache(partial(_find_around, str(top), reasons))
     parts: list[Part] = []
     for root in sorted(ignored):
         # Git lists a folder that has only ignored files, and those files too.
         if not (parts and parts[-1].root.endswith("/") and root.startswith(parts[-1].root)):
-            parts.append(around(os.path.dirname(root.removesuffix("/"))) or _search(str(top), root, skipped))
+            parts.append(around(os.path.dirname(root.removesuffix("/"))) or _search(str(top), root, reasons, tracked))
+    withheld = find_withheld(top, parts, set(declined).difference(sent), tracked)
+    for part in parts:
+        _withhold_copies(part, withheld)
     return [part for part in parts if part.files or part.left_out or part.why_not]
 
 
-def choose_parts(parts: list[Part], *, is_same_system: bool, is_rebuilt: Callable[[str], bool]) -> WholeFolder:
+def find_withheld(
+    top: Path, parts: list[Part], declined: Collection[str], tracked: Callable[[], TrackedFiles]
+) -> WithheldFiles:
+    """Collect the private files of some parts, and the declined ones. It blocks."""
+    private = [path for part in parts for path, why in part.left_out.items() if why == SECRET]
+    return WithheldFiles(str(top), [*private, *declined], tracked)
+
+
+def _withhold_copies(part: Part, withheld: WithheldFiles) -> None:
+    """Take the copies of withheld files out of a part, and then keep all of it here if it is of no use without."""
+    for path, state in list(part.files.items()):
+        if withheld.has_copy(path, state):
+            part.left_out[path] = COPY
+        elif path in part.archives and withheld.is_in_archive(path, state, part.archives[path]):
+            part.left_out[path] = SECRET
+        else:
+            continue
+        del part.files[path]
+    if part.files and part.is_generated and any(why in WITHHELD for why in part.left_out.values()):
+        part.why_not = PARTIAL
+    if part.files:
+        part.size_bytes = sum(state.st_size for state in part.files.values() if stat.S_ISREG(state.st_mode))
+
+
+def find_clashing(parts: list[Part]) -> set[str]:
+    """Return the roots of the parts that a disk which ignores case cannot store."""
+    files = [path for part in parts for path in part.files]
+    clashes = {_folded(path) for path in case_clashes([os.fsencode(path) for path in {*files, *folders_of(files)}])}
+    if not clashes:
+        return set()
+    return {part.root for part in parts if not clashes.isdisjoint(map(_folded, {*part.files, *folders_of(part.files)}))}
+
+
+def _folded(path: str) -> str:
+    return normalize("NFC", os.fsencode(path).decode(errors="replace")).casefold()
+
+
+def choose_parts(
+    parts: list[Part], *, is_same_system: bool, is_rebuilt: Callable[[str], bool], clashing: Collection[str] = ()
+) -> WholeFolder:
     """Decide on the parts. A build tool would take half a build for a whole one, so all of it goes or none.
 
-    ``is_rebuilt`` tells the files that the command must make itself.
+    ``is_rebuilt`` tells the files that the command must make itself, and ``clashing`` the roots that the worker's disk
+    cannot store.
     """
     reasons = {part.root: part.why_not or (FOREIGN if part.native and not is_same_system else "") for part in parts}
+    reasons |= dict.fromkeys(clashing, CLASH)
     size_bytes = files = 0
     shares = {part.root: part.size_bytes / FOLDER_BYTES_MAX + len(part.files) / FOLDER_FILES_MAX for part in parts}
     for part in sorted((part for part in parts if not reasons[part.root]), key=lambda part: shares[part.root]):
@@ -114,7 +203,8 @@ def choose_parts(parts: list[Part], *, is_same_system: bool, is_rebuilt: Callabl
     if any(_breaks_build(part, reasons[part.root]) or any(map(is_rebuilt, part.files)) for part in build):
         reasons |= {part.root: reasons[part.root] or PARTIAL for part in build}
     sent = [part for part in parts if not reasons[part.root]]
-    if LARGE in reasons.values():  # TypeScript does not look for the output that such a file lists.
+    # TypeScript does not look for the output that such a file lists.
+    if LARGE in reasons.values() or any(part.is_generated and reasons[part.root] in WITHHELD for part in parts):
         reasons |= {part.root: PARTIAL for part in sent if part.root.endswith(".tsbuildinfo")}
     left_out = {path: why for part in parts for path, why in part.left_out.items()}
     left_out |= {root: why for root, why in reasons.items() if why and root not in left_out}
@@ -123,37 +213,39 @@ def choose_parts(parts: list[Part], *, is_same_system: bool, is_rebuilt: Callabl
 
 def _breaks_build(part: Part, reason: str) -> bool:
     """Check whether the other parts of a build would be only half of it without this one."""
-    if reason in (INSTALLED, NESTED) or (reason == BOUND and part.root.endswith("/")):
+    if reason in (INSTALLED, NESTED) or (reason in (BOUND, *WITHHELD) and part.root.endswith("/")):
         return False  # It stands by itself.
     if reason == FOREIGN:
         return part.root.endswith(("/", ".o", ".obj", ".a"))
-    return bool(reason) or not {SECRET, UNREADABLE}.isdisjoint(part.left_out.values())
+    return bool(reason) or part.left_out.get(part.root) in WITHHELD
 
 
-def _find_around(top: str, skipped: Collection[str], folder: str) -> Part | None:
+def _find_around(top: str, reasons: Mapping[str, str], folder: str) -> Part | None:
     """Find a folder above an entry that keeps it from being sent. Having tracked files, it is no entry itself."""
     for above in parents(f"{folder}/"):
-        if above in skipped or os.path.basename(above) in EDITORS_FOLDERS:
-            return Part(f"{above}/")
-        if why := _why_not_tools(f"{top}/{above}"):
+        if above in reasons or os.path.basename(above) in EDITORS_FOLDERS:
+            return Part(f"{above}/", why_not=reasons.get(above, ""))
+        if why := why_not_tools(f"{top}/{above}"):
             return Part(f"{above}/", why_not=why)
     return None
 
 
-def _why_not_tools(folder: str) -> str:
+def why_not_tools(folder: str) -> str:
+    """Return the reason to leave out a folder that works only here; empty for another one."""
     if is_configured_build(Path(folder)):
         return BOUND
     return INSTALLED if is_tool_folder(folder) or os.path.basename(folder) in MACHINE_BOUND else ""
 
 
-def _search(top: str, root: str, skipped: Collection[str]) -> Part:
+def _search(top: str, root: str, reasons: Mapping[str, str], tracked: Callable[[], TrackedFiles]) -> Part:
     """Search one of git's entries. Its files are read only if it is small enough."""
     part = Part(root, why_not=BOUND if os.path.basename(root) == "CMakeCache.txt" else "")
+    part.is_generated = root.endswith("/") and (part.is_build or is_build_folder(top, root))
     found: dict[str, os.stat_result] = {}
     waiting = [root.removesuffix("/")]
     while waiting and not part.why_not:
         path = waiting.pop()
-        if path in skipped or _BY_PRODUCT.search(path) or os.path.basename(path) in EDITORS_FOLDERS:
+        if reasons.get(path) == "" or _BY_PRODUCT.search(path) or os.path.basename(path) in EDITORS_FOLDERS:
             continue
         try:
             state = os.lstat(f"{top}/{path}")
@@ -163,7 +255,10 @@ def _search(top: str, root: str, skipped: Collection[str]) -> Part:
         except OSError:
             part.left_out[path] = UNREADABLE
             continue
-        if stat.S_ISDIR(state.st_mode) and (why := _why_not_folder(top, part, path, names)):
+        if path in reasons and not stat.S_ISDIR(state.st_mode):
+            part.left_out[path] = DECLINED
+            continue
+        if stat.S_ISDIR(state.st_mode) and (why := reasons.get(path) or _why_not_folder(top, part, path, names)):
             part.left_out[f"{path}/"] = why
             part.why_not = why if f"{path}/" == root else ""
             continue
@@ -173,14 +268,14 @@ def _search(top: str, root: str, skipped: Collection[str]) -> Part:
         if part.size_bytes > FOLDER_BYTES_MAX or len(found) > FOLDER_FILES_MAX:
             part.why_not = LARGE
     if not part.why_not:
-        _add_files(top, part, found)
+        _add_files(top, part, found, tracked)
     return part
 
 
 def _why_not_folder(top: str, part: Part, path: str, names: list[str]) -> str:
     if any(is_git_name(os.fsencode(name)) for name in names if name[:1] in ".gG"):
         return NESTED
-    if why := _why_not_tools(f"{top}/{path}"):
+    if why := why_not_tools(f"{top}/{path}"):
         return why
     if not DATABASE_MARKS.isdisjoint(names):
         return SECRET
@@ -191,43 +286,54 @@ def _why_not_folder(top: str, part: Part, path: str, names: list[str]) -> str:
     return SECRET if has_private_name(path, is_folder=True) else ""
 
 
-def _add_files(top: str, part: Part, found: dict[str, os.stat_result]) -> None:
-    settled_ns = time.time_ns() - SETTLED_NS
+def _add_files(top: str, part: Part, found: dict[str, os.stat_result], tracked: Callable[[], TrackedFiles]) -> None:
+    in_build = is_build_output(part.root)
     for path, state in found.items():
-        judge = _judge if state.st_ctime_ns < settled_ns else _judge.__wrapped__
-        verdict = judge(top, path, state.st_mode, state.st_size, (state.st_ino, state.st_mtime_ns, state.st_ctime_ns))
-        if verdict in (_PLAIN, _NATIVE):
+        verdict = read_once(_judge, f"{top}/{path}", state, path, state.st_mode, in_build)
+        kind = verdict.kind
+        part.is_generated |= verdict.is_generated and path != part.root
+        # A build copies resources, such as the migrations or the key of a test.
+        may_be_copy = kind == SECRET and (in_build or not verdict.is_by_name)
+        if may_be_copy and tracked().has_copy(path, state, by_any_name=not verdict.is_by_name):
+            kind = _PLAIN
+        if kind in (_PLAIN, _NATIVE):
             part.files[path] = state
-        elif verdict is not None:
-            part.left_out[path] = verdict
-        if verdict == _NATIVE:
+        elif kind is not None:
+            part.left_out[path] = kind
+        if kind == _NATIVE:
             part.native.append(path)
+        if verdict.members:
+            part.archives[path] = verdict.members
     for folder in {path.rpartition("/")[0] for path in part.files}:
         part.files.pop(folder, None)
-    part.size_bytes = sum(state.st_size for state in part.files.values() if stat.S_ISREG(state.st_mode))
 
 
-@lru_cache(VERDICTS_MAX)
-def _judge(top: str, path: str, mode: int, size_bytes: int, version: tuple[int, ...]) -> str | None:
-    """Return a file's kind, or the reason to leave it out; None for one that nobody misses. A version is read once."""
+def _judge(place: str, size_bytes: int, path: str, mode: int, in_build: bool) -> _Verdict:
+    """Judge a file by itself."""
     name = os.path.basename(path)
     try:
         check_path(os.fsencode(stored_path(f"{path}/{EMPTY_MARK}")))
     except BadTree:
-        return UNREADABLE
+        return _Verdict(UNREADABLE)
     if stat.S_ISDIR(mode):
-        return _PLAIN
+        return _Verdict(_PLAIN)
     if not (stat.S_ISREG(mode) or stat.S_ISLNK(mode)) or name == EMPTY_MARK or OF_EDITOR.fullmatch(name):
-        return None
+        return _Verdict(None)
     if stat.S_ISLNK(mode):
-        return INSTALLED if name in (*TOOL_FOLDERS, *MACHINE_BOUND, "venv") else _PLAIN
+        return _Verdict(INSTALLED if name in (*TOOL_FOLDERS, *MACHINE_BOUND, "venv") else _PLAIN)
     is_built = is_build_output(path)
     above = () if is_built else parents(path)
     if has_private_name(path, is_folder=False) or any(has_private_name(one, is_folder=True) for one in above):
-        return SECRET
-    content = read_plain(f"{top}/{path}", size_bytes)
+        return _Verdict(SECRET, is_by_name=True)
+    content = read_plain(place, size_bytes)
     if content is None:
-        return UNREADABLE
-    if has_private_content(name, content, is_built=is_built or "vendor" in path.split("/")):
-        return SECRET
-    return _NATIVE if content.startswith(_NATIVE_STARTS) and not name.endswith(".class") else _PLAIN
+        return _Verdict(UNREADABLE)
+    is_built = is_built or "vendor" in path.split("/")
+    if has_private_content(name, content, is_built=is_built):
+        return _Verdict(SECRET, is_generated=_GENERATED_MARK.search(content, 0, 1024) is not None)
+    members = list_members_untrusted(name, content) if is_archive(content) else {}
+    if not (is_built or in_build) and (members is None or is_trace(name, content)):
+        return _Verdict(SECRET)
+    if content.startswith(_NATIVE_STARTS) and not name.endswith(".class"):
+        return _Verdict(_NATIVE)
+    return _Verdict(_PLAIN, members=describe_members(name, members or {}))

@@ -103,7 +103,10 @@ def test_enter_sends_the_folder_but_not_what_works_only_here(person: Person):
     assert "huge was not sent (too large); add --with huge" in person.sh(top, "cat huge/a", code=1).err
 
     write(top, {"later/a": "new"})
-    assert person.sh(top, "cat later/a")[1:] == ("new", "ignored, and sent from now on: later/\n")
+    assert person.sh(top, "cat later/a")[1:] == (
+        "new",
+        "ignored, and sent from now on: later/; to choose, add --ask-setup\n",
+    )
     assert (person.sh(top).err, person.questions) == ("", [])
     assert person.files(top, "--ref", "HEAD") == set()
     person.is_typing = False

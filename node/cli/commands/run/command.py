@@ -324,6 +324,8 @@ def _task_arguments(work: replies.TaskArgs, arguments: argparse.Namespace, conso
     }
     if "argv" in work and not console.as_json and console.is_typed():
         args["typed"] = True
+    if "prompt" in work and not console.as_json and console.is_typed():
+        args["builds"] = True
     if "argv" in work:
         args["shell"] = [f"{name}={console.environ[name]}" for name in _OF_PLACE if name in console.environ]
         args["variables"] = [name for name in console.environ if len(name) < 64 and name.isidentifier()][:_NAMES_MAX]

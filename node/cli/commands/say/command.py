@@ -72,6 +72,7 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
         args["send_anyway"] = True
     elif console.may_ask() and console.is_typed():
         args["may_ask"] = True
+        args["builds"] = True
     return ask_until_started(lambda: begin(console, replies.SAY, args), args, console)
 
 

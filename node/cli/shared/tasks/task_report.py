@@ -11,6 +11,7 @@ from node.base.operations.protocol import NOTE
 from node.base.operations.task_command import split_shard, why_moved
 from node.cli.console import age, counted, dollars, size
 from node.cli.shared.tasks.left_output import output_lines
+from node.cli.shared.tasks.sent_paths import sent_lines
 from node.cli.shared.tasks.status_line import UNHEARD_S, elapsed
 from node.cli.table import Column
 
@@ -187,7 +188,7 @@ def details(
         ("artifacts", str(task.get("artifacts_in") or "")),
         *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
         ("timeout", elapsed(task.get("limit_s") or task["timeout_s"] or 0) if task.get("timeout_s") else ""),
-        ("with", ", ".join(task.get("with") or ())),
+        *_further_files(task),
         ("access", _access(task)),
     ]
     split = (
@@ -201,6 +202,18 @@ def details(
 
 def _earlier_machine(earlier: replies.EarlierMachine) -> str:
     return f"{earlier['name']} ({why_moved(earlier['reason'])})"
+
+
+def _further_files(task: replies.Task) -> list[tuple[str, str]]:
+    named = task.get("with") or []
+    if "ignored_sent" not in task:
+        return [("with", ", ".join(named))]
+    lines = [("with", ", ".join(path for path in named if path != "."))]
+    head = "ignored"
+    for line in sent_lines(task["ignored_sent"]) if task["ignored_sent"] else ["the list is no longer stored"]:
+        lines.append((head, line))
+        head = ""
+    return lines
 
 
 def _access(task: replies.Task) -> str:

@@ -140,7 +140,7 @@ CHANNELS: dict[str, dict[str, Effect]] = {
         "space.FreeSpace": DELETES,
         "space.DeleteFile": DELETES,
     },
-    "end of a workspace": {"space.SessionEnded": OWN},
+    "end of a workspace": {"space.SessionEnded": OWN, "space.DropSent": OWN},
     "start of a session": {
         "start.AskOffer": READS,
         "start.StartInSandbox": USES_TERMINAL,

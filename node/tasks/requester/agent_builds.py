@@ -1,0 +1,217 @@
+"""Chooses the builds that go with a delegated agent, and names those that a task lacks.
+
+A model reads what its agent gets, so the yes to the folder as it is does not apply here.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.errors import Refused
+from mesh.base.known_secrets import TEMPLATE_ENDINGS
+from mesh.base.names import NodeId
+from mesh.base.printable import escaped_exactly, first_few, truncate
+from node.base.agents.catalog import task_part
+from node.base.git.command import GitFailed
+from node.base.git.repository import Repository
+from node.base.git.snapshot import Snapshot
+from node.base.messages.agents import LACKING_BYTES_MAX, LACKING_REVISION
+from node.base.messages.extra_files import EXTRA_PATHS_MAX
+from node.base.messages.tasks import TaskSpec
+from node.tasks.requester.agent_config import ConfigSource, collect_config
+from node.tasks.requester.clone_answer import all_declined, build_answers, store_build_answer
+from node.tasks.requester.clone_question import folder_for, search_folder, takes_folder, tracked_lister
+from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.folder_notes import is_among, reason_of
+from node.tasks.requester.ignored_here import list_files
+from node.tasks.requester.request import Builds, RunRequest, folder_in
+from node.tasks.requester.secret_values import find_values, values_of
+from node.tasks.requester.whole_folder import Part, find_withheld, is_build_folder, why_not_tools
+from node.tasks.requester.worker_version import revision_of
+from node.tasks.state.artifact_patterns import matcher
+from node.tasks.state.context import TaskContext
+
+PATTERNS_MAX = 4
+"""Folders, or patterns for them, that one question names; the next task asks about the others."""
+NAMED_MAX = 20
+_ANY = "**/"
+_NO, _YES, _DESPITE_DENIAL = "n", "y", "d"
+
+
+async def choose_builds(context: TaskContext, request: RunRequest, snapshot: Snapshot) -> Builds:
+    """Find the builds of a work tree, and decide which of them a task on one of the person's machines gets."""
+    top = snapshot.repository.top
+    if not (snapshot.ignored and request.cwd and context.is_mine(request.node)):
+        return Builds()
+    names = checked_names(context, top, request.cwd, (*request.with_paths, *request.agreed_paths))
+    builds = Builds(await run_sync(_find_builds, top, snapshot.ignored, names))
+    is_plain = not (request.cluster or request.access.isolated or len(names) == EXTRA_PATHS_MAX)
+    if builds.lacking and request.takes_builds and is_plain and takes_folder(context.directory.member(request.node)):
+        await _add_agreed(context, request, snapshot, names, builds)
+    return builds
+
+
+def _find_builds(top: Path, ignored: Sequence[str], names: Collection[str]) -> dict[str, str]:
+    """List the build folders that ``--with`` does not send, each with the reason if it cannot be sent."""
+    found: dict[str, str] = {}
+    named = {f"{name}/" for name in names}
+    for root in sorted(ignored):
+        if "./" in named or not is_build_folder(top, root) or is_among(root, named) or is_among(root, found):
+            continue
+        with suppress(OSError):
+            if os.listdir(top / root):
+                found[root] = why_not_tools(str(top / root))
+    return found
+
+
+async def _add_agreed(
+    context: TaskContext, request: RunRequest, snapshot: Snapshot, names: Collection[str], builds: Builds
+) -> None:
+    """Move the builds that have a yes from the lacking ones to the sent ones, or prepare the question."""
+    repository, store = snapshot.repository, context.store
+    answers = build_answers(store, repository)
+    if set(answers.values()) == {_NO} or not (answers or request.may_offer_auto):
+        return
+    start = folder_in(repository.top, request.cwd or repository.top)
+    parts = await search_folder(context, repository, snapshot.ignored or (), names)
+    of_builds = [part for part in parts if part.root in builds.lacking]
+    whole = await folder_for(context, request.node, of_builds, request.artifacts, start)
+    builds.lacking |= {root: reason_of(root, whole.left_out) for root in builds.lacking.keys() & whole.left_out.keys()}
+    builds.lacking |= await _find_inlined(context, repository, parts, whole.parts)
+    offered = [part for part in whole.parts if not builds.lacking[part.root]]
+    denied = await _denied_source(context, request, snapshot, names, start) if offered else ""
+    yes = _DESPITE_DENIAL if denied else _YES
+    unanswered = []
+    for part in offered:
+        given = {answer for pattern, answer in answers.items() if _matches(pattern, part.root)}
+        if given.isdisjoint((_NO, yes, _DESPITE_DENIAL)):
+            unanswered.append(part.root)
+        elif _NO not in given:
+            builds.files |= part.files
+            builds.has_native |= bool(part.native)
+            del builds.lacking[part.root]
+    if not (unanswered and request.may_offer_auto):
+        return
+    patterns = _patterns(unanswered)[:PATTERNS_MAX]
+    question = _question(patterns, denied)
+    # The answer names its question, so that it cannot apply to a folder that has appeared since.
+    if question.message not in request.build_answers:
+        builds.question = question
+        return
+    answer = yes if request.build_answers[question.message] else _NO
+    await store_build_answer(store, repository, patterns, answer)
+    await _add_agreed(context, replace(request, may_offer_auto=False), snapshot, names, builds)
+
+
+def _patterns(roots: Sequence[str]) -> list[str]:
+    """Name some folders; of many, those with one name together."""
+    if len(roots) <= PATTERNS_MAX:
+        return list(roots)
+    by_name = defaultdict[str, list[str]](list)
+    for root in roots:
+        by_name[os.path.basename(root.removesuffix("/"))].append(root)
+    patterns = []
+    for name, same in by_name.items():
+        if len(same) == 1:
+            patterns += same
+        else:
+            above = os.path.commonpath([os.path.dirname(root.removesuffix("/")) for root in same])
+            patterns.append(os.path.join(above, f"{_ANY}{name}/"))
+    return patterns
+
+
+def _matches(pattern: str, root: str) -> bool:
+    above, has_wildcard, name = pattern.partition(_ANY)
+    if has_wildcard:
+        return root.startswith(above) and f"/{root}".endswith(f"/{name}")
+    return root == pattern
+
+
+def _question(patterns: Sequence[str], denied: str) -> Refused:
+    named = ", ".join(map(escaped_exactly, patterns))
+    text = f"Tests may need your builds in {named}. The agent's model could read them"
+    if denied:
+        return Refused(f"{text}, and they may contain the denied {escaped_exactly(denied)}", reason="denied_builds")
+    return Refused(text, reason="builds")
+
+
+async def _find_inlined(
+    context: TaskContext, repository: Repository, parts: list[Part], builds: Sequence[Part]
+) -> dict[str, str]:
+    """Return the reason for each build that has a secret value of a withheld file."""
+    top, declined = str(repository.top), all_declined(context.store, repository)
+    # The words of a withheld build are those of its sources, which the other builds share.
+    others = [part for part in parts if not part.is_generated]
+    withheld = await run_sync(find_withheld, repository.top, others, declined, tracked_lister(context, repository))
+    values = await run_sync(values_of, top, withheld.files)
+    searched = frozenset(values)
+    reasons = {}
+    for part in builds:
+        for value in await run_sync(find_values, top, part.files, searched):
+            if value in values and await _is_in_tracked_file(context, repository, value):
+                del values[value]
+            if value in values:
+                reasons[part.root] = f"contains a value from {escaped_exactly(values[value])}"
+                break
+    return reasons
+
+
+async def _is_in_tracked_file(context: TaskContext, repository: Repository, value: bytes) -> bool:
+    """Check for a value that the agent gets anyway, such as the password in ``.env.example``."""
+    try:
+        await context.own_git.run(["grep", "-q", "-F", "-f", "-"], cwd=repository.top, feed=value + b"\n")
+    except GitFailed:
+        return False
+    return True
+
+
+async def _denied_source(
+    context: TaskContext, request: RunRequest, snapshot: Snapshot, names: Collection[str], start: bytes
+) -> str:
+    """Return a file of the task that its agent may not read; empty without one."""
+    assert request.agent is not None, "only agents get builds"
+    agent, top = request.agent.agent, snapshot.repository.top
+    config, _ = await collect_config(context, agent, ConfigSource(snapshot.repository, start))
+    denials = task_part(agent).config().unreadable_paths(config.deny)
+    patterns = [pattern.strip("/") for pattern in denials if not pattern.startswith(("//", "~"))]
+    if not patterns:
+        return ""
+    try:
+        is_denied = matcher([*patterns, *(f"{pattern}/**" for pattern in patterns)])
+    except ValueError:
+        return patterns[0]
+    listed = await list_files(context.own_git, top, "--recurse-submodules")
+    listed += [*names, *(file.path for file in snapshot.untracked)]
+    sources = (path for path in listed if not path.endswith(TEMPLATE_ENDINGS))
+    return await run_sync(next, filter(is_denied, sources), "")
+
+
+def with_lacking(context: TaskContext, worker: NodeId, spec: TaskSpec, builds: Builds) -> TaskSpec:
+    """Add the names of the builds that an agent lacks, for a worker that tells it."""
+    if spec.agent is None or (revision_of(context, worker) or 0) < LACKING_REVISION:
+        return spec
+    named = truncate(first_few(list(builds.lacking), NAMED_MAX, escaped_exactly), LACKING_BYTES_MAX)
+    return replace(spec, agent=replace(spec.agent, lacking=named))
+
+
+def lacking_note(lacking: Mapping[str, str], start: bytes, *, may_advise: bool) -> str:
+    """Name all builds that a task lacks, for a caller in some folder."""
+
+    def named(root: str) -> str:
+        if lacking[root]:
+            return f"{escaped_exactly(root)} ({lacking[root]})"
+        return escaped_exactly(root)
+
+    note = "builds that were not sent, which may cause a failure: " + first_few(list(lacking), NAMED_MAX, named)
+    paths = [os.path.relpath(f"/{root}", f"/{os.fsdecode(start)}") for root, why in lacking.items() if not why]
+    if may_advise and 0 < len(paths) <= NAMED_MAX:
+        note += "; add " + " ".join(f"--with {escaped_exactly(shlex.quote(path))}" for path in paths)
+    return note

@@ -1,0 +1,58 @@
+"""Finds the values of withheld files in a build, since bundlers copy those of ``.env`` into their output."""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections.abc import Mapping
+
+from node.base.system.files import read_plain
+from node.tasks.requester.ignored_secrets import SETTINGS_BYTES_MAX, is_log
+from node.tasks.requester.withheld_copies import read_once
+
+VALUES_MAX = 500
+"""Values that are searched for; those of the files nearest to the top come first."""
+_ASSIGNED = re.compile(rb"""([\w.-]{1,64}+)["']?[ \t]*(?:=>|[:=>])[ \t]*(?:"([^"\n]*)"|'([^'\n]*)'|([^\s"'<,;]+))""")
+_SECRET_KEY = re.compile(rb"(?i)pass|pwd|secret|token|key|credential|salt|dsn|webhook")
+_RANDOM = re.compile(rb"(?=.*\d)(?=.*[A-Za-z])[\w+/=-]{20,200}")
+_URL_PASSWORD = re.compile(rb"://[^\s/:@]{0,200}:([^\s/@]{1,200})@")
+_VALUE_BYTES_MIN = 6
+
+
+def values_of(top: str, withheld: Mapping[str, os.stat_result]) -> dict[bytes, str]:
+    """Return the secret values of some files, each with its file. It blocks."""
+    values: dict[bytes, str] = {}
+    for path in sorted(withheld, key=lambda path: (path.count("/"), not path.startswith(".env"), path)):
+        if withheld[path].st_size <= SETTINGS_BYTES_MAX and not is_log(path):
+            for value in read_once(_read_values, f"{top}/{path}", withheld[path]):
+                if len(values) < VALUES_MAX:
+                    values.setdefault(value, path)
+    return values
+
+
+def _read_values(place: str, size_bytes: int) -> list[bytes]:
+    content = read_plain(place, size_bytes) or b""
+    if b"\0" in content:
+        return []
+    values = _URL_PASSWORD.findall(content)
+    for key, *forms in _ASSIGNED.findall(content):
+        value = b"".join(forms)
+        if _SECRET_KEY.search(key) or _RANDOM.fullmatch(value):
+            values.append(value)
+    values += filter(_RANDOM.fullmatch, content.splitlines())  # A bare token, or the lines of a key.
+    return [value for value in values if len(value) >= _VALUE_BYTES_MIN]
+
+
+def find_values(top: str, files: Mapping[str, os.stat_result], values: frozenset[bytes]) -> set[bytes]:
+    """Return those of some values that occur in some files. It blocks."""
+    found: set[bytes] = set()
+    for path, state in files.items():
+        if values and stat.S_ISREG(state.st_mode):
+            found.update(read_once(_search, f"{top}/{path}", state, values))
+    return found
+
+
+def _search(place: str, size_bytes: int, values: frozenset[bytes]) -> list[bytes]:
+    content = read_plain(place, size_bytes) or b""
+    return [value for value in values if value in content]

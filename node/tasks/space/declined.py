@@ -1,0 +1,101 @@
+"""Deletes the copies of ignored files that a person has declined, here and on the workers that got them.
+
+Nothing can be cut out of a git pack, so all ignored files of the work tree go, and the next run sends the others again.
+The requester keeps a row for each machine until that has confirmed it. What a run has written or changed stays.
+"""
+
+from __future__ import annotations
+
+import math
+import shutil
+from contextlib import suppress
+
+import trio
+
+from mesh.base.errors import MeshError
+from mesh.base.names import NodeId
+from node.base.messages.space import DROP_REVISION, SPACE_MESSAGES, DropSent
+from node.base.peers.asking import ask
+from node.base.peers.on_demand import is_reachable
+from node.base.peers.purposes import PURPOSE_SESSION_ENDED
+from node.base.system.cache import remove_aside
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import WORKED
+from node.tasks.worker.siblings import EXTRA
+from node.tasks.worker.workspace.state import read_state
+from node.tasks.worker.workspace_parts import WORKSPACE
+
+RETRY_S = 10.0
+ANSWER_S = 20.0
+_ROW = b"drop sent:"
+_NODE_BYTES = 16
+
+
+async def drop_everywhere(context: TaskContext, project: str, repository: bytes | None) -> list[str]:
+    """Delete what a repository's tasks got by the yes to the folder; returns notes about the copies that remain."""
+    rows = set()
+    for task in context.store.recent(0):
+        spec, extra = task.spec, task.spec.extra_files
+        if task.origin and extra and extra.is_whole and (spec.project, spec.repository) == (project, repository):
+            rows |= {_ROW + node + extra.source + project.encode() for node in (task.worker, context.me)}
+    if not rows:
+        return []
+    await context.store.replace_agreed_setups([], sorted(rows))
+    notes = [await _carry_out(context, row) for row in sorted(rows)]
+    context.space.declined.set()
+    if not any(notes):
+        notes = ["deleted the stored copies on all machines that got them"]
+    notes.append("what runs copied or changed stays; to delete that too: hivemesh self disk --delete-file PATH")
+    return list(dict.fromkeys(filter(None, notes)))
+
+
+async def run_dropper(context: TaskContext) -> None:
+    """Try the waiting deletions again, until cancelled."""
+    while True:
+        is_waiting = bool(context.store.agreed_setups(_ROW))
+        await context.space.declined.wait(RETRY_S if is_waiting else math.inf)
+        for row in context.store.agreed_setups(_ROW):
+            await _carry_out(context, row)
+
+
+async def _carry_out(context: TaskContext, row: bytes) -> str:
+    """Try one deletion; returns a note if it must wait."""
+    node, rest = NodeId(row[len(_ROW) :][:_NODE_BYTES]), row[len(_ROW) + _NODE_BYTES :]
+    request = DropSent(rest[:16], rest[16:].decode())
+    member = context.directory.me if node == context.me else context.directory.member(node)
+    if member is None or member.state == "expelled":
+        await context.store.replace_agreed_setups([row], [])
+        return f"copies remain on {member.label if member else 'a machine'}, which has left the fleet"
+    reply = None
+    if node == context.me:
+        reply = await drop_here(context, b"", request)
+    elif (member.revision or DROP_REVISION) < DROP_REVISION:
+        return f"copies remain on {member.label} until it is updated: hivemesh machine update {member.unique_name}"
+    elif is_reachable(member):
+        with trio.move_on_after(ANSWER_S), suppress(MeshError):
+            reply = await ask(context.channels, node, PURPOSE_SESSION_ENDED, SPACE_MESSAGES, request, DropSent)
+    if reply is None:
+        return f"{member.label} was not reached; its copies are deleted when it is back"
+    if reply.is_needed:
+        return f"copies remain on {member.label} until its unfinished tasks have ended"
+    await context.store.replace_agreed_setups([row], [])
+    return ""
+
+
+async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> DropSent:
+    """Delete this machine's copies, and return the reply. An empty ``sender`` means those from which it sends."""
+    mirror = context.mirrors.for_extra_files(context.directory.me.owner, sender, request.source).folder
+    context.mirrors.drop(mirror, context.trees_in_use())
+    is_needed = mirror.exists()
+    if sender:
+        # Nothing is awaited here, so no task takes or returns a workspace in between.
+        taken = (read_state(workspace) for workspace in context.folder.glob(f"*/{WORKSPACE}"))
+        is_needed |= any(state and state.project == request.project for state in taken)
+        is_needed |= any(
+            task.spec.project == request.project for task in context.store.live(WORKED) if task.spec.workspace
+        )
+        for workspace in context.mirrors.folders(".ws"):
+            if (state := read_state(workspace)) and state.project == request.project:
+                shutil.rmtree(workspace / EXTRA, ignore_errors=True)
+    await remove_aside(context.mirrors.folder)
+    return DropSent(request.source, request.project, is_needed)

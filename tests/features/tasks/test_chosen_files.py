@@ -1,0 +1,178 @@
+"""A person sees and chooses the ignored files that go; an agent gets the builds, or is told that it lacks them."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.tasks.space import declined
+from tests.fakes.trees import write
+from tests.features.fleet import open_network
+from tests.features.tasks.test_whole_folder import Person, person
+from tests.process.nodes import Node, Ran, until
+
+__all__ = ["person"]
+AGENT = """#!/usr/bin/env python3
+import glob, json, os, sys
+if "-p" in sys.argv:
+    session = "11111111-2222-4333-8444-555555555555"
+    os.makedirs(kept := os.path.expanduser("~/.claude/projects/kept"), exist_ok=True)
+    open(f"{kept}/{session}.jsonl", "a").write("{}\\n")
+    print(json.dumps({"type": "system", "subtype": "init", "session_id": session}))
+    open("work", "a").write("done")
+    seen = {"prompt": sys.stdin.read(), "files": sorted(glob.glob("**/*.js", recursive=True))}
+    print(json.dumps({"type": "result", "subtype": "success", "session_id": session, "result": json.dumps(seen)}))
+"""
+PAYROLL = "ana,Walrus7Tusk,90000\n" * 50
+
+
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, ...]]:
+    with open_network(tmp_path_factory.mktemp("chosen")) as network, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(declined, "RETRY_S", 0.1)
+        laptop, mini = network.node("laptop"), network.node("mini")
+        write(mini.user, {"bin/claude": AGENT})
+        (mini.user / "bin/claude").chmod(0o755)
+        mini.environ |= {"PATH": f"{mini.user}/bin:{mini.environ['PATH']}", "ANTHROPIC_API_KEY": "sk-of-the-worker"}
+        network.pair(laptop.up(), mini.up("--runs", "mine"))
+        yield laptop, mini
+
+
+def has_trace(node: Node, mark: str) -> bool:
+    """Search a machine's files, and all git objects in unpacked form."""
+    found = node.bytes_at_rest()
+    for folder in [folder for folder, inner, _ in os.walk(node.home) if "objects" in inner]:
+        words = ["git", f"--git-dir={folder}", "cat-file", "--batch-all-objects", "--batch"]
+        found += subprocess.run(words, capture_output=True, check=False).stdout
+    return mark.encode() in found
+
+
+def decline(person: Person, top: Path, *paths: str, script: str = "true") -> Ran:
+    person.answers = ["c\n", "\n", "\n", *(f"{path}\n" for path in paths)]
+    return person.sh(top, script, "--ask-setup")
+
+
+def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Person):
+    laptop, mini = person.laptop, person.mini
+    top = person.project("payroll", {}, "data *.csv out")
+    write(top, {"data/a": "a", **{f"data/many/{number}": str(number) for number in range(20)}})
+    person.sh(top, "mkdir out; echo model >out/model; echo changed >data/a")
+    write(top, {"data/payroll": PAYROLL, "new.csv": "new"})
+    assert "sent from now on: data/payroll, new.csv; to choose" in person.sh(top).err
+    assert "sent from now on" not in person.sh(top).err
+    task = laptop.ask("task", "list")[0]["task"]
+    listed = laptop.run("show", task).out.partition("\nignored")[2].split()
+    assert listed[:6] == ["data/a", "data/many/", "(20", "files)", "data/payroll", "new.csv"]
+    assert len(laptop.ask("show", task, "-v")["ignored_sent"]) == 23
+    assert has_trace(mini, "Walrus7Tusk")
+    assert has_trace(laptop, "Walrus7Tusk")
+
+    ran = decline(person, top, "README.md", "./data/payroll", script="ls data; cat out/model data/a")
+    assert ran.out.split() == ["a", "many", "model", "changed"], "what runs wrote stays"
+    assert "README.md is no ignored path" in ran.err
+    assert "deleted the stored copies on all machines" in ran.err
+    assert not has_trace(mini, "Walrus7Tusk")
+    assert not has_trace(laptop, "Walrus7Tusk")
+    assert "data/payroll" not in person.files(top, "--ask-setup"), "Enter does not undo the no"
+    assert "data/payroll" in person.files(top, "--with", "data")
+    assert "payroll" in decline(person, top, "data/payroll", script="ls data").out
+
+
+def test_a_declined_file_goes_once_its_task_has_ended_and_its_machine_is_back(person: Person):
+    laptop, mini = person.laptop, person.mini
+    top = person.project("waiting", {}, "*.csv")
+    write(top, {"a.csv": "Narwhal8Horn", "b.csv": "Beluga9Melon", "c.csv": "c"})
+    task = person.sh(top, "echo started; sleep 600", "-d").out.strip()
+    until("it runs", lambda: "started" in laptop.run("logs", task).out)
+    assert "copies remain on mini until its unfinished tasks have ended" in decline(person, top, "a.csv").err
+    assert has_trace(mini, "Narwhal8Horn")
+    laptop.run("stop", task, "--yes")
+    until("it is gone", lambda: not has_trace(mini, "Narwhal8Horn"))
+
+    person.sh(top)
+    mini.run("down")
+    until("it is away", lambda: not laptop.sees(mini))
+    person.answers = ["c\n", "\n", "\n", "b.csv\n"]
+    ran = person.sh(top, "true", "--ask-setup", "-d")
+    assert "mini was not reached" in ran.err
+    assert has_trace(mini, "Beluga9Melon")
+    mini.up("--runs", "mine")
+    laptop.run("wait", ran.out.strip(), timeout_s=20)
+    until("it is gone", lambda: not has_trace(mini, "Beluga9Melon"))
+
+
+def agents_view(person: Person, top: Path, *words: str) -> tuple[list[str], str, str]:
+    """Return the scripts that an agent finds, its prompt, and the person's notes."""
+    person.questions.clear()
+    ran = person.laptop.run(*(words or ("delegate", "mini", "--agent", "claude", "test it")), cwd=top, timeout_s=60)
+    seen = json.loads(person.laptop.ask("task", "list")[0]["message"])
+    return seen["files"], seen["prompt"], ran.err
+
+
+def builds_questions(person: Person) -> list[str]:
+    return [question for question in person.questions if "your builds" in question]
+
+
+def test_a_typed_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lacks(person: Person):
+    sources = {f"packages/{name}/a.ts": "" for name in "abcdef"}
+    top = person.project("mono", sources | {".env.example": "DB_PASSWORD=postgres"}, "dist .env data out")
+    builds = {f"packages/{name}/dist/a.js": f"{name} = 'postgres'" for name in "abcde"}
+    env = "DB_PASSWORD=postgres\nVITE_MAPS_KEY=Orca5Fin\nNODE_ENV=production\n"
+    write(top, builds | {".env": env, "packages/f/dist/a.js": "key='Orca5Fin'", "data/rows.js": "production"})
+    person.sh(top)
+
+    files, prompt, notes = agents_view(person, top, "delegate", "mini", "--agent", "claude", "--yes", "test it")
+    assert (files, person.questions) == ([], []), "the yes for runs does not widen"
+    assert all(f"packages/{name}/dist/" in prompt for name in "abcdef")
+    assert ("data" in prompt, "--with data" in notes, notes.count("--with packages/")) == (False, False, 6)
+
+    files, prompt, notes = agents_view(person, top)
+    [question] = builds_questions(person)
+    assert ("in packages/**/dist/." in question, question.endswith("[Y/n]")) == (True, True)
+    assert files == list(builds)
+    assert "were not sent: packages/f/dist/. A failure may come from that" in prompt
+    assert "packages/f/dist/ (contains a value from .env)" in notes
+
+    write(top, {"out/new.js": "new"})
+    person.answers = ["n\n"]
+    assert agents_view(person, top)[0] == list(builds)
+    assert ["in out/." in question for question in builds_questions(person)] == [True]
+    assert (agents_view(person, top)[0], person.questions) == (list(builds), [])
+
+    def follow_up() -> tuple[list[str], str, str]:
+        return agents_view(person, top, "say", person.laptop.ask("task", "list")[0]["task"], "again")
+
+    for is_typing, expected in ((True, list(builds)), (False, [])):
+        person.laptop.run("apply", person.laptop.ask("task", "list")[0]["task"], cwd=top)
+        person.is_typing = is_typing
+        files, prompt, _ = follow_up()
+        assert (files, "packages/a/dist/" in prompt) == (expected, not is_typing)
+    assert agents_view(person, top)[0] == [], "a script gets what it got before"
+
+
+def test_a_denied_source_makes_no_the_default_also_after_a_yes(person: Person):
+    top = person.project("denied", {"src/price.ts": "1", ".env.example": ""}, "dist")
+    write(top, {"dist/a.js": "a", ".claude/settings.json": '{"permissions": {"deny": ["Read(./.env*)"]}}'})
+    assert agents_view(person, top)[0] == ["dist/a.js"]
+    person.laptop.run("self", "disk", "--free", "caches", "--yes")
+    files, prompt, _ = agents_view(person, top, "say", person.laptop.ask("task", "list")[0]["task"], "again")
+    assert (files, "were not sent" in prompt) == ([], True), "the conversation outlasts the stored builds"
+    write(top, {".claude/settings.json": '{"permissions": {"deny": ["Read(./src/**)"]}}'})
+    assert agents_view(person, top)[0] == []
+    [question] = builds_questions(person)
+    assert ("the denied src/price.ts" in question, question.endswith("[y/N]")) == (True, True)
+
+
+def test_the_hint_after_a_failure_names_all_builds_and_no_other_folder(person: Person):
+    person.is_typing = False
+    top = person.project("hint", {"a/a.ts": "", "b/b.ts": ""}, "dist api-surface")
+    write(top, {"a/dist/a.js": "a", "b/dist/b.js": "b", "api-surface/a": "c"})
+    for script in ("cat a/dist/a.js", "echo Failed to resolve entry; exit 1"):
+        said = person.sh(top, script, code=1).err
+        assert (said.count("add --with a/dist --with b/dist"), said.count("--with")) == (1, 2)
+    assert "dist" not in person.sh(top).err
