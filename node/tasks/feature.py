@@ -60,6 +60,9 @@ def _record_state(journal: Journal, directory: Directory, task: Task, state: str
         return base32(node) if member is None else member.name
 
     end = {"exit_code": task.exit_code, "reason": task.reason or None} if task.final and state == task.state else {}
+    is_arrival = state == "queued" and task.any_machine is not None and task.any_machine.moves > 0
+    if task.has_moved or is_arrival:
+        end["moved"] = True
     journal.record(
         f"task.{state}",
         task=task.text_id,

@@ -100,6 +100,8 @@ LISTED_MS = 24 * 3_600_000
 """Age up to which `tasks` lists ended tasks; with `--all` it lists older ones too."""
 ALL_MS = 366 * 24 * 3_600_000
 """Age up to which `tasks --all` lists ended tasks."""
+QUEUE_KNOWN_S = 10
+"""Time without contact to a worker after which a task's place in its queue is unknown."""
 
 
 class Tasks:
@@ -231,6 +233,8 @@ class Tasks:
         """
         ours = task.key.side == REQUESTED
         waits = task.state == "accepted"
+        if waits and ours and self.tracker.unreachable_s(task.key) >= QUEUE_KNOWN_S:
+            waits = False
         artifacts = self.context.folder_of(task.key) / "artifacts"
         found = list_files(artifacts) if task.result and task.result.artifacts else []
         expires_ms = (task.ended_ms or 0) + self.context.settings.keep_d * DAY_MS

@@ -95,7 +95,10 @@ class Results:
                     replies.JOB_FOLLOW, one, None, lambda event: on_status(job_status(one, event["job"])), through=True
                 ),
             )
-        await self.node.get(TASKS).wait_final(self.node.get(TASKS).task(one.target).key)
+        tasks = self.node.get(TASKS)
+        key = tasks.task(one.target).key
+        while (await tasks.wait_final(key)).has_moved:
+            key = key.next_attempt
         return await self.status(one)
 
     async def commit(self, one: Submission) -> str:

@@ -15,6 +15,8 @@ def count_event(values: Values, entry: Entry) -> None:
     """Count an event of the journal."""
     kind, _, state = entry.event.partition(".")
     field = entry.fields.get
+    if kind == "task" and field("moved"):  # A move neither ends a task nor retries it.
+        return
     if entry.event == "gate.decided":
         add(values, "hivemesh_gate_decisions_total", field("verdict") or "none", field("source") or "none")
     elif kind == "task" and state in FINAL:

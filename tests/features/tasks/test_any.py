@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import shutil
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,7 +17,10 @@ import pytest
 from mesh.replica.replica import Replica
 from node.base.messages.tasks import AskCapacity
 from node.tasks.requester import given_up, mover
+from node.tasks.state.events import CancelAsked
 from node.tasks.worker.capacity import CapacityServer
+from node.tasks.worker.server import TaskServer
+from tests.fakes.overlays import until as until_true
 from tests.features.fleet import open_network
 from tests.process.coordination import operate
 from tests.process.nodes import Node, repository, until
@@ -132,6 +137,26 @@ def test_a_waiting_task_moves_with_its_stored_files_and_variables_and_is_followe
     assert (there["reason"], there["started_at"]) == ("withdrawn", None)
 
 
+def test_a_task_that_has_started_is_not_withdrawn(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The worker starts the task while the request to withdraw it is on its way."""
+    answered, handle = threading.Event(), TaskServer._handle_withdraw
+    task, blocker = pool.waiting_task("--", "sleep", "300")
+
+    async def late(server, channel, withdraw):
+        live = partial(server._context.store.live, "worked")
+        await server._queue.advance(live()[0].key, CancelAsked())
+        await until_true(lambda: [one.text_id for one in live() if one.state in ("starting", "running")] == [task])
+        await handle(server, channel, withdraw)
+        answered.set()
+
+    monkeypatch.setattr(TaskServer, "_handle_withdraw", late)
+    monkeypatch.setattr(mover, "ANSWER_S", 30)
+    pool.laptop.ask("task", "cancel", blocker)
+    assert answered.wait(30)
+    row = pool.reaches(task, "running")
+    assert (row["name"], row["attempt"], pool.mini.ask("task", "show", task)["cancel_requested"]) == ("mini", 1, False)
+
+
 def test_a_task_that_the_idle_machine_refuses_goes_back_and_stays(pool: Pool) -> None:
     pool.mini.ask("config", "set", "tasks.env", "ONLY_ON_MINI")
     task, blocker = pool.waiting_task("--env", "ONLY_ON_MINI", "--", "true", ONLY_ON_MINI="1")
@@ -246,8 +271,11 @@ def test_a_task_on_a_worker_that_is_gone_is_named_and_stays(pool: Pool, monkeypa
 
     monkeypatch.setattr(Replica, "member", gone)
     monkeypatch.setattr(given_up, "GONE_S", 0.3)
+    monkeypatch.setattr("node.tasks.service.QUEUE_KNOWN_S", 0.1)
     pool.laptop.ask("task", "cancel", blocker)
     item = pool.item("2 tasks did not finish: 2 on a machine that is gone")
+    assert pool.listed(task)["ahead"] is None
+    assert "queued behind" not in pool.laptop.run("task", "list").out
     assert (item["options"], pool.listed(task)["name"]) == (["ok"], "mini")
     monkeypatch.undo()
     pool.mini.up()
