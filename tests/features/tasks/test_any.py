@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 import shutil
 import threading
 from collections import Counter
@@ -25,7 +26,10 @@ from tests.features.fleet import open_network
 from tests.process.coordination import operate
 from tests.process.nodes import Node, repository, until
 
-FINAL = ("done", "failed", "cancelled", "timed_out", "refused", "lost")
+AGENT = """#!/bin/sh
+[ "$1" = -p ] || exit 0
+echo '{"type":"result","subtype":"success","result":"done","total_cost_usd":0.25}'
+"""
 
 
 @dataclass
@@ -69,6 +73,11 @@ class Pool:
 @pytest.fixture(scope="module")
 def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
     with open_network(tmp_path_factory.mktemp("any")) as network, pytest.MonkeyPatch.context() as patch:
+        programs = tmp_path_factory.mktemp("programs")
+        (programs / "claude").write_text(AGENT)
+        (programs / "claude").chmod(0o755)
+        patch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
+        patch.setenv("ANTHROPIC_API_KEY", "sk-of-the-workers")
         laptop, mini, tower = network.mesh("laptop", "mini", "tower")
         pool, disk_usage = Pool(laptop, mini, tower, set()), shutil.disk_usage
 
@@ -178,6 +187,48 @@ def test_a_secret_that_only_one_machine_has_got_keeps_its_task_there(pool: Pool)
     pool.full.clear()
     assert pool.reaches(plain, "done")["name"] == "tower", "a younger task has moved past them"
     assert [(row["name"], row["attempt"]) for row in map(pool.listed, (named_too, secret))] == [("mini", 1)] * 2
+
+
+def test_the_folder_as_it_is_moves_only_to_machines_that_the_answer_names(pool: Pool) -> None:
+    top = repository(pool.laptop, "whole")
+    (top / ".gitignore").write_text("rows.csv\n")
+    (top / "rows.csv").write_text("1,2\n")
+    pool.occupy("mini")
+    tasks = []
+    pool.full.add("tower")
+    for covered in ([pool.mini], [pool.mini, pool.tower]):
+        operate(pool.laptop, "run.answer", cwd=str(top), folder=[node.id for node in covered])
+        args = {"argv": ["cat", "rows.csv"], "cwd": str(top), "tree": True, "typed": True, "detach": True}
+        tasks.append(operate(pool.laptop, "run", node="any", **args)["task"])
+        pool.reaches(tasks[-1], "accepted")
+    pool.full.clear()
+    assert pool.reaches(tasks[1], "done")["name"] == "tower"
+    assert pool.laptop.run("logs", tasks[1]).out == "1,2\n"
+    assert (pool.listed(tasks[0])["name"], pool.listed(tasks[0])["attempt"]) == ("mini", 1)
+
+
+def test_an_agents_task_moves_with_its_configuration(pool: Pool) -> None:
+    pool.occupy("mini")
+    pool.full.add("tower")
+    words = ("delegate", "any", "--agent", "claude", "--detach", "tidy up")
+    task = pool.laptop.ask(*words, cwd=repository(pool.laptop, "agent"))["task"]
+    pool.reaches(task, "accepted")
+    pool.full.clear()
+    row = pool.reaches(task, "done")
+    assert (row["name"], row["message"]) == ("tower", "done")
+
+
+def test_parts_on_one_machine_name_their_shared_workspace_once(pool: Pool, tmp_path: Path) -> None:
+    pool.mini.ask("config", "set", "tasks.slots", "2")
+    # The first part keeps its workspace until the others have run, one after the other.
+    script = (
+        f"if [ $HIVEMESH_SHARD_INDEX = 1 ]; then until [ -e {tmp_path}/5 ]; do sleep 0.05; done; fi; "
+        f"touch {tmp_path}/$HIVEMESH_SHARD_INDEX"
+    )
+    words = ("run", "mini,mini", "--split", "--parts", "5", "--", "sh", "-c", script)
+    said = " ".join(pool.laptop.run(*words, cwd=repository(pool.laptop, "parts")).err.split())
+    pool.mini.ask("config", "set", "tasks.slots", "1")
+    assert said.count("another task was using the workspace") == 1, said
 
 
 def test_a_task_that_is_refused_for_lack_of_room_moves(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
