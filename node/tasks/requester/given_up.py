@@ -30,9 +30,11 @@ from node.tasks.state.task import OUTPUT_ONLY, REQUESTED, Key, Task
 REASONS = ("unreachable", "expired", "unheard")
 """Reasons with which a task ends because its machine stayed away: before, during and after its offer."""
 LISTED_MAX = 10
-"""Tasks that the item describes; of the others it has only the ids."""
-IDS_MAX = 200
-"""Further ids that it lists; the rest are counted, and answered with them."""
+"""Groups of tasks with the same machine and cause that the item lists; an answer applies to the others too."""
+COMMANDS_MAX = 3
+"""Tasks of a group whose command is shown."""
+IDS_MAX = 50
+"""Ids in the command that the item suggests for a group."""
 COMMAND_CHARS_MAX = 200
 LOOK_S = 3_600.0
 """Pause after which the item drops the tasks that were deleted meanwhile."""
@@ -122,15 +124,18 @@ class GivenUpTasks:
             return at >= 0 and not read_file(at, _mark_of(task), 1)
 
     def _question(self, tasks: Sequence[Task]) -> Question:
-        lines = []
-        for task in tasks[:LISTED_MAX]:
-            lines += self._describe(task)
-        if others := tasks[LISTED_MAX:]:
-            ids = " ".join(task.text_id[:12] for task in others[:IDS_MAX])
-            lines.append(f"and {len(others)} more (hivemesh task list --all): {ids}")
+        by_cause: dict[object, list[Task]] = {}
+        for task in tasks:
+            # Each task that has failed has its own output to look at.
+            cause = (task.worker, task.detail, _advice(task), task.exit_code is not None and task.key)
+            by_cause.setdefault(cause, []).append(task)
+        groups = list(by_cause.values())
+        lines = [line for group in groups[:LISTED_MAX] for line in self._describe(group)]
+        if others := sum(map(len, groups[LISTED_MAX:])):
+            lines.append(f"and {others} more: hivemesh task list --all")
         options: tuple[str, ...] = ("ok",)
         if count := sum(map(_can_retry, tasks)):
-            lines.append(f"`{RETRY}` sends only those again that never started: {count} of {len(tasks)}")
+            lines.append(f"`{RETRY}` sends the tasks again that never started ({count} of {len(tasks)})")
             options = ("ok", RETRY, "dismiss")  # A denial means the last one.
         return Question(
             _KEY,
@@ -154,20 +159,23 @@ class GivenUpTasks:
         reasons = ", ".join(f"{count} {why}" for why, count in counts.most_common())
         return f"{len(tasks)} tasks did not finish: {reasons}"
 
-    def _describe(self, task: Task) -> list[str]:
-        command, short_id = command_line(task.spec), task.text_id[:12]
-        if len(command) > COMMAND_CHARS_MAX:
-            command = f"{command[:COMMAND_CHARS_MAX]}…"
-        why = task.detail or f"exit code {task.exit_code}"
-        advice = f"to send it again: hivemesh task retry {short_id}"
-        if not task.final:
-            why = "its machine is gone, and it may have run; it continues if that machine returns"
-            advice = f"to run it elsewhere, remove the machine first, then: hivemesh task retry {short_id}"
-            if task.any_machine is None:
-                advice = f"to cancel it: hivemesh task cancel {short_id}"
-        elif task.exit_code is not None:
-            advice = f"its output: hivemesh logs {short_id}"
-        return [f"{command} (for {self._machine_of(task)}, sent {rfc3339(task.created_ms)})", f"  {why}", f"  {advice}"]
+    def _describe(self, group: Sequence[Task]) -> list[str]:
+        first = group[0]
+        why = first.detail or f"exit code {first.exit_code}"
+        if not first.final:
+            why = "the machine is gone; its tasks may have run, and continue if it returns"
+        lines = [f"{self._machine_of(first)}: {why}"]
+        for task in group[:COMMANDS_MAX]:
+            command = command_line(task.spec)
+            if len(command) > COMMAND_CHARS_MAX:
+                command = f"{command[:COMMAND_CHARS_MAX]}…"
+            lines.append(f"  {command} (sent {rfc3339(task.created_ms)})")
+        if len(group) > COMMANDS_MAX:
+            lines.append(f"  and {len(group) - COMMANDS_MAX} more")
+        ids = " ".join(task.text_id[:12] for task in group[:IDS_MAX])
+        if len(group) > IDS_MAX:
+            ids += f"  # the newest {IDS_MAX}"
+        return [*lines, f"  {_advice(first)} {ids}"]
 
     def _machine_of(self, task: Task) -> str:
         member = self._context.directory.member(task.worker)
@@ -215,6 +223,17 @@ def _why_named(task: Task) -> str:
         return "not started"
     # A script reads the exit codes of its own tasks.
     return "failed" if task.is_typed else ""
+
+
+def _advice(task: Task) -> str:
+    """Return the next step for a task, up to its id."""
+    if task.exit_code is not None:
+        return "output: hivemesh logs"
+    if task.final:
+        return "to run again: hivemesh task retry"
+    if task.any_machine is None:
+        return "to cancel: hivemesh task cancel"
+    return "to run elsewhere, remove that machine, then: hivemesh task retry"
 
 
 def _can_retry(task: Task) -> bool:
