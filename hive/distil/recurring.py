@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import unicodedata
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -13,7 +14,11 @@ from hive.observation.corrections import MESSAGE_CHARS_MAX, typed_part
 from hive.observation.text import without_recalled
 
 MESSAGE_CHARS_MIN = 9
-"""Characters of a message that can say more than "go ahead"."""
+"""Characters of a message that can say more than "go ahead"; one of Chinese, Japanese or Korean counts as three."""
+INSTRUCTIONS_CHARS_MAX = 40_000
+"""Characters of a project's instruction files that a model gets."""
+KNOWN_MAX = 40
+"""Known lessons that a model gets."""
 SENT_CHARS_MAX = 400
 """Characters of one message that a model gets."""
 INPUT_CHARS_MAX = 100_000
@@ -43,6 +48,10 @@ of their work, at code, tests and documents, at tools, and at how they want an a
 - Where messages disagree, the later one holds.
 - Do not repeat a known lesson, also not in other words. If a message takes one back or changes it, give the lesson's
   number in `replaces`, and in `rule` the new text, or nothing if the lesson should end.
+- For each known lesson that messages ask for again, in any session, give its number in `repeats`, and all these
+  messages. You may add a clearer wording in `rule`, and in `command` the shell command at which the lesson matters.
+- If instruction files are quoted, propose nothing that they already say, and nothing that contradicts them.
+- Set `general = true` for a habit of the person that does not depend on this project, such as a style of writing.
 - No secrets, and no paths below the home folder.
 
 Answer with one block of TOML and nothing else; leave it empty if there is nothing to learn.
@@ -57,17 +66,23 @@ messages = [4, 17, 52]
 rule = ''
 replaces = 2
 messages = [61]
+
+[[lesson]]
+repeats = 1
+messages = [9, 58]
+command = 'git commit'
 ```
 """
 
 
 class Message(NamedTuple):
-    """A message as a model may get it: one short, redacted line."""
+    """A message as a model may get it: one short, redacted line. A further one needs the wider consent."""
 
     agent: str
     session: str
     at_ms: int
     text: str
+    is_further: bool = False
 
 
 class Instruction(NamedTuple):
@@ -77,34 +92,63 @@ class Instruction(NamedTuple):
         text: Empty if it only ends a lesson.
         cited: The messages that show it.
         replaces: Index of the known lesson that it changes or ends.
+        repeats: Index of the known lesson that the messages ask for again; ``text`` is then a clearer wording, if any.
+        command: The shell command at which that lesson matters, if any.
+        is_general: It does not depend on the project.
     """
 
     text: str
     cited: list[Message]
     replaces: int | None
+    repeats: int | None
+    command: str
+    is_general: bool
 
 
 class _Answer(Written, frozen=True):
     text: str = msgspec.field(name="rule", default="")
     messages: tuple[int, ...] = ()
     replaces: int | None = None
+    repeats: int | None = None
+    command: str = ""
+    general: bool = False
 
     @property
     def is_empty(self) -> bool:
-        return self.replaces is None and not self.text.strip()
+        return self.replaces is None and self.repeats is None and not self.text.strip()
+
+
+def reason_to_skip(words: str, *, is_further: bool, is_wide: bool) -> str:
+    """Say why a model does not get a person's words, given their kind and the consent; empty if it gets them."""
+    typed = typed_part(without_recalled(words))
+    if len(typed) > MESSAGE_CHARS_MAX:
+        return "too_long"
+    if is_short(words) and len(typed.split()) < 2:
+        return "too_short"
+    if is_further and not is_wide:
+        return "need_wider_consent"
+    return ""
+
+
+def is_short(words: str) -> bool:
+    """Tell whether words are below MESSAGE_CHARS_MIN."""
+    start = typed_part(without_recalled(words))[:MESSAGE_CHARS_MIN]
+    wide = sum(char.isalpha() and unicodedata.east_asian_width(char) == "W" for char in start)
+    return len(start) + 2 * wide < MESSAGE_CHARS_MIN
 
 
 def short_message(words: str) -> str:
-    """Prepare a person's words for a model; empty if they are too short, or so long that they are a task or a paste."""
-    typed = typed_part(without_recalled(words))
-    if not MESSAGE_CHARS_MIN <= len(typed) <= MESSAGE_CHARS_MAX:
-        return ""
-    return " ".join(redacted_start(typed, SENT_CHARS_MAX).split())
+    """Prepare a person's words for a model."""
+    return " ".join(redacted_start(typed_part(without_recalled(words)), SENT_CHARS_MAX).split())
 
 
-def prompt_for(messages: Sequence[Message], known: Sequence[str]) -> str:
+def prompt_for(messages: Sequence[Message], known: Sequence[str], instructions: str = "") -> str:
     """Ask about messages, of which those of a session stand together."""
     lines = [_PROMPT]
+    if instructions:
+        lines.append("## Instruction files")
+    for line in redacted_start(instructions, INSTRUCTIONS_CHARS_MAX).splitlines():
+        lines.append(f"| {line}")
     if known:
         lines.append("## Known lessons")
     for number, text in enumerate(known, 1):
@@ -119,19 +163,25 @@ def prompt_for(messages: Sequence[Message], known: Sequence[str]) -> str:
 
 
 def instructions_in(answer: str, messages: Sequence[Message], known_count: int) -> list[Instruction]:
-    """Return the proposals of an answer, without those that cite a message or lesson that does not exist.
+    """Return the proposals and repeats of an answer.
+
+    A proposal that cites a message or lesson that does not exist is dropped. A repeat only loses that citation.
 
     Raises:
         Malformed: The answer is no report.
     """
     found = []
-    for lesson in parse_lessons_untrusted(answer.encode(errors="replace"), _Answer, PROPOSALS_MAX):
+    for lesson in parse_lessons_untrusted(answer.encode(errors="replace"), _Answer, PROPOSALS_MAX + KNOWN_MAX):
         text = " ".join(lesson.text.split())
         numbers = sorted(set(lesson.messages))
-        if not numbers or numbers[0] < 1 or numbers[-1] > len(messages) or len(text) > TEXT_CHARS_MAX:
+        cited = [messages[number - 1] for number in numbers if 1 <= number <= len(messages)]
+        if not cited or len(text) > TEXT_CHARS_MAX:
             continue
-        if lesson.replaces is not None and not 1 <= lesson.replaces <= known_count:
+        if any(number is not None and not 1 <= number <= known_count for number in (lesson.replaces, lesson.repeats)):
             continue
-        replaced = None if lesson.replaces is None else lesson.replaces - 1
-        found.append(Instruction(text, [messages[number - 1] for number in numbers], replaced))
+        if lesson.repeats is not None:
+            found.append(Instruction(text, cited, None, lesson.repeats - 1, lesson.command, False))
+        elif len(cited) == len(numbers) and sum(one.repeats is None for one in found) < PROPOSALS_MAX:
+            replaced = None if lesson.replaces is None else lesson.replaces - 1
+            found.append(Instruction(text, cited, replaced, None, "", lesson.general))
     return found

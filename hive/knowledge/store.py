@@ -424,7 +424,7 @@ def _origin(connection: Connection, key: bytes) -> int:
         examples.add(subject)
     if NOT_TYPED in examples:
         return QUOTED
-    if any(example.startswith(TYPED) for example in examples) or (any(agents) and not any(examples)):
+    if any(agents) and all(example.startswith(TYPED) for example in examples if example):
         return SAID
     return 0
 

@@ -39,9 +39,14 @@ def note_provider(gate_dir: str, agent: str, session: str, provider: str, *, is_
         earlier = stored.get("provider", provider if is_new else "")
         return {**stored, "provider": provider if earlier == provider else ""}
 
-    Entry(gate_dir, "sessions", f"provider {agent} {session}").change(change)
+    session_entry(gate_dir, agent, session).change(change)
+
+
+def session_entry(gate_dir: str, agent: str, session: str) -> Entry:
+    """Return the file with a session's ``provider``, and the ids of the ``lessons`` with which it began."""
+    return Entry(gate_dir, "sessions", f"provider {agent} {session}")
 
 
 def provider_of(gate_dir: str, agent: str, session: str) -> str:
     """Return the hash that was stored for a session; empty if it is unknown."""
-    return str((Entry(gate_dir, "sessions", f"provider {agent} {session}").read() or {}).get("provider", ""))
+    return str((session_entry(gate_dir, agent, session).read() or {}).get("provider", ""))

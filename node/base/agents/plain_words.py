@@ -72,6 +72,14 @@ def plain_answer(result: str) -> str | None:
     return f"Answered: {'; '.join(answers)}" if any(answers) else None
 
 
+def answers_in(result: str, question: str, question_id: str) -> list[str]:
+    """Return the answers to one question from the result of its call, in which Codex names it by an id."""
+    with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        return [answer.removeprefix("user_note: ") for answer in json.loads(result)["answers"][question_id]["answers"]]
+    answer = _ANSWER.match(result.partition(f'"{question}')[2])
+    return [answer[1]] if answer else []
+
+
 def goal_of(prompt: str) -> str:
     """Return the person's first prompt from that of a hand-over or a restart; empty for any other prompt."""
     if _GOING_ON.match(prompt) and (goal := _GOAL.search(prompt)):

@@ -245,6 +245,7 @@ class Row(msgspec.Struct, gc=False):
         plan: The whole text of a plan that the reply proposes.
         in_app: A person writes the session's prompts in an editor's extension or a desktop app.
         generated: Nobody typed this prompt: it is a command, a schedule, a notice, or another agent's message.
+        arguments: What a person typed after a slash command.
     """
 
     kind: Kind
@@ -293,6 +294,7 @@ class Row(msgspec.Struct, gc=False):
     plan: str = ""
     in_app: bool = False
     generated: bool = False
+    arguments: str = ""
 
 
 @dataclass(frozen=True, slots=True)

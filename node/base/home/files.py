@@ -446,6 +446,7 @@ PARTS = (
                 "which lessons were proposed; unanswered ones are proposed again",
             ),
             DataFile("gate/clones.json", "checksum", RENEW, "project names of the clones of each repository"),
+            DataFile("gate/repeats.json", "checksum", RENEW, "how often you said each lesson"),
             DataFile("gate/told.json", "checksum", RENEW, "how often lessons were told"),
             DataFile("gate/moves/*.json", "checksum", RENEW, "where those sessions have moved"),
             DataFile("gate/repositories/*.json", "", TOLD, "the remembered rules of that repository; its calls ask"),

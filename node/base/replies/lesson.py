@@ -17,6 +17,19 @@ class MessagesRead(TypedDict):
     trouble: str | None
 
 
+class LessonRepeats(TypedDict):
+    """The sessions that a model has read, and those in which the person said a lesson.
+
+    ``since`` has only sessions that began with the lesson; ``is_enough`` says that they allow a judgement.
+    """
+
+    said_before: int
+    read_before: int
+    said_since: int
+    read_since: int
+    is_enough: bool
+
+
 class ProjectMessages(TypedDict):
     """A project, with the ids of the inbox items that ask for the consent and that hold its proposals."""
 

@@ -109,7 +109,10 @@ def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machi
     if not body.complete:
         return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
     if body.kind == PROPOSAL and ALL in options:
-        return True, f'hivemesh inbox answer {short} {ALL}, or with numbers such as 1,3 and "2: NEW TEXT"'
+        how = f"hivemesh inbox answer {short} {ALL}, or with numbers such as 1,3"
+        if "reject" in options:  # Only lessons can be reworded.
+            return True, f'{how} and "2: NEW TEXT"'
+        return True, f"{how}, or {' or '.join(options[1:])}"
     if body.kind == PROPOSAL and options:
         taken = [one for one in options if one != EDIT] + ["the new text"] * (EDIT in options)
         return True, f"{answer_command(short, 1)}, with {' or '.join(taken)}"

@@ -1,12 +1,12 @@
 """The consent to a model's reading of a project's messages, and the inbox items that ask for it.
 
 The setting ``hive.read_messages`` names the projects. This file adds what the questions said: which repository of that
-name was meant, which sessions without a recorded provider a yes covers, and where vanished folders belonged.
+name was meant, which kinds of data and which sessions without a recorded provider a yes covers, and where vanished
+folders belonged.
 """
 
 from __future__ import annotations
 
-import os
 import statistics
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
@@ -19,25 +19,28 @@ from msgspec.structs import replace
 
 from hive.distil.recurring import Message
 from mesh.base.errors import Refused
-from node.base.messages.inbox import OPTIONS_MAX, PROPOSAL
+from mesh.base.printable import counted
+from node.base.messages.inbox import PROPOSAL
 from node.base.storage.state_file import StateFile
 from node.hooks.provider import provider_of
+from node.inbox.items.choices import Asked, Choice, as_lines
+from node.inbox.items.ticks import ALL, read_ticks
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.learning.distil.history import History, PastSession, PastSessions, Project, mark_of
 from node.learning.distil.logins import ReadingLogin
-from node.learning.distil.offer_text import offer_text, vanished_text
+from node.learning.distil.offer_text import EXCERPTS, FURTHER_KINDS, amounts, what_is_sent
+from node.learning.distil.vanished_folders import NO_PROJECT, Guess, assignments, choice_of, guesses
 
 SESSIONS_MIN = 10
-"""Sessions of a project from which the inbox offers to read them."""
+"""Sessions of a machine, or of one project in the fleet, from which the inbox offers to read them."""
+FEW_SESSIONS = 3
+"""Sessions in further projects, or in vanished folders, that are worth a question."""
 OFFERS_MAX = 3
-"""Offers in the inbox at one time; the others come as these are answered."""
-VANISHED_MIN = 3
-"""Sessions in vanished folders of one parent from which the inbox asks for their project."""
-VANISHED_MAX = 50
-"""Folders that one item asks about."""
+"""Offers about further sessions in the inbox at one time; the others come as these are answered."""
+PROJECTS_MAX = 16
+"""The latest projects that one offer names."""
 YES, ALSO_EXCERPTS, NO = "yes", "also excerpts", "no"
-NO_PROJECT, STOP_ASKING = "no project", "stop asking"
-"""The first and last option about vanished folders, so that neither ``allow`` nor ``deny`` guesses a project."""
+STOP_ASKING = "stop asking"
 
 
 class Switches(Protocol):
@@ -52,6 +55,9 @@ class Switches(Protocol):
     async def agree(self, project: str, *, to_excerpts: bool) -> None:
         """Add a project to the first, and perhaps turn the second on."""
 
+    async def end(self, project: str) -> None:
+        """Take a project out of the first."""
+
 
 class Readable(NamedTuple):
     """The sessions of a project for one login, the newest first.
@@ -59,6 +65,7 @@ class Readable(NamedTuple):
     Attributes:
         unrecorded: Those of them whose provider was not recorded.
         agreed_ms: Time of the latest yes.
+        is_wide: The consent covers the further kinds of data too.
     """
 
     project: Project
@@ -66,6 +73,16 @@ class Readable(NamedTuple):
     sessions: list[PastSession]
     unrecorded: list[PastSession]
     agreed_ms: int
+    is_wide: bool
+
+
+class _Offer(NamedTuple):
+    """What a yes for one project would cover; ``covered`` is as in :class:`_Answers`."""
+
+    project: Project
+    covered: dict[str, str]
+    is_wide: bool
+    amounts: str
 
 
 class _Answers(msgspec.Struct, frozen=True):
@@ -75,6 +92,8 @@ class _Answers(msgspec.Struct, frozen=True):
     agreed_ms: int = 0
     is_declined: bool = False
     covered: dict[str, str] = {}
+    is_wide: bool = False
+    stays_narrow: bool = False
 
 
 class _State(msgspec.Struct, frozen=True):
@@ -91,6 +110,9 @@ class MessageConsent:
     Args:
         logins: Returns the logins through which an agent can be asked here.
         on_answer: Called after each answer.
+
+    Attributes:
+        sessions_elsewhere: Counts a project's sessions on the owner's other machines. Blocks.
     """
 
     def __init__(
@@ -115,6 +137,7 @@ class MessageConsent:
         )
         self._open: dict[str, Question] = {}
         self._lock = trio.Lock()
+        self.sessions_elsewhere: Callable[[str], int] = lambda _: 0
 
     async def history(self) -> History:
         """Read this machine's projects."""
@@ -122,9 +145,11 @@ class MessageConsent:
 
     def is_given(self, project: Project) -> bool:
         """Tell whether a model may read a project. A yes in the inbox is for one repository of that name."""
-        answers = self._file.state.projects
-        agreed = [key for key in answers if answers[key].name == project.name and answers[key].agreed_ms]
+        agreed = self._agreed(project.name)
         return project.name in self._switches.projects() and (project.key in agreed or not agreed)
+
+    def _agreed(self, name: str) -> list[str]:
+        return [key for key, one in self._file.state.projects.items() if one.name == name and one.agreed_ms]
 
     async def readable(self, project: Project) -> list[Readable]:
         """List what a model may read of a project now."""
@@ -138,7 +163,9 @@ class MessageConsent:
     def _by_login(self, project: Project, logins: Sequence[ReadingLogin], *, is_offer: bool) -> list[Readable]:
         """Give each session to its login; for an offer, also one that no yes covers yet. Blocks."""
         answers = self._answers(project)
-        found = {login.provider: Readable(project, login, [], [], answers.agreed_ms) for login in logins}
+        found = {
+            login.provider: Readable(project, login, [], [], answers.agreed_ms, answers.is_wide) for login in logins
+        }
         for session in project.sessions:
             recorded = provider_of(self._gate_dir, session.agent, session.session)
             provider = recorded or answers.covered.get(session.mark, "")
@@ -152,50 +179,82 @@ class MessageConsent:
 
     async def show(self, history: History, *, is_on: bool) -> None:
         """Bring the inbox up to date. An open offer keeps its text, so that its id lasts while the person works."""
-        if not is_on:
-            history = History({}, [])
         async with self._lock:
-            wanted: dict[str, Question] = {}
-            for project in history.projects.values():
-                is_due = len(project.sessions) >= SESSIONS_MIN and not self._has_said_no(project)
-                if is_due and len(wanted) < OFFERS_MAX:
-                    offer = self._open.get(_offer_key(project)) or await self._offer(project, SESSIONS_MIN)
-                    if offer is not None:
-                        wanted[offer.key] = offer
-            question = self._vanished_question(history)
-            if question is not None:
-                wanted[question.key] = question
+            questions = []
+            if is_on:
+                await self._follow_answers()
+                # The folders come first, so that the offer covers their sessions.
+                questions.append(self._vanished_question(history) or await self._first_offer(history))
+                for project in filter(self.is_given, history.projects.values()):
+                    if len(project.sessions) >= SESSIONS_MIN and len(list(filter(None, questions))) < OFFERS_MAX:
+                        questions.append(await self._open_offer([project], SESSIONS_MIN))
+            wanted = {question.key: question for question in questions if question is not None}
             for key in self._open.keys() - wanted.keys():
                 self._box.withdraw(key)
             self._open = wanted
             for question in wanted.values():
                 await self._box.ask_person(question)
 
+    async def _follow_answers(self) -> None:
+        """End a yes that 0.8.0 kept after a no. One that was switched off returns narrow if it is set by hand."""
+        for key, answers in self._file.state.projects.items():
+            if answers.is_declined and answers.agreed_ms:
+                await self._decline(key, answers.name)
+            elif answers.is_wide and answers.name not in self._switches.projects():
+                await self._store(key, replace(answers, is_wide=False))
+
+    async def _store(self, key: str, answers: _Answers) -> None:
+        await self._file.change(lambda state: replace(state, projects=state.projects | {key: answers}))
+
+    async def _decline(self, key: str, name: str) -> None:
+        # This comes first: without a stored yes, the setting would cover every repository of that name.
+        if set(self._agreed(name)) <= {key}:
+            await self._switches.end(name)
+        await self._store(key, _Answers(name, is_declined=True))
+
     def _has_said_no(self, project: Project) -> bool:
         answers = self._answers(project)
-        is_switched_off = answers.agreed_ms > 0 and not self.is_given(project)
-        return answers.is_declined or is_switched_off
+        return (answers.is_declined or answers.agreed_ms > 0) and not self.is_given(project)
+
+    async def _first_offer(self, history: History) -> Question | None:
+        """Ask about all projects without an answer, if they have enough sessions."""
+        wanted = [project for project in history.projects.values() if not self._has_said_no(project)]
+        projects = [project for project in wanted if not self.is_given(project)][:PROJECTS_MAX]
+
+        def is_due() -> bool:
+            if _sessions_in(wanted) >= SESSIONS_MIN and _sessions_in(projects) >= FEW_SESSIONS:
+                return True
+            return any(len(one.sessions) + self.sessions_elsewhere(one.name) >= SESSIONS_MIN for one in projects)
+
+        if not await trio.to_thread.run_sync(is_due):
+            return None
+        return await self._open_offer(projects, 1)
+
+    async def _open_offer(self, projects: Sequence[Project], sessions_min: int) -> Question | None:
+        return self._open.get(_offer_key(projects)) or await self._question(projects, sessions_min)
 
     async def offer_now(self, project: Project) -> str | None:
         """Open a project's offer whatever was answered before, and return its id; None if it would add nothing."""
         async with self._lock:
-            offer = await self._offer(project, 1)
+            await self._follow_answers()
+            offer = await self._question([project], 1) or self._wider_question(project)
             if offer is None:
                 return None
             if offer.key in self._open:
                 self._open[offer.key] = offer
             return await self._box.ask_person(offer)
 
-    async def _offer(self, project: Project, sessions_min: int) -> Question | None:
+    async def _offer(self, project: Project, sessions_min: int) -> _Offer | None:
         offered = await trio.to_thread.run_sync(partial(self._by_login, project, await self._logins(), is_offer=True))
         agreed = await self.readable(project)
         further = sum(len(one.sessions) for one in offered) - sum(len(one.sessions) for one in agreed)
         if further < sessions_min:
             return None
+        is_wide = self._answers(project).is_wide or not self.is_given(project)
         parts: list[tuple[ReadingLogin, list[Message], str]] = []
         left_out = unrecorded = 0
         for readable in offered:
-            reading = await trio.to_thread.run_sync(self._past.read, readable.sessions, abandon_on_cancel=True)
+            reading = await trio.to_thread.run_sync(self._past.read, readable.sessions, is_wide, abandon_on_cancel=True)
             left_out += reading.left_out
             read = {message.session for message in reading.messages}
             unrecorded += sum(session.session in read for session in readable.unrecorded)
@@ -205,78 +264,142 @@ class MessageConsent:
         if not parts:
             return None
         covered = {session.mark: one.login.provider for one in offered for session in one.unrecorded}
-        options = (YES, NO) if self._switches.reads_excerpts() else (YES, ALSO_EXCERPTS, NO)
+        return _Offer(project, covered, is_wide, amounts(parts, unrecorded, left_out))
+
+    async def _question(self, projects: Sequence[Project], sessions_min: int) -> Question | None:
+        offers = [offer for project in projects if (offer := await self._offer(project, sessions_min))]
+        if not offers:
+            return None
+        if len(offers) > 1:
+            name, where, options = "", "these projects", [ALL, NO]
+            choices = tuple(Choice(offer.project.name, offer.amounts) for offer in offers)
+            asked = Asked(f"{what_is_sent('each ticked project', is_wide=True)} Tick the projects.", choices, True)
+            text, spans = as_lines([asked], numbered=True)
+        else:
+            name = where = offers[0].project.name
+            options, spans = [YES, NO], ()
+            text = f"{what_is_sent(name, is_wide=offers[0].is_wide)}\n{offers[0].amounts}"
+            if self.is_given(offers[0].project):
+                text += "\nThis includes further sessions. A no also ends your earlier yes."
+            if not self._switches.reads_excerpts():
+                options.insert(1, ALSO_EXCERPTS)
+                text += f"\n{EXCERPTS}"
         return Question(
-            _offer_key(project),
+            _offer_key(projects),
             PROPOSAL,
-            f"Find what you keep telling your agents in {project.name}?",
-            offer_text(project.name, parts, unrecorded, left_out, has_excerpts=ALSO_EXCERPTS in options),
-            partial(self._settle, project, covered, options),
-            options,
+            f"Let a model find what you keep telling your agents in {where}?",
+            text,
+            partial(self._settle, offers, options),
+            tuple(options),
+            name,
+            passes_words=True,
+            spans=spans,
+        )
+
+    async def _settle(self, offers: Sequence[_Offer], options: Sequence[str], option: str, words: str) -> str:
+        ticks: dict[int, str] = {}
+        if option in (YES, ALSO_EXCERPTS) or (option, words) == ("", YES):
+            ticks = read_ticks(ALL, len(offers))
+        elif option != NO and ALL in options:
+            ticks = read_ticks(option or words, len(offers))
+        if any(ticks.values()) or not (ticks or option == NO):
+            raise Refused(f"answer with {' or '.join(map(repr, options))}", reason="answers")
+        had_agreed = self.is_given(offers[0].project)
+        async with self._lock:
+            for number, (project, covered, is_wide, _) in enumerate(offers, 1):
+                if number not in ticks:
+                    await self._decline(project.key, project.name)
+                    continue
+                answers = replace(self._answers(project), agreed_ms=self._now_ms(), covered=covered, is_wide=is_wide)
+                # This comes first: the setting alone would cover every repository of that name.
+                await self._store(project.key, replace(answers, name=project.name, is_declined=False))
+                await self._switches.agree(project.name, to_excerpts=option == ALSO_EXCERPTS)
+            self._open.pop(_offer_key([offer.project for offer in offers]), None)
+        self._on_answer()
+        if ticks:
+            name = offers[min(ticks) - 1].project.name
+            return f"the proposals come to the inbox; to stop: hivemesh config remove hive.read_messages {name}"
+        note = "this is not asked again; to turn it on later, type in the project: hivemesh lesson distill"
+        if had_agreed:
+            return f"no more messages of {offers[0].project.name} are read; {note}"
+        return note
+
+    def _wider_question(self, project: Project) -> Question | None:
+        answers = self._answers(project)
+        if not self.is_given(project) or answers.is_wide or answers.stays_narrow:
+            return None
+        return Question(
+            f"read more of {project.key}",
+            PROPOSAL,
+            f"Let the model read more in {project.name}?",
+            f"It would also get {FURTHER_KINDS}.\nAfter a no, it still reads your short messages.",
+            partial(self._widen, project),
+            (YES, NO),
             project.name,
             passes_words=True,
         )
 
-    async def _settle(
-        self, project: Project, covered: dict[str, str], options: tuple[str, ...], option: str, words: str
-    ) -> str:
-        if option not in options:
-            raise Refused(f"answer with {' or '.join(map(repr, options))}", reason="answers")
-        answers = replace(self._answers(project), name=project.name, is_declined=option == NO)
-        if option != NO:
-            answers = replace(answers, agreed_ms=self._now_ms(), covered=covered)
-        # This comes first: the setting alone would cover every repository of that name.
-        await self._file.change(lambda state: replace(state, projects=state.projects | {project.key: answers}))
-        if option != NO:
-            await self._switches.agree(project.name, to_excerpts=option == ALSO_EXCERPTS)
-        self._open.pop(_offer_key(project), None)
-        self._on_answer()
-        if option == NO:
-            return f"this is not asked again; to turn it on later, type in {project.name}: hivemesh lesson distill"
-        return f"the proposals come to the inbox; to stop: hivemesh config remove hive.read_messages {project.name}"
+    async def _widen(self, project: Project, option: str, words: str) -> str:
+        if option not in (YES, NO):
+            raise Refused(f"answer with {YES!r} or {NO!r}", reason="answers")
+        await self._store(
+            project.key, replace(self._answers(project), is_wide=option == YES, stays_narrow=option == NO)
+        )
+        if option == YES:
+            return "the next reading includes them"
+        stop = f"hivemesh config remove hive.read_messages {project.name}"
+        return f"your earlier yes still applies to the short messages; to stop that too: {stop}"
 
     def _vanished_question(self, history: History) -> Question | None:
-        """Ask for the project of the vanished folders of one parent, as an app's work trees have."""
-        parents = Counter(os.path.dirname(session.folder) for session in history.homeless)
+        """Ask for the projects of vanished folders, such as an app's work trees."""
+        wanted = [project for project in history.projects.values() if not self._has_said_no(project)]
+        pays = any(map(self.is_given, wanted)) or _sessions_in(wanted) + len(history.homeless) >= SESSIONS_MIN
+        if len(history.homeless) < FEW_SESSIONS or not wanted or not pays or not self._file.state.asks_about_folders:
+            return None
         names = Counter(project.name for project in history.projects.values())
-        projects = [one for one in history.projects.values() if one.repository and names[one.name] == 1]
-        if not parents or not projects or not self._file.state.asks_about_folders:
+        projects = {
+            one.name: one.repository for one in history.projects.values() if one.repository and names[one.name] == 1
+        }
+        if not projects:
             return None
-        ((parent, count),) = parents.most_common(1)
-        projects.sort(key=lambda project: (project.name not in parent.lower().split("/"), project.name))
-        pays = any(self.is_given(one) or count + len(one.sessions) >= SESSIONS_MIN for one in projects)
-        if count < VANISHED_MIN or not pays:
-            return None
-        folders = sorted({one.folder for one in history.homeless if os.path.dirname(one.folder) == parent})
-        folders = folders[:VANISHED_MAX]
+        offered = guesses(history.homeless, list(projects))
+        asked = "Tick the right ones, so that what you typed there counts for that project's lessons."
+        text, spans = as_lines([Asked(asked, tuple(map(choice_of, offered)), True)], numbered=True)
         return Question(
             "project of vanished folders",
             PROPOSAL,
-            "Which project did these folders belong to?",
-            vanished_text(parent, folders),
-            partial(self._assign, folders, {project.name: project.repository for project in projects}),
-            (NO_PROJECT, *(project.name for project in projects[: OPTIONS_MAX - 2]), STOP_ASKING),
+            "Which projects did these deleted folders belong to?",
+            text,
+            partial(self._assign, offered, projects),
+            (ALL, NO_PROJECT, STOP_ASKING),
             passes_words=True,
             published=False,
+            spans=spans,
         )
 
-    async def _assign(self, folders: Sequence[str], projects: dict[str, str], option: str, words: str) -> str:
+    async def _assign(self, offered: Sequence[Guess], projects: dict[str, str], option: str, words: str) -> str:
         if option == STOP_ASKING:
             await self._file.change(lambda state: replace(state, asks_about_folders=False))
             self._on_answer()
             return "sessions of vanished folders count only where their project was recorded"
-        name = "" if option == NO_PROJECT else option or words
-        if name and name not in projects:
-            raise Refused(f"answer with {NO_PROJECT!r}, or one of: {', '.join(projects)}", reason="answers")
-        assigned = dict.fromkeys(map(mark_of, folders), (name, projects.get(name, "")))
+        names = assignments(offered, option or words, list(projects))
+        if not names or not set(names.values()) <= {"", *projects}:
+            raise Refused(f"tick one project for a folder, or answer with {NO_PROJECT!r}", reason="answers")
+        assigned = {mark_of(folder): (name, projects.get(name, "")) for folder, name in names.items()}
         await self._file.change(lambda state: replace(state, folders=state.folders | assigned))
-        if name:  # Its offer counts these sessions too now.
-            key = _offer_key(Project(name, projects[name]))
-            self._open.pop(key, None)
+        for key in self._open:  # The offers count these sessions too now.
             self._box.withdraw(key)
+        self._open = {}
         self._on_answer()
-        return f"their sessions count for {name or 'no project'}"
+        note = f"{sum(map(bool, names.values()))} of {counted(len(names), 'folder')} now belong to a project"
+        if set(names.values()) & set(self._switches.projects()):
+            return f"{note}; to have their sessions read, type there: hivemesh lesson distill"
+        return note
 
 
-def _offer_key(project: Project) -> str:
-    return f"read messages of {project.key}"
+def _sessions_in(projects: Sequence[Project]) -> int:
+    return sum(len(project.sessions) for project in projects)
+
+
+def _offer_key(projects: Sequence[Project]) -> str:
+    return f"read messages of {' '.join(sorted(project.key for project in projects))}"

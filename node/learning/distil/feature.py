@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -11,9 +12,10 @@ import trio
 from hive.advice.curriculum import Work
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused
+from mesh.base.readonly_db import read_once
 from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
-from node.base.config.settings import add_to_setting, set_setting
+from node.base.config.settings import add_to_setting, remove_from_setting, set_setting
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
@@ -22,10 +24,13 @@ from node.base.supervisor import Supervisor, require_own_files
 from node.inbox.feature import INBOX
 from node.learning.distil.consent import MessageConsent, Readable
 from node.learning.distil.distiller import RUNS_MAX, SessionDistiller
-from node.learning.distil.history import PastSessions, Project, project_at
+from node.learning.distil.effects import LessonEffects
+from node.learning.distil.history import History, PastSessions, project_at
 from node.learning.distil.logins import ReadingLogin
 from node.learning.distil.proposals import WEEK_MS, LessonProposals
 from node.learning.distil.recurring import RecurringLessons
+from node.learning.distil.still_repeated import StillRepeated
+from node.learning.distil.typed_words import InboxAnswers, inbox_answers
 from node.learning.feature import HIVE
 from node.learning.lessons.wording import left_out_note
 from node.learning.observe.feature import OBSERVER
@@ -58,9 +63,17 @@ class _Switches:
         if to_excerpts:
             await live.edit(partial(set_setting, home, "hive.read_sessions", "on"))
 
+    async def end(self, project: str) -> None:
+        if project in self.node.live.current.hive_read_messages:
+            await self.node.live.edit(partial(remove_from_setting, self.node.home, "hive.read_messages", project))
+
 
 class _Distilling:
-    """Runs distillers and proposals as observations, lessons and settings change."""
+    """Runs distillers and proposals as observations, lessons and settings change.
+
+    Attributes:
+        consent: The ledger tells it about the sessions of other machines.
+    """
 
     def __init__(self, node: Node, nursery: Supervisor) -> None:
         self._node, self._curator, self._observed = node, node.get(HIVE), node.get(OBSERVER).observed
@@ -70,11 +83,17 @@ class _Distilling:
         self._distiller = SessionDistiller(
             self._curator, sessions_db, folder, self._ask, self._may_ask, self._providers, self._proposals.retire
         )
-        past = PastSessions(sessions_db, folder)
-        self._consent = MessageConsent(
+        past = PastSessions(sessions_db, folder, self._inbox_answers)
+        self.consent = MessageConsent(
             past, folder, self._questions, _Switches(node), self._logins, node.replica.now_ms, self._look_now
         )
-        self._recurring = RecurringLessons(self._curator, past, folder, self._distiller, self._proposals)
+        effects = LessonEffects(self._curator, f"{folder}/repeats.json")
+        self._proposals.on_reworded = effects.pass_on
+        node.get(TEACHER).repeats_of, node.get(TEACHER).works = effects.repeats_of, effects.works
+        self._repeated = StillRepeated(self._curator, self._questions, effects, self._proposals)
+        git = node.get(TASKS).context.own_git
+        self._recurring = RecurringLessons(self._curator, past, folder, self._distiller, self._proposals, effects, git)
+        self._history = History({}, [])
         self._readable: list[Readable] = []
         self._reading = trio.Lock()
         self._settling, self._is_wanted = trio.CancelScope(), False
@@ -84,6 +103,13 @@ class _Distilling:
         node.wrap(replies.HIVE_STATUS, self._status)
         nursery.keep_running("learning", self._run_distilling)
         nursery.keep_running("learning", self._run_proposing)
+
+    def _inbox_answers(self) -> InboxAnswers:
+        return read_once(self._node.home.journal_db, partial(inbox_answers, self._node.replica.now_ms()))
+
+    async def _show_items(self) -> None:
+        await self._proposals.show(is_on=self._node.live.current.hive_lessons)
+        await self._repeated.show(is_on=self._node.live.current.hive_lessons)
 
     def _may_ask(self) -> bool:
         return self._node.live.current.hive_lessons and self._node.live.current.hive_read_sessions
@@ -125,7 +151,7 @@ class _Distilling:
         rows: list[replies.MessagesRead] = []
         for readable in self._readable:
             progress = self._recurring.progress(readable)
-            if self._consent.is_given(readable.project):
+            if self.consent.is_given(readable.project):
                 rows.append(
                     {
                         "project": readable.project.name,
@@ -139,27 +165,47 @@ class _Distilling:
                 )
         return rows
 
+    def _not_read(self) -> tuple[dict[str, int], dict[str, int]]:
+        """Count the sessions, and the messages of the other sessions, that no model has read, by reason."""
+        sessions, messages = Counter(project_unknown=len(self._history.homeless)), Counter[str]()
+        for project in self._history.projects.values():
+            if not self.consent.is_given(project):
+                sessions["no_consent"] += len(project.sessions)
+                continue
+            readables = [readable for readable in self._readable if readable.project.key == project.key]
+            sessions["provider_unknown"] += len(project.sessions) - sum(len(one.sessions) for one in readables)
+            for readable in readables:
+                progress = self._recurring.progress(readable)
+                sessions["no_room"] += progress.left_out
+                sessions["wait_for_next_run"] += sum(one.mark not in progress.read for one in readable.sessions)
+                messages.update(progress.unread)
+        return dict(+sessions), dict(messages)
+
     async def _distil(self, age_s_min: int) -> None:
         if self._node.live.current.hive_lessons:
             await self._distiller.distil(age_s_min * 1000)
-        await self._proposals.show(is_on=self._node.live.current.hive_lessons)
+        await self._show_items()
 
-    async def _offer(self) -> list[Project]:
-        """Ask for the consents that would pay now, and return this machine's projects."""
-        history = await self._consent.history()
-        await self._consent.show(history, is_on=self._node.live.current.hive_lessons)
-        return list(history.projects.values())
+    async def _offer(self) -> None:
+        """Ask for the consents that would pay now."""
+        history = await self.consent.history()
+        await self.consent.show(history, is_on=self._node.live.current.hive_lessons)
+        await self._take(history)
 
-    async def _read_messages(self, projects: Sequence[Project]) -> None:
-        self._readable = [readable for project in projects for readable in await self._consent.readable(project)]
+    async def _take(self, history: History) -> None:
+        readable = [one for project in history.projects.values() for one in await self.consent.readable(project)]
+        self._history, self._readable = history, readable
+
+    async def _read_messages(self) -> None:
+        await self._offer()
         for readable in self._readable:
             await self._read(readable, is_asked_for=False)
 
     async def _read(self, readable: Readable, *, is_asked_for: bool) -> None:
         async with self._reading:
-            if self._consent.is_given(readable.project):  # It may have ended during the run before.
+            if self.consent.is_given(readable.project):  # It may have ended during the run before.
                 await self._recurring.distil(readable, is_asked_for=is_asked_for)
-            await self._proposals.show(is_on=self._node.live.current.hive_lessons)
+            await self._show_items()
 
     def _look_now(self) -> None:
         self._is_wanted = True
@@ -174,7 +220,7 @@ class _Distilling:
             # An offer in the middle of the first scan would cover only a part of the history.
             is_scanning = self._node.get(WATCHER).progress is not None
             if not is_scanning:
-                await self._read_messages(await self._offer())
+                await self._read_messages()
             await self._distil(0 if is_wanted else SETTLE_S)
             await self._observed.wait(0 if is_scanning else LOOK_S)
 
@@ -182,7 +228,7 @@ class _Distilling:
         with self._curator.changes() as changes:
             while True:
                 if not self._reading.locked():  # Else an item would appear with a part of a model's proposals.
-                    await self._proposals.show(is_on=self._node.live.current.hive_lessons)
+                    await self._show_items()
                 await trio.sleep(1)
                 await changes.receive()
 
@@ -202,6 +248,8 @@ class _Distilling:
         found = await status(call)
         rows = [] if call.agent is not None else self._message_rows()
         found["sessions_without_model"] = self._distiller.without_model if self._may_ask() else None
+        if call.agent is None:
+            found["sessions_not_read"], found["messages_not_read"] = self._not_read()
         runs_left = max(0, RUNS_MAX - len(self._distiller.runs()))
         return found | {"model_runs_left": runs_left if self._may_ask() or rows else None, "messages_read": rows}
 
@@ -212,19 +260,18 @@ class _Distilling:
         if not self._node.live.current.hive_lessons:
             raise Refused("lessons are off here", reason="lessons_off", hint="hivemesh config set hive.lessons on")
         await self._node.get(OBSERVER).learn()
-        history = await self._consent.history()
+        history = await self.consent.history()
         project = await trio.to_thread.run_sync(project_at, history, call.text("cwd", bytes_max=4096))
         if project is None:
             return {"project": None, "offer": None, "proposals": None, "read": []}
         offer = None
         if call.flag("read"):
-            others = [readable for readable in self._readable if readable.project.key != project.key]
-            readables = await self._consent.readable(project)
-            self._readable = others + readables
-            for readable in readables:
-                await self._read(readable, is_asked_for=True)
+            await self._take(history)
+            for readable in self._readable:
+                if readable.project.key == project.key:
+                    await self._read(readable, is_asked_for=True)
         else:
-            offer = await self._consent.offer_now(project)
+            offer = await self.consent.offer_now(project)
         key = self._proposals.key_of_item(project.name)
         return {
             "project": project.name,

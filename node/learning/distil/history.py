@@ -3,30 +3,30 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from hive.distil.recurring import INPUT_CHARS_MAX, Message, short_message
+from hive.distil.recurring import INPUT_CHARS_MAX, SENT_CHARS_MAX, Message, is_short, reason_to_skip, short_message
 from mesh.base.crypto import digest
 from mesh.base.db import Connection
 from mesh.base.names import project_from
 from mesh.base.readonly_db import read_once
 from node.base.agents.catalog import JOB_AGENTS
-from node.base.agents.formats import sessions_of
 from node.base.agents.say_label import LABEL
 from node.base.agents.transcript import BadLine
 from node.base.projects.clones import read_clones
 from node.base.projects.identity import short_id
+from node.learning.distil.typed_words import InboxAnswers, typed_words
 from node.learning.observe.repositories import repository_at
 from node.sessions.transcripts import store
 from node.sessions.transcripts.failures_and_corrections import MUTED_MS, mute_times
 from node.sessions.transcripts.given_prompts import was_given
-from node.sessions.transcripts.reader import each_line, each_row
-from node.sessions.transcripts.stored_text import persons_words
+from node.sessions.transcripts.reader import each_row
 from node.sessions.transcripts.workspace import read_identified_place, read_place
 
 SESSIONS_MAX = 2_000
@@ -82,10 +82,16 @@ class History(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """The messages of some sessions, the oldest first; and the number of sessions for which there was no room."""
+    """The messages of some sessions, the oldest first.
+
+    Attributes:
+        left_out: The number of sessions for which there was no room.
+        unread: The numbers of the other sessions' messages that are left out or cut, by reason.
+    """
 
     messages: list[Message]
     left_out: int
+    unread: Counter[str]
 
 
 def mark_of(text: str) -> str:
@@ -105,7 +111,8 @@ def project_at(history: History, folder: str) -> Project | None:
 class PastSessions:
     """Reads the history from ``sessions.db`` and the transcripts."""
 
-    def __init__(self, sessions_db: Path, gate_dir: str) -> None:
+    def __init__(self, sessions_db: Path, gate_dir: str, answers: Callable[[], InboxAnswers] = InboxAnswers) -> None:
+        self._answers = answers
         self._sessions_db = sessions_db
         self._gate_dir = gate_dir
         self._known: dict[store.SessionRow, PastSession | None] = {}
@@ -141,40 +148,48 @@ class PastSessions:
         repositories = read_clones(self._gate_dir).repositories(session.project, here)
         return (session.project, repositories[0]) if len(repositories) == 1 else None
 
-    def read(self, sessions: Sequence[PastSession]) -> Reading:
-        """Read the messages of the newest sessions, as far as one question has room."""
+    def read(self, sessions: Sequence[PastSession], is_wide: bool) -> Reading:
+        """Read the messages of the newest sessions, as far as one question has room and the consent reaches."""
         taken: list[list[Message]] = []
         seen: set[tuple[int, str]] = set()
         room = INPUT_CHARS_MAX
+        answers, unread = self._answers(), Counter[str]()
         for session in sessions[:READ_SESSIONS_MAX]:
             # A fork repeats the messages of its origin.
-            messages = [message for message in self._typed(session) if (message.at_ms, message.text) not in seen]
+            typed = [one for one in self._typed(session, is_wide, answers) if (one[0].at_ms, one[0].text) not in seen]
+            messages = [message for message, reason in typed if not reason]
             size = sum(len(message.text) for message in messages)
             if size > room and taken:
                 break
             while size > room:
                 size -= len(messages.pop(0).text)
-            seen.update((message.at_ms, message.text) for message in messages)
+                unread["no_room"] += 1
+            seen.update((message.at_ms, message.text) for message, _ in typed)
+            unread.update(reason for _, reason in typed if reason)
+            unread.update("cut" for message in messages if len(message.text) >= SENT_CHARS_MAX)
             taken.append(messages)
             room -= size
-        return Reading([message for messages in reversed(taken) for message in messages], len(sessions) - len(taken))
+        oldest_first = [message for messages in reversed(taken) for message in messages]
+        return Reading(oldest_first, len(sessions) - len(taken), unread)
 
-    def _typed(self, session: PastSession) -> Iterator[Message]:
-        lacks_prose = sessions_of(session.agent).lacks_prose
+    def _typed(self, session: PastSession, is_wide: bool, answers: InboxAnswers) -> Iterator[tuple[Message, str]]:
+        """Yield each message with the reason why a model does not get it, if there is one."""
         muted = read_once(self._sessions_db, partial(mute_times, agent=session.agent, session=session.session))
-
-        def prose(path: str) -> Iterator[bytes]:
-            return (line for _, line in each_line(path) if not lacks_prose(line))
-
         with suppress(OSError, BadLine):  # The agent deletes old transcripts.
-            for row in each_row(session.agent, session.path, prose):
+            for row, words, is_other_kind in typed_words(session.agent, session.path):
                 at_ms = row.at_ms or session.last_ms
+                is_further = is_other_kind or is_short(words)
+                message = Message(session.agent, session.session, at_ms, short_message(words), is_further)
                 # A labelled message may come from a script or a phone.
-                if row.helper or LABEL in row.text or any(0 <= at_ms - mute_ms <= MUTED_MS for mute_ms in muted):
-                    continue
-                text = short_message(persons_words(row))
-                if text and not was_given(self._gate_dir, row.text):
-                    yield Message(session.agent, session.session, at_ms, text)
+                is_delivered = LABEL in row.text or any(0 <= at_ms - mute_ms <= MUTED_MS for mute_ms in muted)
+                if (
+                    is_delivered
+                    or was_given(self._gate_dir, row.text)
+                    or (row.results and answers.may_have_sent(at_ms))
+                ):
+                    yield message, "sent_through_hivemesh"
+                elif message.text:
+                    yield message, reason_to_skip(words, is_further=is_further, is_wide=is_wide)
 
 
 def _present_place(folder: str, stored_name: str) -> Place | None:

@@ -8,14 +8,12 @@ from itertools import islice
 
 import trio
 
+from hive.distil.recurring import KNOWN_MAX
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
 from hive.knowledge.store import evidence_for, sessions_for
 from hive.unit import GLOBAL, LESSON, PERSONAL, scope_of
 from node.learning.prompts.same_repository import RepositoryLessons
-
-SHOWN_MAX = 40
-"""The latest lessons that a model gets."""
 
 
 async def known_lessons(curator: Curator, gate_dir: str, project: str, repository: str) -> list[Lesson]:
@@ -30,7 +28,7 @@ async def known_lessons(curator: Curator, gate_dir: str, project: str, repositor
 def lessons_for_model(
     curator: Curator, known: Sequence[Lesson], provider: str, provider_of: Callable[[str, str], str]
 ) -> list[Lesson]:
-    """Choose the latest lessons for a model: accepted ones, and those that came of its own provider's sessions.
+    """Choose the latest lessons for a model: accepted ones, and then those that came of its own provider's sessions.
 
     A bare correction is no lesson yet, and the model would copy it. ``provider_of`` takes agent and session.
     """
@@ -41,8 +39,8 @@ def lessons_for_model(
         sessions = curator.database.read(partial(sessions_for, key=one.key))
         return {provider_of(*session) for session in sessions} == {provider} and not is_bare(curator, one)
 
-    latest = sorted(known, key=lambda one: (-one.last_observed, one.key))
-    shown = islice((one for one in latest if one.unit.class_ != PERSONAL and is_finished(one)), SHOWN_MAX)
+    latest = sorted(known, key=lambda one: (not curator.accepted_by(one.unit), -one.last_observed, one.key))
+    shown = islice((one for one in latest if one.unit.class_ != PERSONAL and is_finished(one)), KNOWN_MAX)
     return sorted(shown, key=lambda one: one.unit.text)
 
 

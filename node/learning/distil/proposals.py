@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -10,13 +11,14 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
+from hive.advice.curriculum import says_the_same
 from hive.advice.trigger import trigger_of, with_trigger
 from hive.knowledge import store
 from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator
 from hive.observation.corrections import is_lasting
 from hive.sharing.selection import reason_to_stay
-from hive.unit import LESSON, TYPED, Unit, short_id_of
+from hive.unit import LESSON, NOT_TYPED, TYPED, Unit, short_id_of
 from mesh.base.db import Connection
 from mesh.base.errors import Refused
 from node.base.messages.inbox import EDIT, PROPOSAL
@@ -60,11 +62,13 @@ class _State(msgspec.Struct, frozen=True):
     Attributes:
         lessons: The time at which each took one of a week's places.
         retired: Those that are proposed no further.
+        general: Those that do not depend on their project.
     """
 
     lessons: dict[str, int] = {}
     retired: frozenset[str] = frozenset()
     taken_back: dict[str, _TakenBack] = {}
+    general: frozenset[str] = frozenset()
 
 
 class _Candidate(NamedTuple):
@@ -74,6 +78,7 @@ class _Candidate(NamedTuple):
         example: Evidence that other machines may see.
         quotes: The person's own messages.
         ends: The accepted lesson that a yes ends; ``unit`` itself if nothing takes its place.
+        instead_of: The number of the proposal that this one extends to all projects, or 0.
     """
 
     unit: Unit
@@ -81,6 +86,7 @@ class _Candidate(NamedTuple):
     example: str
     quotes: tuple[str, ...] = ()
     ends: Unit | None = None
+    instead_of: int = 0
 
     @property
     def only_ends(self) -> bool:
@@ -96,6 +102,9 @@ class LessonProposals:
         box: Shows the proposals.
         path: File with the state.
         left_out: Is asked after a yes.
+
+    Attributes:
+        on_reworded: Gets the old and the new unit.
     """
 
     def __init__(self, curator: Curator, box: NodeQuestions, path: str, left_out: LeftOut) -> None:
@@ -103,6 +112,11 @@ class LessonProposals:
         self._file = StateFile(path, _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins)
         self._open: dict[str, tuple[object, Question]] = {}
         self._lock = trio.Lock()
+        self.on_reworded: Callable[[Unit, Unit], Awaitable[None]] = _nothing
+
+    async def mark_general(self, key: bytes) -> None:
+        """Offer a proposal for all projects too."""
+        await self._file.change(lambda state: replace(state, general=state.general | {short_id_of(key)}))
 
     async def retire(self, keys: Collection[bytes]) -> None:
         """Propose some lessons no further; they stay suggested."""
@@ -147,12 +161,12 @@ class LessonProposals:
 
         def without_ended(state: _State) -> _State:
             return replace(
-                state, taken_back={name: one for name, one in state.taken_back.items() if self._in_use(one.key)}
+                state, taken_back={name: one for name, one in state.taken_back.items() if self.in_use(one.key)}
             )
 
         await self._file.change(without_ended, if_changed=True)
         for name, change in self._file.state.taken_back.items() if is_on else ():
-            old = self._in_use(change.key)
+            old = self.in_use(change.key)
             if change.successor in candidates:
                 candidates[change.successor] = candidates[change.successor]._replace(ends=old)
             elif old is not None and not change.successor:
@@ -166,7 +180,8 @@ class LessonProposals:
                 group.append(one)
         return groups
 
-    def _in_use(self, key: bytes) -> Unit | None:
+    def in_use(self, key: bytes) -> Unit | None:
+        """Return the unit of an accepted lesson that is not switched off."""
         lesson = self._curator.view.lesson(key)
         if lesson is None or lesson.state in ("muted", "contested") or not self._curator.accepted_by(lesson.unit):
             return None
@@ -189,7 +204,12 @@ class LessonProposals:
 
         def updated(state: _State) -> _State:
             kept = {name: at_ms for name, at_ms in state.lessons.items() if name in own or name in recent}
-            return replace(state, lessons=kept | dict.fromkeys(new, now_ms), retired=state.retired & set(own))
+            return replace(
+                state,
+                lessons=kept | dict.fromkeys(new, now_ms),
+                retired=state.retired & set(own),
+                general=state.general & set(own),
+            )
 
         await self._file.change(updated, if_changed=True)
         return [one for name, one in waiting.items() if one.quotes or name in recent or name in new]
@@ -205,11 +225,11 @@ class LessonProposals:
         first, where = group[0], project or "every project"
         if len(group) == 1 and not first.quotes:
             seen = f"Seen in {first.sessions} sessions. " * (first.sessions > 1)
-            evidence = first.example or "A transcript has it as your own words."
+            evidence = first.example or "You wrote it in a session."
             return Question(
                 key,
                 PROPOSAL,
-                f"tell your agents in {where} this lesson ({_id(first.unit)})?",
+                f"Remember this for {where}?",
                 f"{first.unit.text}\n{_files(first.unit)}\n{seen}{evidence}",
                 partial(self._settle_one, first),
                 (ACCEPT, EDIT, REJECT),
@@ -217,7 +237,13 @@ class LessonProposals:
                 passes_words=True,
                 published=published,
             )
-        text, spans = as_lines([Asked("Tick those that hold.", tuple(map(_choice, group)), True)], numbered=True)
+        general = [
+            one._replace(instead_of=number, quotes=())
+            for number, one in enumerate(group, 1)
+            if _id(one.unit) in self._file.state.general and one.ends is None
+        ]
+        group = [*group, *general]
+        text, spans = as_lines([Asked("Tick those that apply.", tuple(map(_choice, group)), True)], numbered=True)
         return Question(
             key,
             PROPOSAL,
@@ -247,35 +273,60 @@ class LessonProposals:
         ticks = {} if option == REJECT else read_ticks(option or words, len(group))
         if any(0 < len(text.encode()) < EDIT_BYTES_MIN for text in ticks.values()):
             raise Refused("a lesson's new text must be a whole sentence", reason="answers")
+        # With both ticks, as after "all", a lesson stays in its project.
+        ticks = {number: text for number, text in ticks.items() if group[number - 1].instead_of not in ticks}
+        count = sum(not one.instead_of for one in group)
         async with self._lock:  # Else the first acceptance would open an item for the others.
             for number, one in enumerate(group, 1):
                 if number in ticks:
                     await self._accept(one, ticks[number])
-                elif option == REJECT and not one.only_ends:
+                elif option == REJECT and not one.only_ends and not one.instead_of:
                     await self._curator.set_rejected(one.unit.topic.key, rejected=True)
             await self.retire([unit.topic.key for one in group for unit in (one.unit, one.ends) if unit is not None])
         if option == REJECT:
             return "they are rejected, and are not proposed again"
         left_out = await self._left_out(group[0].unit.topic.project, group[0].unit.repository)
-        others = "for the others, see: hivemesh lesson list --state suggested" if len(ticks) < len(group) else ""
-        return "; ".join(filter(None, (f"accepted {len(ticks)} of {len(group)}", left_out, others)))
+        others = "for the others, see: hivemesh lesson list --state suggested" if len(ticks) < count else ""
+        accepted = f"accepted {len(ticks)} of {count}"
+        if everywhere := sum(number > count for number in ticks):
+            accepted += f", {everywhere} for all projects"
+        return "; ".join(filter(None, (accepted, left_out, others)))
+
+    async def reword(self, unit: Unit, text: str, *, is_edited: bool = True, everywhere: bool = False) -> Unit:
+        """Accept a text in a lesson's place, with the same trigger unless it has its own."""
+        if not any(trigger_of(text)):
+            text = with_trigger(*trigger_of(unit.text), text)
+        statement = Statement(text, files=unit.files, class_=unit.class_)
+        if not is_edited and not unit.is_in_own_words:
+            statement = dataclasses.replace(statement, subject=NOT_TYPED)
+        if unit.scope.startswith("language:"):
+            statement = dataclasses.replace(statement, language=unit.scope.partition(":")[2])
+        elif not everywhere:
+            statement = dataclasses.replace(statement, project=unit.topic.project, repository=unit.repository)
+        new = (await self._curator.teach(statement)).unit
+        if new.topic.key != unit.topic.key:
+            await self.on_reworded(unit, new)
+            await self._curator.set_rejected(unit.topic.key, rejected=True)
+        return new
 
     async def _accept(self, one: _Candidate, words: str) -> Unit:
         """Accept a proposal as it was shown, or in the person's own words."""
         unit, shown_key = one.unit, one.unit.topic.key
+        if one.instead_of:
+            alike = [own for own in self._curator.own_units() if says_the_same(own.text, unit.text)]
+            await self.retire([own.topic.key for own in alike if not self._curator.accepted_by(own)])
+            return await self.reword(unit, words or unit.text, is_edited=bool(words), everywhere=True)
         if words:
-            text = words if any(trigger_of(words)) else with_trigger(*trigger_of(unit.text), words)
-            statement = Statement(
-                text, project=unit.topic.project, files=unit.files, class_=unit.class_, repository=unit.repository
-            )
-            unit = (await self._curator.teach(statement)).unit
-            if unit.topic.key != shown_key:
-                await self._curator.set_rejected(shown_key, rejected=True)
+            unit = await self.reword(unit, words)
         elif not one.only_ends:
             await self._curator.accept_all({shown_key: unit.content_id})
         if one.ends is not None and not (words and one.ends.topic.key in (shown_key, unit.topic.key)):
             await self._curator.set_rejected(one.ends.topic.key, rejected=True)
         return unit
+
+
+async def _nothing(old: Unit, new: Unit) -> None:
+    pass
 
 
 def _candidates(units: list[Unit], connection: Connection) -> dict[str, _Candidate]:
@@ -295,6 +346,8 @@ def _candidates(units: list[Unit], connection: Connection) -> dict[str, _Candida
 def _choice(one: _Candidate) -> Choice:
     if one.only_ends:
         return Choice(f"End this lesson: {one.unit.text}", "a later message takes it back")
+    if one.instead_of:
+        return Choice(f"{one.unit.text}\n(for all projects)", f"tick it instead of {one.instead_of}")
     about = [f"{'seen' if one.example else 'said'} in {one.sessions} session{'s' * (one.sessions != 1)}"]
     if one.ends is not None:
         about.append(f"in place of: {one.ends.text}")

@@ -5,25 +5,33 @@ It stores only hashes and times. :mod:`node.learning.distil.consent` decides whi
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 import msgspec
 import trio
+from msgspec.structs import replace
 
 from hive.advice.curriculum import says_the_same
-from hive.distil.recurring import Instruction, Message, instructions_in, prompt_for
+from hive.distil.recurring import INSTRUCTIONS_CHARS_MAX, Instruction, Message, instructions_in, prompt_for
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
 from hive.observation.corrections import correction_untrusted
+from hive.observation.text import scrubbed
 from hive.unit import LESSON, NOTE_TOOL, TYPED, Finding, text_pattern
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable
 from node.base.agents.registry import title_of
+from node.base.git.command import Git, GitFailed
 from node.base.storage.state_file import StateFile
+from node.hooks.provider import session_entry
 from node.learning.distil.consent import Readable
 from node.learning.distil.distiller import PAUSE_MS, RUNS_MAX, SessionDistiller
+from node.learning.distil.effects import LessonEffects, ReadSession
 from node.learning.distil.history import PastSessions, Project, mark_of
 from node.learning.distil.known_lessons import is_bare, known_lessons, lessons_for_model
 from node.learning.distil.proposals import WEEK_MS, LessonProposals
@@ -32,6 +40,8 @@ from node.sessions.transcripts.store import DAY_MS
 
 QUOTE_CHARS_MAX = 200
 """Characters of a message that are stored as a lesson's evidence."""
+_INSTRUCTION_FILES = (":(top,glob)**/CLAUDE.md", ":(top,glob)**/AGENTS.md", ":(top,glob).claude/rules/**/*.md")
+_COMMAND = re.compile(r"[\w ./:=-]{1,80}")
 
 
 class Progress(msgspec.Struct, frozen=True):
@@ -45,6 +55,8 @@ class Progress(msgspec.Struct, frozen=True):
         left_out: The number of older sessions for which there was no room.
         trouble: The reason why the latest run gave nothing, or empty.
         retry_ms: Time of the next try after that.
+        unread: The numbers of messages that the model did not get, by reason.
+        is_wide: The wider consent applied.
     """
 
     project: str
@@ -54,6 +66,8 @@ class Progress(msgspec.Struct, frozen=True):
     left_out: int = 0
     trouble: str = ""
     retry_ms: int = 0
+    unread: dict[str, int] = {}
+    is_wide: bool = False
 
 
 class RecurringLessons:
@@ -66,7 +80,11 @@ class RecurringLessons:
         gate_dir: str,
         distiller: SessionDistiller,
         proposals: LessonProposals,
+        effects: LessonEffects,
+        git: Git,
     ) -> None:
+        self._effects = effects
+        self._git = git
         self._curator = curator
         self._past = past
         self._gate_dir = gate_dir
@@ -84,73 +102,140 @@ class RecurringLessons:
         return self._file.state.get(_key(readable)) or Progress(readable.project.name)
 
     async def distil(self, readable: Readable, *, is_asked_for: bool = False) -> None:
-        """Ask the model if that is due. A person's request ends the pause after a failure, but not the week."""
+        """Ask the model if that is due. A person's request waits neither for the week nor after a failure."""
         progress = self.progress(readable)
         now_ms = self._curator.view.viewpoint().now_ms
         # A later yes to further sessions must not wait for the week's end.
         has_run = abs(now_ms - progress.run_ms) < WEEK_MS and readable.agreed_ms <= progress.run_ms
         is_paused = not is_asked_for and 0 < progress.retry_ms - now_ms <= DAY_MS
         activity = {session.mark: session.last_ms for session in readable.sessions}
-        if has_run or is_paused or activity.items() <= progress.read.items():
+        is_widened = readable.is_wide and not progress.is_wide
+        if (
+            (has_run and not is_asked_for)
+            or is_paused
+            or (activity.items() <= progress.read.items() and not is_widened)
+        ):
             return
-        reading = await trio.to_thread.run_sync(self._past.read, readable.sessions, abandon_on_cancel=True)
+        reading = await trio.to_thread.run_sync(
+            self._past.read, readable.sessions, readable.is_wide, abandon_on_cancel=True
+        )
         new = {message for message in reading.messages if message.at_ms > progress.read.get(_mark(message), 0)}
+        new.update(message for message in reading.messages if message.is_further and is_widened)
+        done = replace(
+            progress, read=activity, trouble="", retry_ms=0, unread=dict(reading.unread), is_wide=readable.is_wide
+        )
         if not new:
-            await self._save(readable, msgspec.structs.replace(progress, read=activity, trouble=""))
+            await self._save(readable, done)
             return
         try:
-            await self._ask(readable, reading.messages, new)
+            instructions = await self._instructions(readable)
+            if lines := instructions[INSTRUCTIONS_CHARS_MAX:].splitlines():
+                done.unread["lines_of_instruction_files"] = len(lines)
+            await self._ask(readable, reading.messages, new, instructions)
         except (Refused, Unreachable) as error:
             trouble, pause_ms = "; ".join(filter(None, (error.message, error.hint))), PAUSE_MS
         except Malformed:
             trouble = f"the answer of {title_of(readable.login.agent)} could not be read; no message is used up"
             pause_ms = DAY_MS
         else:
-            done = Progress(readable.project.name, now_ms, activity, len(reading.messages), reading.left_out)
+            done = replace(done, run_ms=now_ms, messages=len(reading.messages), left_out=reading.left_out)
             await self._save(readable, done)
             return
-        await self._save(readable, msgspec.structs.replace(progress, trouble=trouble, retry_ms=now_ms + pause_ms))
+        await self._save(readable, replace(progress, trouble=trouble, retry_ms=now_ms + pause_ms))
 
     async def _save(self, readable: Readable, progress: Progress) -> None:
         await self._file.change(lambda runs: runs | {_key(readable): progress}, if_changed=True)
 
-    async def _ask(self, readable: Readable, messages: Sequence[Message], new: set[Message]) -> None:
+    async def _instructions(self, readable: Readable) -> str:
+        """Read a project's instruction files from git's index, which has no untracked file and follows no link."""
+        if not readable.is_wide or not readable.project.repository:
+            return ""
+        words = ["grep", "--cached", "-hI", "--no-color", "--no-line-number", "-e", "", "--", *_INSTRUCTION_FILES]
+        for session in readable.sessions:
+            if await trio.Path(session.folder).is_dir():
+                with suppress(GitFailed):  # It has none.
+                    return (await self._git.run(words, cwd=Path(session.folder))).decode(errors="replace")
+                break
+        return ""
+
+    async def _ask(self, readable: Readable, messages: Sequence[Message], new: set[Message], instructions: str) -> None:
         project, login = readable.project, readable.login
         if len(self._distiller.runs()) >= RUNS_MAX:
             raise Refused(f"the agents have run {RUNS_MAX} times for lessons today", reason="limit")
         known = await known_lessons(self._curator, self._gate_dir, project.name, project.repository)
         sessions = {(session.agent, session.session) for session in readable.sessions}
         shown = lessons_for_model(self._curator, known, login.provider, lambda *key: login.provider * (key in sessions))
-        prompt = await trio.to_thread.run_sync(prompt_for, messages, [lesson.unit.text for lesson in shown])
+        prompt = await trio.to_thread.run_sync(
+            prompt_for, messages, [lesson.unit.text for lesson in shown], instructions
+        )
         answer = await self._distiller.run(login.agent, project.name, prompt, login.provider)
         judged = [lesson for lesson in known if not is_bare(self._curator, lesson)]
+        said: dict[bytes, list[Message]] = {lesson.key: [] for lesson in shown}
         for instruction in instructions_in(answer, messages, len(shown)):
+            if instruction.repeats is not None:
+                said[shown[instruction.repeats].key] += instruction.cited
+                await self._note_advice(shown[instruction.repeats], instruction)
             # Old messages alone would bring back, in other words, what the person has rejected or removed.
-            if not new.isdisjoint(instruction.cited):
+            elif not new.isdisjoint(instruction.cited):
                 replaced = None if instruction.replaces is None else shown[instruction.replaces]
-                await self._suggest(project, instruction, replaced, judged)
+                if key := await self._suggest(project, instruction, replaced, judged):
+                    said.setdefault(key, []).extend(instruction.cited)
+        await self._count(project, messages, said)
+
+    async def _note_advice(self, lesson: Lesson, repeat: Instruction) -> None:
+        """Keep what the model advises for a repeated lesson; it has no effect before the person has chosen it."""
+        wording, command = scrubbed(repeat.text), repeat.command.strip()
+        if text_pattern(wording) == lesson.pattern:
+            wording = ""
+        if not _COMMAND.fullmatch(command) or scrubbed(command) != command:
+            command = ""
+        await self._effects.change(lesson.unit, lambda effect: replace(effect, wording=wording, command=command))
+
+    async def _count(self, project: Project, messages: Sequence[Message], said: dict[bytes, list[Message]]) -> None:
+        """Count the sessions for each lesson that the model looked for, and add to the evidence of suggested ones."""
+        sessions = await trio.to_thread.run_sync(self._sessions_of, messages)
+        for key, cited in said.items():
+            if (lesson := self._curator.view.lesson(key)) is None:
+                continue
+            await self._effects.count(lesson.unit, sessions, set(map(_mark, cited)))
+            if lesson.state == "suggested" and key == _key_of(project, lesson.unit.text):
+                await self._add_evidence(project, lesson.unit.text, cited)
+
+    def _sessions_of(self, messages: Sequence[Message]) -> dict[str, ReadSession]:
+        sessions = {}
+        for message in messages:
+            if _mark(message) not in sessions:
+                stored = session_entry(self._gate_dir, message.agent, message.session).read() or {}
+                sessions[_mark(message)] = ReadSession(message.at_ms, stored.get("lessons", ()))
+        return sessions
+
+    async def _add_evidence(self, project: Project, text: str, cited: Sequence[Message]) -> None:
+        now_ms = self._curator.view.viewpoint().now_ms
+        one_a_session = {message.session: message for message in cited}
+        await self._curator.count([_finding(project, text, message, now_ms) for message in one_a_session.values()])
 
     async def _suggest(
         self, project: Project, instruction: Instruction, replaced: Lesson | None, known: Sequence[Lesson]
-    ) -> None:
+    ) -> bytes | None:
+        """Suggest a text, and return the key of its lesson, or of a known one that says the same."""
         text, latest = instruction.text, max(instruction.cited, key=lambda message: message.at_ms)
         if replaced is not None and (latest.at_ms <= replaced.last_observed or replaced.pattern == text_pattern(text)):
-            return
+            return None
         others = (lesson for lesson in known if lesson is not replaced)
-        if text and any(says_the_same(text, lesson.unit.text) for lesson in others):
-            text = ""
-        key = _key_of(project, text) if text else None
+        same = next((lesson.key for lesson in others if text and says_the_same(text, lesson.unit.text)), None)
+        key = _key_of(project, text) if text and same is None else None
         if replaced is not None:
             await self._proposals.take_back(replaced.unit, key, project.name, latest.text[:QUOTE_CHARS_MAX])
         if key is None:
-            return
-        now_ms = self._curator.view.viewpoint().now_ms
-        one_a_session = {message.session: message for message in instruction.cited}
-        await self._curator.count([_finding(project, text, message, now_ms) for message in one_a_session.values()])
+            return same
+        await self._add_evidence(project, text, instruction.cited)
+        if instruction.is_general:
+            await self._proposals.mark_general(key)
         corrections = filter(
             None, map(partial(correction_untrusted, refused=True), (m.text for m in instruction.cited))
         )
         await self._proposals.retire({_key_of(project, correction) for correction in corrections} - {key})
+        return key
 
 
 def _key(readable: Readable) -> str:

@@ -79,8 +79,26 @@ def evidence_of(row: Row) -> str:
     return f"{', '.join(parts) or 'no evidence yet'} ({people})"
 
 
+def repeats_in_words(repeats: Row, *, is_in_use: bool) -> str:
+    """Say in how many sessions the person said a lesson, before and since its acceptance."""
+    before = f"said in {repeats['said_before']} of {counted(repeats['read_before'], 'session')}"
+    if not is_in_use:
+        return before
+    both = f"{before} before, {repeats['said_since']} of {repeats['read_since']} since"
+    if not repeats["is_enough"]:
+        return f"{both} (too few to tell)"
+    return both
+
+
 def use_of(row: Row) -> str:
-    """Say how often this machine told a lesson, and whether its failure came again; empty if it was never told."""
+    """Say how often this machine told a lesson, and whether it helped; empty if nothing is known of that."""
+    parts = [_told(row)]
+    if row.get("repeats"):
+        parts.append(repeats_in_words(row["repeats"], is_in_use=row["in_use"]))
+    return "; ".join(filter(None, parts))
+
+
+def _told(row: Row) -> str:
     if not row.get("told"):
         return ""
     told, again = f"told {counted(row['told'], 'time')}", row.get("failed_again")

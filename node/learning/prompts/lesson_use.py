@@ -18,6 +18,7 @@ from node.base.replies import Reply
 from node.base.storage.checksummed import digest
 from node.base.storage.state_file import StateFile
 from node.base.wakeup import Wakeup
+from node.hooks.provider import session_entry
 from node.learning.prompts.teacher import Teacher
 
 RETIRING_SESSIONS = 3
@@ -54,12 +55,15 @@ class LessonUse:
         )
         self._uses, self._changed = dict(self._file.state), Wakeup()
         self._at_start: dict[tuple[str, ...], Sequence[bytes]] = {}
+        self._unnoted: list[tuple[str, str, list[str]]] = []
 
     def started(self, keys: Sequence[bytes], session: tuple[str, ...]) -> None:
         """Count the lessons with which an agent starts."""
         self.told(keys)
         if session:
             self._at_start[session] = keys
+            self._unnoted.append((session[0], session[1], list(map(short_id_of, keys))))
+            self._changed.set()
         if len(self._at_start) > CONTEXTS_MAX:
             del self._at_start[next(iter(self._at_start))]
 
@@ -89,9 +93,15 @@ class LessonUse:
                 for lesson in self._curator.view.starting_with(name):
                     await self._curator.trust.mute_lesson(lesson.key, muted=True)
                 self._uses[name] = replace(self._uses.get(name, Use()), latest={}, retired=True)
+            while self._unnoted:
+                await trio.to_thread.run_sync(self._note_start, *self._unnoted.pop(0))
             await self._file.save(dict(self._uses), durable=False, if_changed=True)
             await trio.sleep(1)
             await self._changed.wait()
+
+    def _note_start(self, agent: str, session: str, lessons: list[str]) -> None:
+        """Store the lessons with which a session began; those after a compaction do not replace them. Blocks."""
+        session_entry(self._teacher.gate_dir, agent, session).change(lambda stored: {"lessons": lessons, **stored})
 
     async def add_to(self, handler: HandlerOf[Reply], call: Call) -> Reply:
         """Add the use to the lessons that an operation returns."""
@@ -103,6 +113,7 @@ class LessonUse:
             row["in_use"] = row["lesson"] in in_use or row["state"] == "accepted"
             row["told"], row["retired"] = use.told, use.retired and row["state"] == "muted"
             row["failed_again"] = use.failed_again if trigger_of(row["text"])[1] else None
+            row["repeats"] = self._teacher.repeats_of(row["lesson"])
         return found
 
 

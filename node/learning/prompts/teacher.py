@@ -16,6 +16,7 @@ from hive.sharing.selection import reason_to_stay
 from hive.unit import LESSON
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory
+from node.base import replies
 from node.base.peers.rights import SPEAK, RightSettings, may
 from node.learning.prompts.same_repository import RepositoryLessons
 
@@ -44,6 +45,8 @@ class Teacher:
         on_told: Gets the keys of the lessons with which an agent starts, and its context, unless it runs a task.
         gate_dir: Has the repositories behind project names; without it, lessons go by name.
         on_unstated: Gets the projects with accepted lessons that state no repository.
+        repeats_of: Returns by a lesson's id how often the person said it, if a model has counted that.
+        works: Tells by a lesson's id that the person has stopped repeating it.
     """
 
     def __init__(
@@ -60,6 +63,8 @@ class Teacher:
         self.on_told: Callable[[Sequence[bytes], tuple[str, ...]], None] = lambda *_: None
         self.gate_dir = ""
         self.on_unstated: Callable[[frozenset[str]], None] = lambda _: None
+        self.repeats_of: Callable[[str], replies.LessonRepeats | None] = lambda _: None
+        self.works: Callable[[str], bool] = lambda _: False
         self._threads = trio.CapacityLimiter(BUILDING_MAX)
 
     async def curriculum(
@@ -157,4 +162,6 @@ class Teacher:
         def may_tell(part: Contribution) -> bool:
             return policy is None or part.author != me.node or not reason_to_stay(part.unit, policy)
 
-        return Sources(cache(curator.peers.owner_name), cache(curator.peers.node_name), is_accepted, may_tell)
+        return Sources(
+            cache(curator.peers.owner_name), cache(curator.peers.node_name), is_accepted, may_tell, self.works
+        )

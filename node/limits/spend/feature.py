@@ -8,6 +8,7 @@ from functools import partial
 import trio
 
 from mesh.base.clock import read_clock
+from mesh.base.readonly_db import read_once
 from node.base.agents.pricing import PRICES
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
@@ -17,12 +18,15 @@ from node.base.projects.clones import restricted_by_name
 from node.base.storage.databases import open_database
 from node.base.supervisor import Supervisor, run_supervised
 from node.hooks.feature import HOOKS
+from node.learning.distil.feature import DISTILLER
+from node.limits.spend.entries import name_of
 from node.limits.spend.handlers import SpendHandlers
 from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import Calendar
 from node.limits.spend.price_file import PriceFile
 from node.limits.spend.remote import Exchange
 from node.limits.spend.sandbox_meter import SandboxMeter
+from node.limits.spend.store import count_sessions_elsewhere
 from node.limits.spend.task_meter import TaskMeter
 from node.limits.spend.task_sessions import TaskSessions
 from node.sessions.feature import WATCHER
@@ -71,6 +75,9 @@ def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     node.get(TASKS).context.brakes.use_elsewhere = exchange.use_besides
     node.get(TASKS).context.brakes.with_counted = tasks.with_counted
     node.get(TASKS).context.brakes.book_run = tasks.book_run
+    node.get(DISTILLER).consent.sessions_elsewhere = lambda project: read_once(
+        database.path, partial(count_sessions_elsewhere, name_of(project))
+    )
     node.warnings.append(handlers.warnings)
     nursery.start_soon(_run, ledger, exchange, tasks, sandboxes)
     return handlers

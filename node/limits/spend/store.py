@@ -242,6 +242,16 @@ def by_project(connection: Connection, node: bytes, first: int, end: int) -> lis
     ).fetchall()
 
 
+def count_sessions_elsewhere(project: str, connection: Connection) -> int:
+    """Count the sessions of a project on other machines, without tasks."""
+    found: int = connection.execute(
+        "SELECT count(DISTINCT id) FROM entries JOIN sessions ON id=entries.session"
+        " WHERE node!=x'' AND project=? AND agent!='task'",
+        (project,),
+    ).get
+    return found
+
+
 def sums(
     connection: Connection,
     calendar: Calendar,

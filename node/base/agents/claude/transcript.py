@@ -387,7 +387,10 @@ def _prompt(record: Record, text: str) -> Row | None:
         return replace(_row(Kind.ENDED, record), closed=text.startswith(_EXITS))
     command = _COMMAND.search(text) if text.startswith("<command-message>") else None
     if command:
-        return replace(_row(Kind.PROMPT, record, f"{command[1]} {command[2] or ''}".strip()), generated=True)
+        row = replace(_row(Kind.PROMPT, record, f"{command[1]} {command[2] or ''}".strip()), generated=True)
+        if mapping(record.origin).get("kind") in (None, "human"):
+            row.arguments = command[2] or ""
+        return row
     if said := labelled_part(text):
         return _row(Kind.PROMPT, record, said)
     row = _row(Kind.PROMPT, record, text)

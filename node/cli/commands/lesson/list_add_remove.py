@@ -226,7 +226,17 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     fields = {
         name: value
         for name, value in found.items()
-        if value or name not in ("reading", "people", "rejected", "sessions_without_model", "messages_read")
+        if value
+        or name
+        not in (
+            "reading",
+            "people",
+            "rejected",
+            "sessions_without_model",
+            "messages_read",
+            "sessions_not_read",
+            "messages_not_read",
+        )
     }
     if reading := fields.get("reading"):
         fields["reading"] = f"{reading['read']} of {reading['total']} transcripts"
@@ -297,7 +307,8 @@ def _print_learned(console: Console, found: Any) -> None:
     print_fields(console, found)
     items = call(console.home, replies.INBOX, {"whole_bytes": 1 << 20, "unseen": True})
     single = sum(one["kind"] == "proposal" and "edit" in (one.get("options") or ()) for one in items)
-    if count := single + sum(len(one["asked"][0]["choices"]) for one in items if takes_ticks(one)):
+    lists = [one["asked"][0]["choices"] for one in items if takes_ticks(one) and "reject" in (one["options"] or ())]
+    if count := single + sum(len({choice["label"].split("\n")[0] for choice in choices}) for choices in lists):
         console.flush()
         console.note(f"waiting for your answer: {counted(count, 'proposed lesson')}; see hivemesh inbox")
 

@@ -46,7 +46,7 @@ def _read_words(row: replies.MessagesRead) -> str:
     if row["trouble"] or not row["next_run"]:
         return f"{row['project']}: {row['trouble'] or 'no messages to read'}"
     left_out = f", without {counted(row['sessions_left_out'], 'older session')}" * bool(row["sessions_left_out"])
-    again = f"new ones are read from {row['next_run'][:10]} on"
+    again = f"new ones are read from {row['next_run'][:10]} on, or when you run this again"
     return f"{row['project']}: {row['agent']} has read {counted(row['messages'], 'message')}{left_out}; {again}"
 
 

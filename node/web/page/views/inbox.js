@@ -115,6 +115,7 @@ function question(/** @type {InboxItem} */ item, /** @type {ItemQuestion} */ { t
 }
 
 const takesTicks = (/** @type {InboxItem} */ item) => item.kind === "proposal" && Boolean(item.asked[0]?.several);
+const takesRewording = (/** @type {InboxItem} */ item) => Boolean(item.options?.includes("reject"));
 const rewordingName = (/** @type {InboxItem} */ item, number) => `reword ${item.digest} ${number}`;
 
 /** Proposals that are accepted one by one, each as it is or in other words. */
@@ -132,7 +133,7 @@ function ticks(/** @type {InboxItem} */ item) {
     };
     return h("li", { key: number },
       h("label", may && h("input", { type: "checkbox", checked: picked.includes(number), onchange }), h("span", choice.label)),
-      drafts.has(name) ? field("textarea", name, { "aria-label": `Your words for proposal ${number}`, created: (box) => box.focus() }) : may && button("Reword", reword, { class: "quiet" }),
+      drafts.has(name) ? field("textarea", name, { "aria-label": `Your words for proposal ${number}`, created: (box) => box.focus() }) : may && takesRewording(item) && button("Reword", reword, { class: "quiet" }),
       h("span.hint", choice.about), choice.quotes?.map((quote) => h("q.hint", quote)));
   }));
 }
@@ -149,7 +150,7 @@ function tickControls(/** @type {InboxItem} */ item, /** @type {ItemAction} */ a
 }
 
 function text(/** @type {InboxItem} */ item) {
-  if (takesTicks(item)) return ticks(item);
+  if (takesTicks(item)) return [!takesRewording(item) && h("p", item.asked[0].text), ticks(item)];
   if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
   if (!item.command || !(item.tool || item.form === "diff") || item.tool === "Bash") return item.command && h("pre.command", item.command);
   if (!drawnTexts.get(item)) drawnTexts.set(item, callText(item));

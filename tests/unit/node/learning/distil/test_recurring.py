@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
@@ -14,14 +15,20 @@ import trio
 from hive.distil import recurring as question
 from hive.knowledge.by_hand import Statement
 from mesh.base.errors import Refused
-from node.hooks.provider import note_provider, provider_hash
+from node.base.git.command import Git
+from node.base.storage.checksummed import read_object, write_object
+from node.hooks.provider import note_provider, provider_hash, session_entry
 from node.learning.distil import history
 from node.learning.distil.consent import SESSIONS_MIN, MessageConsent
 from node.learning.distil.distiller import SessionDistiller
+from node.learning.distil.effects import LessonEffects
 from node.learning.distil.history import PastSessions
 from node.learning.distil.logins import ReadingLogin
 from node.learning.distil.proposals import WEEK_MS, LessonProposals
 from node.learning.distil.recurring import RecurringLessons
+from node.learning.distil.still_repeated import StillRepeated
+from node.learning.distil.typed_words import InboxAnswers
+from node.learning.lessons.wording import repeats_in_words
 from node.sessions.transcripts.failures_and_corrections import mute_corrections
 from node.sessions.transcripts.given_prompts import mark_given
 from node.sessions.transcripts.store import DAY_MS
@@ -30,6 +37,8 @@ from tests.fakes.transcripts import Claude
 
 BUMP, NOTES = "bump the version too", "and write the release notes"
 BUMP_RULE, NOTES_RULE = "Raise the version with each change.", "Add release notes to each change."
+DASHES, DASH_RULE = "take the em dashes out", "Write without em dashes."
+GIT = Git(os.environ, time_limit_s=60, trusted_home=False)
 
 
 class Owner:
@@ -43,6 +52,7 @@ class Owner:
         self.rules = {BUMP: BUMP_RULE, NOTES: NOTES_RULE}
         self.more = ""
         self.count = 0
+        self.inbox_answers = InboxAnswers()
         variables = {"CLAUDE_CONFIG_DIR": str(machine.folder / "Claude")}
         provider = provider_hash("claude", variables)
         self.login = ReadingLogin("claude", provider, "Claude Code at home", machine.folder / "Claude", variables)
@@ -54,9 +64,12 @@ class Owner:
         self.inbox = {}
         self.proposals = LessonProposals(curator, self, f"{self.gate}/p.json", self.left_out)
         distiller = SessionDistiller(curator, database, self.gate, self.ask, bool, set, self.proposals.retire)
-        past = PastSessions(database, self.gate)
+        past = PastSessions(database, self.gate, lambda: self.inbox_answers)
         self.consent = MessageConsent(past, self.gate, self, self, self.logins, lambda: self.machine.now.wall_ms, bool)
-        self.recurring = RecurringLessons(curator, past, self.gate, distiller, self.proposals)
+        self.effects = LessonEffects(curator, f"{self.gate}/repeats.json")
+        self.proposals.on_reworded = self.effects.pass_on
+        self.repeated = StillRepeated(curator, self, self.effects, self.proposals)
+        self.recurring = RecurringLessons(curator, past, self.gate, distiller, self.proposals, self.effects, GIT)
 
     def repository(self, name):
         folder = self.machine.folder / name
@@ -88,6 +101,21 @@ class Owner:
         self.agreed.append(project)
         self.has_excerpts |= to_excerpts
 
+    async def end(self, project):
+        self.agreed = [name for name in self.agreed if name != project]
+
+    def lesson(self, text):
+        return next(one for one in self.machine.curator.view.lessons("lesson") if one.unit.text == text)
+
+    def taught(self, *texts, lessons):
+        made = self.session(*texts, provider="")
+        ids = [self.lesson(text).lesson for text in lessons]
+        session_entry(self.gate, "claude", made.session).change(lambda stored: stored | {"lessons": ids})
+        return made
+
+    def counts(self, text):
+        return repeats_in_words(self.effects.repeats_of(self.lesson(text).lesson), is_in_use=text in self.in_use())
+
     async def logins(self):
         return [self.login]
 
@@ -97,8 +125,16 @@ class Owner:
     async def ask(self, agent, project, prompt, provider):
         self.prompts.append(prompt)
         cited = {rule: re.findall(rf"(?m)^> (\d+): {words}$", prompt) for words, rule in self.rules.items()}
-        tables = [f"[[lesson]]\nrule = '{rule}'\nmessages = [{','.join(cited[rule])}]\n" for rule in cited]
-        return "".join(tables) + self.more
+        known = {rule: number for number, rule in re.findall(r"(?m)^> lesson (\d+): (.*)", prompt)}
+        answer = ""
+        for rule, numbers in cited.items():
+            if rule in known:
+                answer += f"[[lesson]]\nrepeats = {known[rule]}\nmessages = [{','.join([*numbers, '999'])}]\n"
+                answer += "rule = 'Raise the version before you commit.'\ncommand = 'git commit'\n"
+            else:
+                answer += f"[[lesson]]\nrule = '{rule}'\nmessages = [{','.join(numbers)}]\n"
+                answer += f"general = {str(rule == DASH_RULE).lower()}\n"
+        return answer + self.more
 
     async def ask_person(self, asked):
         self.inbox[asked.key] = asked
@@ -118,11 +154,12 @@ class Owner:
             for self.readable in await self.consent.readable(project):
                 await self.recurring.distil(self.readable)
         await self.proposals.show()
+        await self.repeated.show(is_on=True)
         return list(self.inbox.values())
 
     async def answer(self, item, option, words=""):
         await item.settle(option, words)
-        del self.inbox[item.key]
+        self.withdraw(item.key)
         return await self.look()
 
     async def proposed(self, *sessions):
@@ -167,11 +204,11 @@ async def test_the_model_gets_only_what_the_person_typed_for_its_provider_in_tha
             "a terminal's first prompt", "x" * 1_300, "ok", "Message from your user on x (hivemesh say):\nby say"
         ),
         owner.session("words for another provider", provider="other"),
-        owner.session("words of a namesake", folder=namesake),
         owner.session("words of a script", entrypoint="sdk-py"),
         owner.session("words in the desktop app", entrypoint="claude-desktop"),
     ]
     await owner.proposed(*others)
+    await owner.look(owner.session("words of a namesake", folder=namesake, provider=""))
     assert set(re.findall(r"(?m)^> \d+: (.*)", *owner.prompts)) == {BUMP, NOTES, "words in the desktop app"}
 
     owner.wait(WEEK_MS)
@@ -271,15 +308,154 @@ async def test_a_vanished_work_tree_counts_if_it_was_recorded_and_is_asked_about
     await owner.look(*owner.history(), owner.session("in a recorded tree", folder=trees / "kabul"))
     shutil.rmtree(trees)
     owner.restart()
-    offer, folders = await owner.look(*(owner.session("in a lost tree", folder=trees / name) for name in "abc"))
-    assert "in 11 of your sessions" in offer.text
-    assert ("which are gone: a, b, c\n" in folders.text, folders.options) == (
-        True,
-        ("no project", "shop", "stop asking"),
-    )
-    (offer,) = await owner.answer(folders, "shop")
+    (folders,) = await owner.look(*(owner.session("in a lost tree", folder=trees / name) for name in "abc"))
+    assert f"1. shop: a, b, c in {trees}" in folders.text
+    (offer,) = await owner.answer(folders, "", "shop")
+    assert "in 14 of your sessions" in offer.text
     await owner.answer(offer, "yes")
     assert owner.prompts[0].count("in a lost tree") == 3
+
+
+async def test_three_projects_with_vanished_work_trees_need_five_answers(owner):
+    owner.rules = {f"rule of {name}": f"Mind the {name}." for name in ("shop", "blog", "api")}
+    top = owner.machine.folder
+    sessions = [owner.session(f"rule of {name}", folder=top / name) for name in ("shop", "blog", "api")]
+    owner.repository("blog"), owner.repository("api")
+    for name, folder in (("shop", "a/shop/kabul"), ("shop", "shop-fix"), ("blog", "b/1f2e/blog2/blog"), ("api", "c/x")):
+        sessions += [owner.session(f"rule of {name}", folder=top / folder) for _ in range(2)]
+    (folders,) = await owner.look(*sessions)
+    right = re.findall(r"(?m)^  - (\d)\. (?:api: x |\w+: (?!x ))", folders.text)
+    (offer,) = await owner.answer(folders, "", ",".join(right))
+    assert dict(re.findall(r"(\w+): Messages: (\d)", offer.text)) == {"shop": "5", "blog": "3", "api": "3"}
+    items = await owner.answer(offer, "all")
+    assert [len(set(re.findall(r"rule of \w+", prompt))) for prompt in owner.prompts] == [1, 1, 1]
+    for item in items:
+        left = await owner.answer(item, "all")
+    assert (len(items), left, owner.in_use()) == (3, [], set(owner.rules.values()))
+
+
+async def test_a_habit_counts_across_projects_and_all_projects_are_never_the_default(owner):
+    owner.rules = {DASHES: DASH_RULE}
+    folders = [owner.repository(name) for name in ("blog", "api", "diary")]
+    (offer,) = await owner.look(*(owner.session(DASHES, folder=one) for one in (*folders, owner.shop) * 3))
+    numbers = re.findall(r"(\d)\. (?!diary)\w+: Messages", offer.text)
+    first, second, _ = await owner.answer(offer, "", ",".join(numbers))
+    assert sorted(owner.agreed) == ["api", "blog", "shop"]
+    await owner.answer(first, "all")
+    assert await owner.answer(second, "", "2") == []
+    lessons = owner.machine.curator.view.lessons("lesson")
+    assert {one.scope for one in lessons if one.accepted} == {"global", f"project:{first.project}"}
+    assert all(one.unit.is_in_own_words for one in lessons)
+    assert await owner.look(*(owner.session(DASHES, folder=folders[2]) for _ in range(SESSIONS_MIN))) == []
+
+
+async def test_ten_sessions_of_a_project_in_the_fleet_bring_the_offer(owner):
+    owner.consent.sessions_elsewhere = lambda project: 8
+    assert await owner.look(owner.session(BUMP)) == []
+    (offer,) = await owner.look(owner.session(BUMP))
+    assert "Messages: 2," in offer.text
+
+
+async def test_a_no_ends_an_earlier_yes(owner):
+    (item,) = await owner.proposed()
+    await owner.answer(item, "all")
+    (offer,) = await owner.look(*owner.history())
+    assert "A no also ends your earlier yes." in offer.text
+    await owner.answer(offer, "no")
+    owner.wait(WEEK_MS)
+    assert await owner.look(owner.session(BUMP, provider="")) == []
+    assert (len(owner.prompts), owner.agreed) == (1, [])
+
+
+async def test_a_no_that_an_older_version_ignored_takes_effect(owner):
+    await owner.proposed()
+    stored = read_object(path := f"{owner.gate}/read-messages.json")
+    for answers in stored["projects"].values():
+        answers["is_declined"] = True
+    write_object(path, stored)
+    owner.restart()
+    owner.wait(WEEK_MS)
+    await owner.look(owner.session(BUMP, provider=""))
+    assert (len(owner.prompts), owner.agreed) == (1, [])
+
+
+def session_with_further_words(owner):
+    """Make a session and files with the kinds of data that only the wider consent covers, and some that none does."""
+    (owner.shop / "AGENTS.md").write_text("tracked instructions\n@notes.md\n")
+    (owner.shop / "notes.md").write_text("imported notes")
+    (owner.shop / "CLAUDE.md").write_text("untracked instructions")
+    subprocess.run(["git", "-C", str(owner.shop), "add", "AGENTS.md", "notes.md"], check=True)
+    made = owner.session(BUMP, "请用中文回答", "use uv", "ok", provider="")
+    made.prompt("<bash-input>echo a shell line</bash-input>")
+    made.prompt(
+        "<command-message>fix</command-message>\n<command-name>/fix</command-name>\n"
+        "<command-args>in background agents</command-args>"
+    )
+    refusal = "The user doesn't want to proceed with this tool use. To tell you how, the user said:\nnever with sudo"
+    denial = {"toolUseResult": "User rejected tool use", "toolDenialKind": "user-rejected", "toolDenialBeforeRun": True}
+    made.result(made.call(), refusal, failed=True, **denial)
+    made.result(made.call(), "the user said:\noutput of a tool")
+    asked = {"questions": [{"question": "Which?", "options": [{"label": "a label of the agent"}]}]}
+    for tool, words in (
+        ("mcp__form", "for a server"),
+        ("AskUserQuestion", "keep it small"),
+        ("AskUserQuestion", "by phone"),
+    ):
+        made.at_ms += 60_000
+        made.result(made.call(tool, asked), f'The user answered: "Which?"="a label of the agent, {words}". Read the')
+    owner.inbox_answers = InboxAnswers((made.at_ms,))
+    return made
+
+
+@pytest.mark.parametrize("answer", ["yes", "no"])
+async def test_an_old_consent_sends_no_new_kind_of_data_until_it_is_widened(owner, answer):
+    owner.agreed = ["shop"]
+    await owner.look(session_with_further_words(owner))
+    assert re.findall(r"(?m)^[>|] (?:\d+: )?(.*)", *owner.prompts) == [BUMP, "请用中文回答"]
+    unread = owner.recurring.progress(owner.readable).unread
+    assert unread == {"need_wider_consent": 4, "too_short": 1, "sent_through_hivemesh": 1}
+
+    await owner.consent.offer_now(owner.readable.project)
+    wider = next(item for item in owner.inbox.values() if "read more" in item.what)
+    assert ("earlier yes still applies" in await wider.settle(answer, "")) == (answer == "no")
+    assert await owner.consent.offer_now(owner.readable.project) is None
+    await owner.look(owner.session("one more session", provider=""))
+    await owner.recurring.distil(owner.readable, is_asked_for=True)
+    further = {
+        "tracked instructions",
+        "@notes.md",
+        "use uv",
+        "in background agents",
+        "never with sudo",
+        "keep it small",
+    }
+    sent = set(re.findall(r"(?m)^(?:> \d+:|\|) (.*)", owner.prompts[1]))
+    assert sent - {BUMP, "请用中文回答", "one more session"} == (further if answer == "yes" else set())
+
+
+@pytest.mark.parametrize(
+    ("option", "new_text"),
+    [
+        ("reword", "Raise the version before you commit."),
+        ("trigger", f"When you run `git commit`: {BUMP_RULE}"),
+        ("keep", BUMP_RULE),
+    ],
+)
+async def test_repeats_are_counted_before_and_since_and_a_failing_lesson_is_one_item(owner, option, new_text):
+    owner.rules[DASHES] = "Use no dashes."
+    (item,) = await owner.proposed(owner.session(DASHES))
+    await owner.answer(item, "", "1,2")
+    assert owner.counts(BUMP_RULE) == "said in 10 of 11 sessions before, 0 of 0 since (too few to tell)"
+    owner.wait(WEEK_MS)
+    both = (BUMP_RULE, NOTES_RULE)
+    later = [owner.taught(words, lessons=both) for words in (BUMP, BUMP, DASHES, "something else")]
+    (item,) = await owner.look(*later, owner.taught(NOTES, lessons=()))
+    assert owner.counts(NOTES_RULE) == "said in 3 of 11 sessions before, 0 of 4 since"
+    assert "It was said in 10 of 11 sessions before, 2 of 4 since." in item.text
+    assert (owner.counts("Use no dashes."), owner.lesson("Use no dashes.").positive) == ("said in 2 of 16 sessions", 2)
+    assert [owner.effects.works(owner.lesson(text).lesson) for text in both] == [False, True]
+    assert await owner.answer(item, option) == []
+    assert owner.in_use() == {new_text, NOTES_RULE}
 
 
 def test_no_message_can_pass_for_another_line_of_the_question():
