@@ -17,7 +17,7 @@ from mesh.records.sealing import FleetSealer
 from node.base.messages.hold import FLEET, MACHINE, PROJECT, ROUND_MAX, SESSION, Hold, HoldBody, HoldEnd
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_TOLD_MS, PAGES_MAX, Published, agrees, bodies, news
 from node.limits.hold.records import REFRESH_MS, HoldRecords
-from node.tasks.state.holds import ENDED_MAX, SCHEMA, hold_on, put_holds, read_holds
+from node.tasks.state.holds import ENDED_MAX, SCHEMA, STOP_SCHEMA, hold_on, put_holds, read_holds
 from tests.fakes.machines import Fleet
 
 
@@ -28,7 +28,7 @@ def hold(number: int, scope: int = FLEET, target: str = "", round_: int = 1) -> 
 class Machine:
     def __init__(self) -> None:
         self.db = apsw.Connection(":memory:")
-        self.db.execute(SCHEMA)
+        self.db.execute(SCHEMA + STOP_SCHEMA)
 
     def held(self) -> set[tuple[bytes, int]]:
         return {(one.id, one.round) for one in read_holds(self.db).in_force}
