@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from node.tasks.requester import extra_store
 from tests.effort import soak_only
 from tests.fakes.trees import write
 from tests.features.tasks.test_whole_folder import Person, machines, person
@@ -87,7 +88,10 @@ def shell(command: str, folder: Path) -> str:
 
 @pytest.mark.parametrize("seed", [1, *soak_only(*range(2, 10))])
 @pytest.mark.parametrize("name", PROJECTS)
-def test_each_run_has_the_result_of_a_clean_build(person: Person, tmp_path: Path, name: str, seed: int):
+def test_each_run_has_the_result_of_a_clean_build(
+    person: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, seed: int
+):
+    monkeypatch.setattr(extra_store, "SETTLED_NS", 0)  # As after a pause, so that changed times go with the offer.
     project, chance = PROJECTS[name], random.Random(f"{name} {seed}")
     if project.tool is None:
         pytest.skip(f"needs {name}")
@@ -105,10 +109,10 @@ def test_each_run_has_the_result_of_a_clean_build(person: Person, tmp_path: Path
         write(top, {path: sources[path]})
         return top / path
 
-    def compare(step: str) -> str:
+    def compare(step: str, *options: str) -> str:
         shell("rm -rf *.o app/lib core/lib build/app.p/*.o; test ! -e gen.in || rm gen.c", clean)
         write(clean, sources)
-        ran = person.sh(top, project.command)
+        ran = person.sh(top, project.command, *options)
         assert ran.out == shell(project.command, clean), f"{step}: {ran.err}"
         assert "configuring" not in ran.err
         return ran.err
@@ -146,6 +150,21 @@ def test_each_run_has_the_result_of_a_clean_build(person: Person, tmp_path: Path
             if step == "partial":
                 shell(chance.choice(project.partial), top)
             compare(step)
+    for step in chance.sample(["fresh", "kill", "script"], 3):
+        shell(project.command, top)
+        compare(f"before {step}")  # It has nothing to build, so the files stay in place.
+        edit()
+        if step == "fresh":
+            compare(step, "--fresh")
+            continue
+        if step == "kill":
+            person.sh(top, f"({project.command}) >/dev/null; kill -9 $$", code=137)
+        else:
+            person.is_typing = False
+            person.sh(top, f"test ! -e slots -a ! -e config.status -a ! -e core/lib && ({project.command}; true)")
+            person.is_typing = True
+        edit()
+        compare(step)
     compare("last")
     assert not any(word in compare("no change") for word in (".o\n", "Compiling")), "what was rebuilt there stays"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import time
 from pathlib import Path
@@ -91,6 +92,13 @@ def test_a_change_by_a_run_stays_and_one_between_runs_is_saved_and_reset(person:
     (top / "data/deep").rmdir()
     assert (person.sh(top, "cat data/*").out, person.files(top)) == ("home", {"data/a", "src/a.o"})
     assert {"run", "walrus-B"} <= saved(person)
+
+    person.sh(top, "printf again >data/a")
+    write(top, {"data/a": "later"})
+    copy = re.findall(r"hivemesh undo (\w+)", person.sh(top).err)[0]
+    restored = kept_tree(person, top) / "data/a"
+    print(person.mini.run("undo", copy, "--yes"))
+    assert (restored.read_text(), person.sh(top, "cat data/a").out) == ("again", "later")
 
 
 def test_modes_follow_those_at_home(person: Person, top: Path, monkeypatch: pytest.MonkeyPatch):
