@@ -21,6 +21,8 @@ from node.base.peers.purposes import PURPOSE_SESSION_ENDED
 from node.base.system.cache import remove_aside
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
+from node.tasks.worker.in_place import find_untouched, read_in_place
+from node.tasks.worker.listed_paths import delete_paths
 from node.tasks.worker.siblings import EXTRA
 from node.tasks.worker.workspace.state import read_state
 from node.tasks.worker.workspace_parts import WORKSPACE
@@ -97,5 +99,8 @@ async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> D
         for workspace in context.mirrors.folders(".ws"):
             if (state := read_state(workspace)) and state.project == request.project:
                 shutil.rmtree(workspace / EXTRA, ignore_errors=True)
+                with suppress(OSError, ValueError):  # The next task gives such a workspace up.
+                    tree = workspace / "tree"
+                    delete_paths(tree, find_untouched(tree, read_in_place(workspace).states))
     await remove_aside(context.mirrors.folder)
     return DropSent(request.source, request.project, is_needed)

@@ -97,7 +97,7 @@ def test_a_change_by_a_run_stays_and_one_between_runs_is_saved_and_reset(person:
     write(top, {"data/a": "later"})
     copy = re.findall(r"hivemesh undo (\w+)", person.sh(top).err)[0]
     restored = kept_tree(person, top) / "data/a"
-    print(person.mini.run("undo", copy, "--yes"))
+    person.mini.run("undo", copy, "--yes")
     assert (restored.read_text(), person.sh(top, "cat data/a").out) == ("again", "later")
 
 
