@@ -267,6 +267,7 @@ def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     page.click("a.session", "Write the changelog")
     page.find(".say")
     page.browser.keys("iand the README")
+    page.find(".say", "Claude Code will read this as a note, not as your reply")
     page.browser.keys(ENTER, holding=CONTROL)
     page.find(".say", "Queued")
     assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["and the README"]

@@ -219,6 +219,10 @@ SESSIONS = {
     "node.base.agents.gemini.transcript.parse_sidecar_untrusted": sidecar("gemini", b"/srv/demo"),
     "node.base.agents.claude.transcript.parse_line_untrusted": transcript("claude"),
     "node.base.agents.codex.transcript.parse_line_untrusted": transcript("codex"),
+    "node.base.agents.claude.transcript.parse_typed_untrusted": Target(
+        claude.parse_typed_untrusted,
+        (b'{"message":{"content":"a"},"origin":{"kind":"human"},"promptSource":"queued","sentAtMs":1}',),
+    ),
     "node.base.agents.claude.transcript.parse_note_untrusted": Target(
         claude.parse_note_untrusted, (json.dumps(NOTE).encode(),), near=NOTES
     ),
