@@ -35,6 +35,8 @@ _OWN_NAME = re.compile(
 _LOG = re.compile(r"\.log([-.](\d+|gz|old))*$")
 _CORE_DUMP = re.compile(rb"(?s)\x7fELF.{12}\x04\0|\xcf\xfa\xed\xfe.{8}\x04\0\0\0|MDMP\x93\xa7|JAVA PROFILE")
 """The type in the header of ELF and Mach-O, a minidump, and the heap of a JVM."""
+_BASE64, _AROUND_CHARS = re.compile(r"[A-Za-z0-9+/]+"), 100
+"""In the middle of an embedded image or program, something looks like a token by chance."""
 _PIECE_BYTES, _OVERLAP_BYTES = 1_000_000, 16_000
 
 
@@ -79,6 +81,8 @@ def _has_secret(content: bytes, only_tokens: bool) -> bool:
     for at in range(0, len(content), _PIECE_BYTES):
         text = content[at : at + _PIECE_BYTES + _OVERLAP_BYTES].decode("ascii", "replace")
         for start, end in secret_ranges(text):
+            if start >= _AROUND_CHARS and _BASE64.fullmatch(text, start - _AROUND_CHARS, end + _AROUND_CHARS):
+                continue
             if not only_tokens or re.search(f"{ANY_TOKEN}|PRIVATE KEY", text[start:end]):
                 return True
     return False

@@ -7,8 +7,8 @@ The requester keeps a row for each machine until that has confirmed it. What a r
 from __future__ import annotations
 
 import math
-import shutil
 from contextlib import suppress
+from pathlib import Path
 
 import trio
 
@@ -98,9 +98,17 @@ async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> D
         )
         for workspace in context.mirrors.folders(".ws"):
             if (state := read_state(workspace)) and state.project == request.project:
-                shutil.rmtree(workspace / EXTRA, ignore_errors=True)
-                with suppress(OSError, ValueError):  # The next task gives such a workspace up.
-                    tree = workspace / "tree"
-                    delete_paths(tree, find_untouched(tree, read_in_place(workspace).states))
+                is_needed |= not _drop_from(workspace)
     await remove_aside(context.mirrors.folder)
     return DropSent(request.source, request.project, is_needed)
+
+
+def _drop_from(workspace: Path) -> bool:
+    """Delete the sent files that no run has changed from a kept workspace; False if some may remain."""
+    try:
+        delete_paths(workspace, [EXTRA])
+        (workspace / EXTRA).mkdir(mode=0o700)
+        delete_paths(workspace / "tree", find_untouched(workspace / "tree", read_in_place(workspace).states))
+    except (OSError, ValueError):
+        return False
+    return True

@@ -142,6 +142,8 @@ def test_an_archive_with_a_huge_header_is_unreadable():
         ("  password: 'password',", False),
         ('  "refresh_token": "refresh_token"', False),
         ("  password: string", False),
+        (f"wasm = '{'Qq' * 60}+EAAA{'Ag0' * 20}/{'Qq' * 60}'", False),
+        (f"square = 'EAAA{'Ag0' * 20}'", True),
         ("  password: 'password1',", True),
         ("  password: 'password', secret: 'Walrus7Tusk'", True),
         ("  // ghp_" + "Walrus7Tusk0" * 3, True),
