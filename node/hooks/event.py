@@ -11,11 +11,19 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mesh.base.codec import Malformed
-from node.base.agents.mcp_forms import shown_form
+from node.base.agents.mcp_forms import FormField, read_form_untrusted, shown_form
 from node.base.agents.registry import find_hook
 from node.base.operations.caller import ProcessKey
 from node.hooks.protocol import LINE_BYTES_MAX, OWN_REPORTS, PARENTS_MAX, TEXT_CHARS_MAX
-from node.hooks.report import FORM_FIELDS, TEXT_FIELDS, WAKE_UP_CHARS_MAX, WAKE_UPS_MAX, parse_object_untrusted, text_of
+from node.hooks.report import (
+    ELICITATION,
+    FORM_FIELDS,
+    TEXT_FIELDS,
+    WAKE_UP_CHARS_MAX,
+    WAKE_UPS_MAX,
+    parse_object_untrusted,
+    text_of,
+)
 
 DEPTH_MAX = 32
 """Levels of a tool's input; deeper ones become null, and the input counts as incomplete."""
@@ -45,6 +53,7 @@ class HookEvent:
         window_tokens: Size of the context of ``model``, as Claude Code states it at the end of a turn; 0 if unknown.
         suggestions: The lasting choices of a prompt, in the agent's own form.
         sandboxed: It came from a sandboxed terminal; set by the node.
+        form: The fields of an MCP server's question; None if it leads to a web page, or is not understood.
     """
 
     agent: str
@@ -72,6 +81,7 @@ class HookEvent:
     window_tokens: int = 0
     suggestions: tuple[Mapping[str, Any], ...] = ()
     sandboxed: bool = False
+    form: list[FormField] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,8 +169,11 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
         suggestions=tuple(entry for entry in typed("suggestions", list, []) if isinstance(entry, dict)),
         **texts,
     )
-    if name == "Elicitation":
-        event = replace(event, tool="AskUserQuestion", tool_input=shown_form(*map(tool_input.get, FORM_FIELDS)))
+    if name == ELICITATION:
+        server, message, schema, url = map(tool_input.get, FORM_FIELDS)
+        event = replace(event, tool="AskUserQuestion", tool_input=shown_form(server, message, schema, url))
+        if not url:
+            event = replace(event, form=read_form_untrusted(server, message, schema))
     parents = tuple(pid for pid in typed("parents", list, [])[:PARENTS_MAX] if type(pid) is int and 1 < pid < 1 << 31)
     return Report(event, parents, typed("waits", bool, False))
 

@@ -48,7 +48,7 @@ from node.hooks.protocol import (
     WITHIN_LIMITS,
     hooks_address,
 )
-from node.hooks.report import parse_object_untrusted, recognise_agent, report_fields, text_of
+from node.hooks.report import ELICITATION, parse_object_untrusted, recognise_agent, report_fields, text_of
 from node.hooks.watchdog import Watchdog
 
 TYPE_CHECKING = False
@@ -245,6 +245,7 @@ class Hook:
             SUBAGENT_START: self._teach_subagent,
             PRE_TOOL_USE: self._before_call,
             PERMISSION_REQUEST: self._at_prompt,
+            ELICITATION: self._at_server_question,
             STOP: self._at_stop,
             SESSION_END: self._at_end,
             IDLE: self._while_idle,
@@ -686,6 +687,14 @@ class Hook:
             if answer[0] == "allow" and not self._unsaved:
                 self._save(answer)  # The files may have changed while the prompt waited.
             self._reply(*answer, text_of(reply, "mode"), reply.get("lasting"))
+
+    def _at_server_question(self) -> None:
+        """Wait for an answer from the inbox. Without one, also if the node stops, the agent shows its dialog."""
+        if not self._report["interactive"]:
+            self._tell()
+            return
+        reply = self._ask(REPLY_S, _FOREVER)
+        self._reply(text_of(reply, "verdict"), tool_input=reply.get("tool_input"))
 
     def _may_hide_dialog(self) -> bool:
         """Tell that the prompt may be a background sub-agent's, whose dialog appears only after the hook."""

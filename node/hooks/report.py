@@ -34,6 +34,8 @@ _SOURCES = {
     "reason": ("source", "reason", "notification_type", "trigger", "error"),
 }
 TEXT_FIELDS = tuple(_SOURCES)
+ELICITATION = "Elicitation"
+"""The event of an MCP server's question to the user."""
 FORM_FIELDS = ("mcp_server_name", "message", "requested_schema", "url")
 """Fields of an MCP server's question to the user, which are reported in place of a tool's input."""
 

@@ -13,6 +13,7 @@ from node.base.supervisor import Supervisor, open_supervisor
 from node.hooks.feature import HOOKS
 from node.hooks.plugins.receipts import installed_agents
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
+from node.hooks.report import ELICITATION
 from node.hooks.server import ObserverRank
 from node.inbox.daily_raise import DailyRaise
 from node.inbox.handlers import InboxHandlers
@@ -86,6 +87,7 @@ async def open_inbox(node: Node, _: Supervisor) -> AsyncIterator[InboxService]:
     hooks.observe(sessions.observe, ObserverRank.PROMPTS)
     hooks.observe(unsaved.observe)
     hooks.respond(PERMISSION_REQUEST, sessions.permission_request)
+    hooks.respond(ELICITATION, sessions.server_question)
     hooks.respond(PRE_TOOL_USE, sessions.ask_without_dialog)
     live.on_reload(items.wake)
     async with open_supervisor("the inbox") as nursery:

@@ -50,7 +50,7 @@ def answer_kind(sent: Row) -> str:
     if also or mode == ACCEPT_EDITS:
         return "edits"
     if sent["answer"] in ("allow", "deny"):
-        return sent["answer"]
+        return str(sent["answer"])
     if sent["answer"] == offers.CHOOSE and sent.get("choices") and not any(sent.get("words", ())):
         return "pick"
     return "answer"

@@ -1,4 +1,7 @@
-"""An MCP server whose one tool, ``pick``, asks the user with a form and returns the answer."""
+"""An MCP server whose one tool, ``pick``, asks the user with a form and returns the answer.
+
+Arguments of the tool replace the request.
+"""
 
 from __future__ import annotations
 
@@ -28,10 +31,14 @@ def serve() -> None:
             send(id=message["id"], result=RESULTS[message["method"]])
         elif message.get("method") == "tools/call":
             call = message["id"]
-            send(id="form", method="elicitation/create", params={"message": "Which database?", "requestedSchema": FORM})
+            params = message["params"].get("arguments") or {"message": "Which database?", "requestedSchema": FORM}
+            send(id="form", method="elicitation/create", params=params)
         elif message.get("id") == "form":
             picked = (message["result"].get("content") or {}).get("db")
-            send(id=call, result={"content": [{"type": "text", "text": f"picked {picked}"}]})
+            send(
+                id=call,
+                result={"content": [{"type": "text", "text": f"picked {picked}: {message['result']['action']}"}]},
+            )
         elif "id" in message:
             send(id=message["id"], error={"code": -32601, "message": "unknown method"})
 

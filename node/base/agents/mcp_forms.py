@@ -49,8 +49,11 @@ def read_form_untrusted(server: object, message: object, schema: Any) -> list[Fo
 
 def shown_form(server: object, message: object, schema: object, url: object) -> dict[str, Any]:
     """Write any request of a server as the input of ``AskUserQuestion``, also one that only leads to a web page."""
-    if fields := read_form_untrusted(server, message, schema):
+    fields = read_form_untrusted(server, message, schema)
+    if fields:
         return {"questions": [one.as_question() for one in fields]}
+    if fields is not None and not url:
+        return {"questions": [{"question": _asked_by(server, message), "options": [{"label": "Yes"}, {"label": "No"}]}]}
     return {"questions": [{"question": f"{_asked_by(server, message)}\n{url or ''}".rstrip()}]}
 
 

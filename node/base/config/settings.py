@@ -382,7 +382,8 @@ SETTINGS: tuple[Setting, ...] = (
         0,
         600,
         details="Prompts of Claude Code's background sub-agents are delayed too. Unless the value is 0, those prompts "
-        "also wait until somebody is at the terminal. With its background server or in a HiveMesh terminal, Codex can "
+        "and MCP servers' questions also wait until somebody is at the terminal. "
+        "With its background server or in a HiveMesh terminal, Codex can "
         "be answered later too, and is delayed only if `sessions.answer_from` names a machine.",
     ),
     Setting(

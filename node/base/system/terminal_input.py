@@ -16,9 +16,9 @@ s.
 """
 
 
-def is_typing(pid: int) -> bool:
+def is_typing(pid: int, after_s: float = 0.0) -> bool:
     """Return True if a process has just read input from its terminal; False if it has none, or has ended."""
-    return is_typed_into(input_of(pid))
+    return is_typed_into(input_of(pid), after_s)
 
 
 def input_of(pid: int) -> str:
@@ -29,9 +29,12 @@ def input_of(pid: int) -> str:
         return ""
 
 
-def is_typed_into(path: str) -> bool:
-    """Return True if a path is a terminal from which input has just been read."""
+def is_typed_into(path: str, after_s: float = 0.0) -> bool:
+    """Return True if a path is a terminal from which input has just been read, later than the time ``after_s``."""
+    if not path.startswith(("/dev/pts/", "/dev/tty")):
+        return False
     try:
-        return path.startswith(("/dev/pts/", "/dev/tty")) and abs(time.time() - os.stat(path).st_atime) < TYPING_S
+        read_s = os.stat(path).st_atime
+        return read_s > after_s and abs(time.time() - read_s) < TYPING_S
     except OSError:
         return False

@@ -33,12 +33,14 @@ from node.base.messages.inbox import (
     SessionRequest,
 )
 from node.base.messages.tasks import AnswerBody, Answered
+from node.base.operations.caller import ProcessKey
 from node.base.peers.approvals import Effect
 from node.base.peers.rights import RightSettings
 from node.base.system.terminal_input import input_of, is_typing
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.always_allow import exact_rule
 from node.hooks.protocol import BY_OWN_RULES
+from node.hooks.report import ELICITATION
 from node.inbox.history import answer_fields, item_fields
 from node.inbox.items.call_text import PATCH_TOOL, PLAN_MODES, PLAN_TOOL, CallText, call_text_untrusted
 from node.inbox.items.dialog import dialog_stands, locate, read_status
@@ -238,6 +240,7 @@ class OpenItems:
         on_room: Called after an item has closed.
         own_terminal: Finds the terminal of a session; set by the terminals.
         before_yes: Saves a call's files again, where no hook is left to do that.
+        blurred_ms: When an agent's window has lost the focus; 0 once it has it again.
         asked: The text of the open question of each session, if its hook cannot answer it.
     """
 
@@ -254,6 +257,7 @@ class OpenItems:
         self.on_room: list[Callable[[], None]] = []
         self.own_terminal: Callable[[SessionKey], OwnTerminal | None] = lambda session: None
         self.before_yes: Callable[[HookEvent], Awaitable[None]] | None = None
+        self.blurred_ms: dict[ProcessKey, int] = {}
         self.asked: dict[SessionKey, CallText] = {}
 
     def __iter__(self) -> Iterator[OpenItem]:
@@ -392,9 +396,15 @@ class OpenItems:
 
     def is_attended(self, call: HookEvent) -> bool:
         """Return whether somebody is at the terminal of a call's session, or may be."""
-        if own := self.own_terminal((call.agent, call.session)):
+        session = call.agent, call.session
+        own = self.own_terminal(session)
+        # Such a terminal's permission dialog can be answered by keys later, but not the form of an MCP server.
+        if own is not None and not (own.has_viewer and call.name == ELICITATION):
             return own.has_viewer
-        return call.process is None or not input_of(call.process.pid).startswith("/dev/") or is_typing(call.process.pid)
+        if call.process is None or not input_of(call.process.pid).startswith("/dev/"):
+            return True
+        # A window reports that it has lost the focus as input, like a key.
+        return is_typing(call.process.pid, after_s=self.blurred_ms.get(call.process, 0) / 1000)
 
     def close(self, one: OpenItem) -> None:
         """Close an item, which ends the wait of its hook."""
@@ -436,6 +446,6 @@ class OpenItems:
                 one.call is not None
                 and (stands := dialog_stands(read_status(one.call, self._agent_folders), one.call)) is not None
             ):
-                if not stands and (one.appeared or not one.call.subagent):
+                if not stands and (one.appeared or not (one.call.subagent or one.call.name == ELICITATION)):
                     self.expire(one, "dialog_closed")
                 one.appeared |= stands

@@ -12,6 +12,7 @@ from functools import partial
 import trio
 
 from mesh.base.ports import Directory, Member
+from node.base.agents.parts.prompts import Decision
 from node.base.agents.registry import hook_of
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
@@ -20,11 +21,13 @@ from node.base.recent import put_newest
 from node.base.supervisor import contained
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import ASK_AGAIN, COUNT, WAS_UNCOUNTED
+from node.hooks.report import ELICITATION
 from node.inbox.items.call_text import USER_INPUT_TOOL, call_text_untrusted
 from node.inbox.items.dialog import call_key, closes, has_run
 from node.inbox.items.open_items import LIFE_MS, OPEN_MAX, OpenItem, OpenItems
 from node.inbox.sources.recovery import Recovery
 from node.inbox.sources.repeat_call import RepeatRequests
+from node.inbox.sources.server_forms import ONLY_DECLINED, form_reply
 from node.inbox.sources.session_answers import AnswerHandler
 from node.inbox.sources.who_may_answer import Rights
 from node.sessions.watcher import Watcher
@@ -37,6 +40,8 @@ APPEAR_S = 0.25
 """Time in which the dialog of a sub-agent of Claude Code appears, if it does so while the hook waits."""
 ATTENDED_LOOK_S = 0.5
 """Pause between two checks whether somebody has come to the terminal of a sub-agent whose hook waits."""
+FOCUS_S = 0.4
+"""Time in which an agent reports that its window has lost the focus."""
 LATER_S = 1.5
 """Time for which a slow opinion may hold back a dialog that appears only after the hook; then it is dropped."""
 
@@ -143,6 +148,9 @@ class SessionInbox:
         """Close the items that a hook's event shows to be over."""
         if event.name == "PreToolUse" and event.call_id:
             put_newest(self._call_ids, call_key(event), event.call_id, CALLS_MAX)
+        if event.name == "Notification" and event.reason in ("focused", "blurred") and event.process is not None:
+            blurred_ms = event.at_ms if event.reason == "blurred" else 0
+            put_newest(self._items.blurred_ms, event.process, blurred_ms, CALLS_MAX)
         self._note_question(event)
         for one in self._items.of((event.agent, event.session), DIALOG, THERE, PASS):
             if event.name == "SessionEnd" and not one.outlives_process:
@@ -154,7 +162,7 @@ class SessionInbox:
 
     def _note_question(self, event: HookEvent) -> None:
         asked, key = self._items.asked, (event.agent, event.session)
-        asks = event.name == "Elicitation" or (event.name, event.tool) == ("PreToolUse", USER_INPUT_TOOL)
+        asks = event.name == ELICITATION or (event.name, event.tool) == ("PreToolUse", USER_INPUT_TOOL)
         if asks and event.complete:
             asked[key] = call_text_untrusted(event.tool, event.tool_input, None)
             if len(asked) > OPEN_MAX:
@@ -217,6 +225,26 @@ class SessionInbox:
         advice = one.item.body.advice
         return HookReply("advise", advice.sentence()) if advice and not one.closed.is_set() else one.reply
 
+    async def server_question(self, event: HookEvent) -> HookReply:
+        """Show an MCP server's question while nobody is at its terminal; its dialog appears only after the hook."""
+        if not (event.complete and self._dialog_wait_s()) or self._items.is_attended(event):
+            return HookReply()
+        one = await self._items.read(event, DIALOG, 0)
+
+        async def send(decision: Decision) -> str:
+            one.reply = form_reply(event.form, decision)
+            return ""
+
+        one.send = send
+        if event.form is None:
+            one.change(effect=ONLY_DECLINED)
+        if self._items.add(one):
+            try:
+                await self._wait_attended(one)
+            finally:
+                self._items.expire(one, "hook_ended")
+        return one.reply
+
     def _answered_by_gate(self, event: HookEvent, reply: HookReply) -> HookReply:
         for listener in self._automatic:
             listener(event)
@@ -274,13 +302,20 @@ class SessionInbox:
         """Wait until somebody is at the terminal of an item, or it closes."""
         assert one.call is not None
         until_ms = one.item.request.until_ms
-        while not one.closed.is_set() and not self._items.is_attended(one.call):
+        while not one.closed.is_set() and not await self._is_attended(one.call):
             if one.item.request.until_ms:
                 one.change(until_ms=0)
                 self._items.wake()
             with trio.move_on_after(ATTENDED_LOOK_S):
                 await one.closed.wait()
         one.change(until_ms=until_ms)
+
+    async def _is_attended(self, call: HookEvent) -> bool:
+        """Look twice, because the report that a window has lost the focus comes later than its input."""
+        if not self._items.is_attended(call):
+            return False
+        await trio.sleep(FOCUS_S)
+        return self._items.is_attended(call)
 
     async def ask_without_dialog(self, event: HookEvent) -> HookReply:
         """Decide a call about which the gate asks where the agent has no dialog: by an earlier answer, or else deny it

@@ -9,6 +9,7 @@ from node.base.agents.registry import hook_of
 from node.base.system.late_keys import steady_ms
 from node.hooks.event import HookEvent
 from node.hooks.protocol import AFTER_CALL, PERMISSION_REQUEST, PRE_TOOL_USE
+from node.hooks.report import ELICITATION
 from node.terminals.keystroke_guard import HOLD_MS, KeyGuard
 
 CALLS_MAX = 256
@@ -29,7 +30,7 @@ class PromptWatch:
 
     def observe(self, event: HookEvent) -> None:
         """Take an event when it arrives."""
-        asks = event.name in (PERMISSION_REQUEST, "Elicitation") or (
+        asks = event.name in (PERMISSION_REQUEST, ELICITATION) or (
             event.name == "Notification" and event.reason == "elicitation_dialog"
         )
         if (
@@ -55,5 +56,6 @@ class PromptWatch:
 
     def unanswered(self, event: HookEvent) -> None:
         """Take an event whose hook has ended without a verdict: Codex and sub-agents show their dialog only then."""
-        if event.name == PERMISSION_REQUEST and (hook_of(event.agent).answers == "before" or event.subagent):
+        is_late = hook_of(event.agent).answers == "before" or event.subagent
+        if event.name == ELICITATION or (event.name == PERMISSION_REQUEST and is_late):
             self.observe(event)

@@ -79,8 +79,8 @@ def test_each_reply_of_the_table_has_its_effect(tmp_path: Path, agent: str):
             (agent, event, act)
             for event, acts in hook_of(agent).acts.items()
             for act in acts
-            if act not in ("teach", "stop", "end_turn") and event != "Interrupt"
-        }, "test_budget_agents, test_curriculum_agents, test_move_agents and test_stop_stops have the others"
+            if act not in ("teach", "stop", "end_turn") and event not in ("Interrupt", "Elicitation")
+        }, "test_{budget,curriculum,move,inbox}_agents and test_stop_stops have the others"
 
 
 @pytest.mark.parametrize("agent", AGENTS)

@@ -157,6 +157,57 @@ def test_a_background_sub_agent_waits_for_the_inbox_until_somebody_is_at_its_ter
     claude.until("both ran", lambda: (shop / "first").exists() and (shop / "second").exists() and not desk.items(shop))
 
 
+def test_a_window_that_loses_the_focus_leaves_a_sub_agents_prompt_in_the_inbox(desk: Desk) -> None:
+    shop = repository(desk.laptop, "blurred")
+    claude = desk.agents.terminal("claude", shop)
+    claude.prompt("AGENT HOLD blurred ;; DO touch first ;; DO touch second ;; SAY helped", "SAY begun")
+    claude.wait_said("begun")
+    terminal = Path(f"/proc/{claude.pid}/fd/0")
+    os.utime(terminal, (0, 0))
+    claude.keys("-l", "\x1b[O")
+    claude.until("it has read that as input", lambda: terminal.stat().st_atime)
+    desk.agents.models.release("blurred")
+    answer(desk.tower, desk.item(shop, claude, command="touch first", mode="dialog", until=None), "allow")
+    desk.item(shop, claude, command="touch second", mode="dialog", until=None)
+    claude.keys("-l", "\x1b[I")
+    claude.answer("Enter")
+    claude.until("both ran", lambda: (shop / "first").exists() and (shop / "second").exists())
+    claude.close()
+
+
+def test_a_servers_question_is_answered_from_afar_until_somebody_is_at_the_terminal(desk: Desk) -> None:
+    shop = repository(desk.laptop, "elicited")
+    servers = {"mcpServers": {"db": {"command": sys.executable, "args": ["-I", asking_server.__file__]}}}
+    claude = desk.agents.terminal("claude", shop, "--mcp-config", json.dumps(servers), "--allowedTools", "mcp__db")
+    yes_or_no = {"message": "Sure?", "requestedSchema": {"type": "object", "properties": {}}}
+    text = {"message": "Name?", "requestedSchema": {"type": "object", "properties": {"name": {"type": "string"}}}}
+    steps = [f"TOOL mcp__db__pick {json.dumps(request)}" for request in ({}, yes_or_no, text, {})]
+    claude.prompt("HOLD elicited", *steps, "SAY asked")
+    claude.until("the model is asked", lambda: "elicited" in desk.agents.models.holding)
+    os.utime(f"/proc/{claude.pid}/fd/0", (0, 0))
+    desk.agents.models.release("elicited")
+
+    def asked(words: str, mode: str = "dialog") -> dict[str, Any]:
+        found = claude.until(words, lambda: [one for one in desk.items(shop, mode=mode) if words in one["command"]])
+        return dict(found[0])
+
+    which = asked("Which database?")
+    claude.wait("An MCP server has a question")
+    claude.until("it needs a person", lambda: verb(desk.tower, "fleet", project="elicited", status="needs_you"))
+    assert "only its choices" in desk.tower.run("inbox", "answer", which["id"], "staging", code=5).err
+    desk.tower.run("inbox", "answer", which["id"], "--pick", "2")
+    answer(desk.tower, asked("Sure?"), "Yes")
+    answer(desk.tower, asked("Name?"), "deny")
+    asked("Which database?")
+    assert all(desk.agents.models.heard(f"picked {end}") for end in ("test: accept", "None: accept", "None: decline"))
+    claude.keys("Right")
+    claude.wait("requests your input")
+    asked("Which database?", "there")
+    claude.keys("Escape")
+    claude.wait_said("asked")
+    claude.close()
+
+
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_a_headless_agent_gets_one_pass(desk: Desk, agent: str) -> None:
     shop = repository(desk.laptop, f"headless-{agent}")
@@ -260,6 +311,12 @@ def test_claude_shows_a_servers_question_and_a_message_and_works_on_after_clear(
         return sorted(row["status"] for row in verb(desk.laptop, "fleet", all=True) if row["project"] == "cleared")
 
     claude.prompt("TOOL mcp__db__pick {}", "SAY asked")
+
+    def is_shown_while_typing() -> bool:
+        os.utime(f"/proc/{claude.pid}/fd/0")
+        return "requests your input" in claude.screen()
+
+    claude.until("its dialog is open", is_shown_while_typing)
     item = desk.item(shop, claude, kind="question", mode="there")
     assert item["command"] == "Which database? (asked by the MCP server db)\ndb\n  - prod\n  - test"
     claude.keys("Escape")

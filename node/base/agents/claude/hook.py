@@ -26,6 +26,7 @@ class _Hook(HookPart):
         "PreToolUse": ("deny", "end_turn", "ask", "allow"),
         "PermissionRequest": ("deny", "allow"),
         "Stop": ("continue",),
+        "Elicitation": ("deny", "allow"),
     }
     answers = "beside"
     holds_subagent_dialog = True
@@ -43,6 +44,11 @@ class _Hook(HookPart):
             return {"systemMessage": reply.text}
         if reply.act == "continue":
             return {"hookSpecificOutput": {"hookEventName": reply.event, "additionalContext": reply.text}}
+        if reply.event == "Elicitation":
+            answer: Json = {"action": "decline"}
+            if reply.act == "allow":
+                answer = {"action": "accept", "content": reply.tool_input}
+            return {"hookSpecificOutput": {"hookEventName": reply.event, **answer}}
         encoded = common_form(reply)
         if reply.act == "end_turn":
             encoded |= {"continue": False, "stopReason": reply.text}

@@ -21,7 +21,17 @@ async function listen($) {
   }
 }
 
+// A prompt waits in the inbox until somebody is at the terminal, where a change of the focus looks like a key.
+async function reportFocus($, focus) {
+  const notification = { session_id: await $.session.id(), notification_type: focus };
+  await $.process.run(NOTIFY, { stdin: JSON.stringify(notification) });
+}
+
 export function register(on) {
+  on("state.set", { plugin: "engine", key: "focus" }, async ($, event, next) => {
+    await reportFocus($, event.value).catch(() => {});
+    return next(event);
+  });
   on("session.start", async ($, event, next) => {
     const started = await next(event);
     if (event.isInteractive) listen($).catch(() => {});

@@ -51,9 +51,10 @@ class _Plugin(PluginPart):
 
     def files(self, starts: Starts) -> dict[str, str]:
         mod = Path(__file__).with_name("mod.js").read_text("utf-8")
+        listen, notify = (json.dumps(starts.hook_argv(event)) for event in ("Listen", "Notification"))
         return {
             # The mod comes first, so that it exists when the hooks' file names it. Versions without mods skip that key.
-            f"{_ROOT}/hooks/mod.js": f"const COMMAND = {json.dumps(starts.hook_argv('Listen'))};\n\n{mod}",
+            f"{_ROOT}/hooks/mod.js": f"const COMMAND = {listen};\nconst NOTIFY = {notify};\n\n{mod}",
             self.hooks_file: json_text(self.hooks(starts) | {"modules": ["./mod.js"]}),
             self.servers_file: json_text({"mcpServers": {"hivemesh": starts.server}}),
             **{f"{_ROOT}/{name}": text for name, text in _command_files(starts.program).items()},
@@ -102,10 +103,12 @@ class _Plugin(PluginPart):
 
 def _handler(starts: Starts, event: str) -> dict[str, Any]:
     command = starts.hook(event, wakes=event == "SessionEnd")  # See node.hooks.stop_reason.
-    timeout_s = _WEEK_S if event in ("PermissionRequest", "Idle") else TIMEOUT_S
+    timeout_s = _WEEK_S if event in ("PermissionRequest", "Elicitation", "Idle") else TIMEOUT_S
     handler = {"type": "command", "command": command, "timeout": timeout_s}
     if event == "PreToolUse":
         handler |= BLOCK_ON_FAILURE
+    if event == "Elicitation":
+        handler["statusMessage"] = "An MCP server has a question. Press an arrow key to answer it here"
     return {**handler, **_WAKING} if event == "Idle" else handler
 
 
