@@ -91,7 +91,8 @@ def advance(turn: Turn) -> None:
         assert job.red_start is not None
         output = prompts.quoted("the check", job.red_start.tail, 1000)
         text = "\n".join([output, "", *choice_lines(job), "`cancel` ends the job."])
-        options = (*red_start.choices(job), "cancel")
+        # A plain yes takes the first option, and must tolerate nothing.
+        options = (*reversed(red_start.choices(job)), "cancel")
         title = brief(job.base_failure, 160)
         turn.emit(Ask(id=turn.new_id("", RED_START), kind="problem", step="", title=title, text=text, options=options))
     elif items and not stopped:

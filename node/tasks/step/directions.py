@@ -27,7 +27,7 @@ SEND_S = 5.0
 async def send_directions(context: TaskContext, task: Task, text: str) -> bool:
     """Tell whether a task's worker has taken words for its agent. They replace earlier ones."""
     worker = context.directory.member(task.worker)
-    is_older = worker is not None and (worker.revision or 0) < DIRECTIONS_REVISION
+    is_older = task.worker != context.me and worker is not None and (worker.revision or 0) < DIRECTIONS_REVISION
     if is_older or task.spec.cluster or task.state != "running" or len(text.encode()) > DIRECTIONS_BYTES_MAX:
         return False
     request = TASK_MESSAGES.encode(Directions(task.key.task, task.key.attempt, text))

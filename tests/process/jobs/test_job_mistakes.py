@@ -21,7 +21,7 @@ TESTS = """\
 import os, unittest
 class T(unittest.TestCase):
     def test_old(self):
-        self.assertEqual(1, 2)
+        self.assertTrue(os.path.exists("two"))
     def test_routes(self):
         if os.path.exists("routes.py"):
             import routes
@@ -101,6 +101,20 @@ def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(f
     assert "It had to." in typed(fleet, "say", job, "and now?")
 
 
+def test_a_job_that_a_script_approved_asks_once_and_a_plain_yes_has_the_test_fixed(fleet):
+    top = fleet.repository("scripted", {"test_app.py": TESTS, ".gitignore": "__pycache__\n"})
+    fleet.home.run("profile", "edit", "check", CHECK, "--anyway", cwd=top)
+    fleet.on(PLANNER).play(plan(task("a")))
+    fleet.on(WRITER, "Your step: a").play(f"WRITE a.py pass\n{done()}")
+    fleet.on(WRITER, "Fix what failed").play(f"WRITE two 2\n{done()}")
+    job = fleet.home.ask("job", "start", "write a", "--yes", "--detach", cwd=top)["job"]
+    (item,) = fleet.wait(job)["inbox"]
+
+    fleet.home.run("allow", item)
+    shown = fleet.wait(job, "ready")
+    assert (len(fleet.prompts(WRITER)), shown["failed_before"], shown["cautions"]) == (2, [], [])
+
+
 def test_a_plan_is_offered_to_run_and_a_typed_message_waits_for_the_lead(fleet):
     top = fleet.repository("plans", {"name.txt": "plans"})
     fleet.home.run("profile", "edit", "check", "true", "--anyway", cwd=top)
@@ -120,6 +134,22 @@ def test_a_plan_is_offered_to_run_and_a_typed_message_waits_for_the_lead(fleet):
     fleet.home.run("job", "cancel", f"{job}/b")
     assert "Both are being written." in typed(fleet, "say", job, "how is it going?")
     fleet.home.run("job", "cancel", job)
+
+
+@needs("codex")
+def test_words_reach_codex_on_the_jobs_own_machine(tmp_path):
+    with open_job_fleet(tmp_path, agents=("codex",), real=True) as fleet:
+        fleet.on(WRITER).play("HOLD thinking\nWRITE c.txt c\nWRITE e.txt e")
+        job = fleet.start('[[task]]\nname = "a"\nprompt = "write files"\n')
+        until("the model thinks", lambda: "thinking" in fleet.holding, 180)
+
+        assert fleet.home.ask("say", f"{job}/a", "do not write c.txt")["at_next_call"]
+        fleet.release("thinking")
+        line = fleet.wait(job, "ready")["line"]
+
+        assert git(fleet.home, fleet.shop, "ls-tree", "--name-only", line).split() == ["a.txt", "e.txt"]
+        (turn,) = fleet.prompts(WRITER)
+        assert "do not write c.txt" in turn.results[0]
 
 
 @needs("claude")

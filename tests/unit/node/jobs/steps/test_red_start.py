@@ -53,7 +53,7 @@ def test_an_approval_alone_tolerates_nothing_and_one_item_follows_the_first_atte
     world = red(yes=yes).run()
     if not yes:
         world.order("approve").run()
-    assert [one.options for one in world.asks] == [("tolerate", "fix", "cancel")]
+    assert [one.options for one in world.asks] == [("fix", "tolerate", "cancel")]
     assert (world.json()["needs_person"], world.job.landings) == (True, [])
 
     world.answer("other words").run().answer(answer).run()
@@ -94,7 +94,7 @@ def test_another_check_ends_the_tolerance():
     world = red().run().answer("tolerate")
     world.commands = {"other": lambda call: Reply(outcome="failed", signature="x", tail=OLD + LISTED)}
     world.send(Conditions(machines=3, profile=Profile(check="pytest other")))
-    assert (world.run().asks[0].options[0], world.job.landings) == ("tolerate", [])
+    assert (world.run().asks[0].options[1], world.job.landings) == ("tolerate", [])
 
 
 def test_a_plan_waits_two_minutes_for_a_slow_check_and_a_later_planner_is_told():
