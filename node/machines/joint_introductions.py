@@ -66,7 +66,9 @@ class JointIntroductions:
         keys = set()
         for node, parts in groups.items():
             new = self._replica.member(NodeId(node))
-            if new is not None and len(parts) > 1:
+            # For a moment, a machine has two items while it replaces one. They are no two decisions.
+            is_replacing = len({host.node for host, _ in parts}) < len(parts)
+            if new is not None and len(parts) > 1 and not is_replacing:
                 proposal = self._proposal(new, sorted(parts, key=lambda part: (part[0].name, part[0].node)))
                 await self._inbox.questions.ask_person(proposal)
                 keys.add(proposal.key)

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from mesh.replica.replica import Replica
 from node.cli.commands.machine.offered_rights import offered_rights, store_answers
 from node.cli.console import Console
 from node.cli.shared.right_questions import inherited_by
@@ -69,7 +70,6 @@ def test_only_a_person_who_has_a_shell_there_allows_it(nodes: list[Node]) -> Non
     assert speakers(mini) == {laptop.id}
 
     third.run("config", "set", "name", "laptop")
-    # The laptop may show the old item with the new name, before mini has replaced that item.
     settle([*nodes, third])
     item = only_item(laptop, f"May laptop~{third.id[:4]}")
     assert item["can_answer"]
@@ -204,6 +204,22 @@ def test_the_items_of_a_machine_that_left_go_with_it(nodes: list[Node]) -> None:
     only_item(laptop, "May third")
     mini.run("machine", "leave", "--yes")
     until("it is gone", lambda: not laptop.ask("inbox"))
+
+
+def test_an_item_and_its_replacement_make_no_joint_item(nodes: list[Node], monkeypatch: pytest.MonkeyPatch) -> None:
+    laptop, mini = nodes
+    mini.run("machine", "trust", "laptop", "--terminals", "mine", "--sessions", "yes")
+    third = add(laptop, "third")
+    only_item(laptop, "May third")
+
+    async def withdraw_nothing(*_: object) -> None:
+        """The new record can arrive before the withdrawal of the old one."""
+
+    monkeypatch.setattr(Replica, "withdraw", withdraw_nothing)
+    third.run("config", "set", "name", "fourth")
+    until("it is replaced", lambda: any("May fourth" in item["what"] for item in laptop.ask("inbox")))
+    settle([*nodes, third])
+    assert [item["name"] for item in laptop.ask("inbox")] == ["mini", "mini"]
 
 
 def test_the_joint_item_lets_one_choose(nodes: list[Node]) -> None:
