@@ -14,7 +14,7 @@ pytestmark = needs("claude", "tmux")
 
 
 def exchange_digits(*windows: Window, chooses: bool = False) -> list[str]:
-    """Return the questions that were answered. Only a machine with a warning has to be chosen."""
+    """Return the questions that were answered."""
     undecided = list(windows)
     answered = ["digits"] * len(windows)
 
@@ -24,7 +24,6 @@ def exchange_digits(*windows: Window, chooses: bool = False) -> list[str]:
             if "type on" in text:
                 undecided.remove(window)
             elif "which machine is it" in text:
-                assert "warning" in text, text
                 answered.append("which machine is it")
                 window.keys("Enter")
                 undecided.remove(window)

@@ -140,5 +140,7 @@ def test_a_machine_that_may_not_run_commands_gives_a_job_neither_a_plan_nor_a_pr
         assert (copied["state"], copied["in_use"]) == ("proposed", False)
 
         laptop.run("config", "set", "sessions.answer_from", "mini", "--yes")
+        assert "--approvals yes" in mini.run("job", "change", job, str(plan), code=5).err
+        laptop.run("machine", "trust", "mini", "--approvals", "yes")
         mini.run("job", "change", job, str(plan))
         laptop.run("wait", job)
