@@ -159,7 +159,7 @@ def message_routes() -> list[Route]:
         Route(
             "GET",
             "/api/sessions/{session}/say",
-            "say",
+            "read",
             _before_saying,
             "The `approval_note` that a message of this token would get now.",
         ),

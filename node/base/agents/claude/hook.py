@@ -82,6 +82,9 @@ class _Hook(HookPart):
 
         return open_dialog(report["transcript"], report["session"])
 
+    def show_end(self, notice: str) -> Json:
+        return {"stopReason": notice}
+
     def show_prompt(self, prompt: str) -> Json:
         if not prompt.startswith("<task-notification>"):
             return {}
