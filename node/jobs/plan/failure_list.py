@@ -48,7 +48,7 @@ _FORMATS: Final = (
     (r"^ FAIL +(.*)", r"^ +Tests +(.*)"),
     # mypy and ruff. Line numbers are left out, because any edit moves them.
     (
-        r"^(\S+?):\d+(?::\d+)*: (?:error: (.*)|([A-Z]+\d+ .*))|^([A-Z]+\d+ .*)\n *--> (\S+?):\d+:\d+$",
+        r"^(\S+?):\d+(?::\d+){0,3}: (?:error: (.*)|([A-Z]+\d+ .*))|^([A-Z]+\d+ .*)\n *--> (\S+?):\d+:\d+$",
         r"^Found (\d+ error)",
     ),
 )
