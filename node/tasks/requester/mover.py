@@ -20,6 +20,7 @@ from mesh.base.ports import Member
 from mesh.base.printable import truncate
 from node.base.messages.tasks import ATTEMPT_MAX, MOVE_REVISION, AskCapacity
 from node.base.supervisor import contained
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import removed_on_failure
 from node.base.wakeup import Wakeup
 from node.tasks.agent.config import CONFIG
@@ -31,7 +32,6 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST
 from node.tasks.state.task import DETAIL_BYTES_MAX, REQUESTED, WITHDRAWN, Task
 from node.tasks.step import step_files
-from node.tasks.worker.admission import is_disk_full
 
 MOVES_MAX = 3
 """Moves of one task; after them it waits where it is, or stays refused."""
@@ -73,7 +73,8 @@ class TaskMover:
             while True:
                 movable = [task for task in self._context.store.live(REQUESTED) if _may_move_later(task)]
                 waiting = [task for task in movable if self._waits(task)]
-                if waiting and not is_disk_full(self._context):
+                # A move needs room here, and a task that was taken back cannot stay where it was.
+                if waiting and self._context.free_bytes(self._context.folder) >= DISK_FREE_BYTES_MIN:
                     for member in self._placement.workers():
                         nursery.start_soon(self._fill, member, waiting)
                 await self._changed.wait(LOOK_S if movable else math.inf)

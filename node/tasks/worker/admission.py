@@ -45,15 +45,10 @@ def reached_limit(context: TaskContext, requester: NodeId, verdict: Verdict) -> 
             f"{here} already stores over {LEFT_BYTES_MAX >> 30} GiB from your tasks; "
             "the oldest are deleted after some days",
         )
-    if is_disk_full(context):
+    if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
         return (
             "disk_full",
             f"the disk of {here} has less than {DISK_FREE_BYTES_MIN // 1_000_000} MB free; to free some, "
             f"there: hivemesh self disk{context.space.ways_to_free() if context.is_mine(requester) else ''}",
         )
     return None
-
-
-def is_disk_full(context: TaskContext) -> bool:
-    """Tell whether too little of the disk is free for a new task."""
-    return context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN
