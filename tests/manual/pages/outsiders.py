@@ -11,4 +11,5 @@ def outsiders(read: Reader) -> None:
     link = read.run("share add", keys=[(r"HOST:PORT\] $", "mini.example.org" + ENTER), (r"\[Y/n\] $", "n" + ENTER)])
     printed = read.run("--parent")
     export(read, "tower", TOKEN=found(r"hmq_\S+", link), PIN=found(r"sha256//\S+", printed))
+    read.run("share remove", keys=[(r"\[y/N\] $", "n" + ENTER)])
     read.run("/v1/grant", code=22)

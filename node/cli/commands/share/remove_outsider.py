@@ -127,7 +127,10 @@ def _offer_cleanup(console: Console, revoked: Any) -> None:
 
 
 def _remove_if_agreed(console: Console, leftover: Leftover) -> bool:
-    if not console.asks_person() or not console.ask(f"{shown(leftover.text)}. Remove that?"):
+    question = "Close it?"
+    if leftover.project:
+        question = "Remove that?"
+    if not console.asks_person() or not console.ask(f"{shown(leftover.text)}. {question}"):
         return False
     try:
         if leftover.project:
