@@ -187,12 +187,12 @@ def _ask_for_folder(folder: Any, ending: str, where: dict[str, object], console:
 def _answer_for_folder(folder: Any, word: str, where: dict[str, object], console: Console) -> None:
     """Store a yes or a no, or let the person type the paths that stay here."""
     where = where | {"folder": [] if word == "no" else list(folder["machines"])}
-    if word != "choose":
+    if word != "choose" or "paths" not in folder:  # A node of version 0.8.0 would ignore the choice.
         _store_answer(where, console)
         return
-    for line in sent_lines(folder.get("paths", ())):
+    for line in sent_lines(folder["paths"]):
         console.warn(f"  {shown(line)}", quotes=True)
-    if kept := folder.get("kept"):
+    if kept := folder["kept"]:
         console.warn(f"Kept here; type one to send it again: {shown(', '.join(kept))}", quotes=True)
     while path := console.read_answer("File or folder to keep here, or Enter to continue:").strip():
         try:

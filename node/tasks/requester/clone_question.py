@@ -94,7 +94,9 @@ def tracked_lister(context: TaskContext, repository: Repository) -> Callable[[],
         key = repository.top, index_ns
         if (tracked := _tracked.get(key)) is None:
             git = git_for(context, repository)
-            entries = trio.from_thread.run(list_files, git, repository.top, "--stage", "--recurse-submodules")
+            entries = []
+            with suppress(MeshError):  # As with a damaged submodule. Then more is withheld, and nothing more is sent.
+                entries = trio.from_thread.run(list_files, git, repository.top, "--stage", "--recurse-submodules")
             tracked = TrackedFiles(str(repository.top), entries)
             _tracked.clear()
             _tracked[key] = tracked

@@ -78,7 +78,8 @@ def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Pe
     assert "deleted the stored copies on all machines" in ran.err
     assert not has_trace(mini, "Walrus7Tusk")
     assert not has_trace(laptop, "Walrus7Tusk")
-    assert "data/payroll" not in person.files(top, "--ask-setup"), "Enter does not undo the no"
+    files = person.files(top, "--ask-setup")
+    assert ("data/payroll" in files, len(files)) == (False, 23), "Enter does not undo the no"
     assert "data/payroll" in person.files(top, "--with", "data")
     assert "payroll" in decline(person, top, "data/payroll", script="ls data").out
 

@@ -187,6 +187,16 @@ def test_a_command_runs_elsewhere_in_one_call_as_it_does_here(session: Session):
     assert ask_machines(control_address(find_home(str(session.node.home), {}))) == ["mini"]
 
 
+def test_the_tool_names_the_builds_that_it_lacks(session: Session):
+    for folder in ("a/dist", "b/dist", "rows"):
+        (session.folder / folder).mkdir(parents=True)
+        (session.folder / folder / ".gitignore").write_text("*")
+    notes = session.tool("run", command="exit 1", on="mini")["notes"]
+    for folder in ("a", "b", "rows"):
+        shutil.rmtree(session.folder / folder)
+    assert "builds that were not sent, which may cause a failure: a/dist/, b/dist/" in notes
+
+
 def test_the_tool_does_not_start_outside_the_sessions_folder(fleet: Fleet, session: Session):
     build = session.folder / "build"
     build.mkdir()
