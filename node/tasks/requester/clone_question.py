@@ -110,18 +110,13 @@ async def folder_for(
 ) -> WholeFolder:
     """Choose what one machine gets of some parts, for a command that starts in a folder and returns some files."""
     is_same = not any(part.native for part in parts) or await _has_this_system(context, worker)
-    clashing = set() if _is_linux(context, worker) else find_clashing(parts)
-    if clashing:
+    if clashing := find_clashing(parts):
         await _has_this_system(context, worker)
-    if _is_linux(context, worker):
+    if context.platforms.get(worker, "").startswith("linux"):
         clashing = set()
     return choose_parts(
         parts, is_same_system=is_same, is_rebuilt=artifact_test({}, artifacts, start), clashing=clashing
     )
-
-
-def _is_linux(context: TaskContext, worker: NodeId) -> bool:
-    return context.platforms.get(worker, "").startswith("linux")
 
 
 async def _has_this_system(context: TaskContext, worker: NodeId) -> bool:

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable
 from contextlib import suppress
 from functools import cached_property, lru_cache
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 from node.base.git.bare import object_id
 from node.base.system.files import read_plain
@@ -37,7 +37,7 @@ def read_once(read: Callable[..., _Result], place: str, state: os.stat_result, *
     if state.st_ctime_ns >= time.time_ns() - SETTLED_NS:
         return read(place, state.st_size, *more)
     version = state.st_mode, state.st_ino, state.st_mtime_ns, state.st_ctime_ns
-    return cast("_Result", _remembered(version, read, place, state.st_size, *more))
+    return _remembered(version, read, place, state.st_size, *more)  # type: ignore[no-any-return]
 
 
 @lru_cache(VERDICTS_MAX)

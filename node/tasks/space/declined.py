@@ -20,7 +20,6 @@ from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SESSION_ENDED
 from node.base.system.cache import remove_aside
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import WORKED
 from node.tasks.worker.in_place import find_untouched, read_in_place
 from node.tasks.worker.listed_paths import delete_paths
 from node.tasks.worker.siblings import EXTRA
@@ -93,9 +92,6 @@ async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> D
         # Nothing is awaited here, so no task takes or returns a workspace in between.
         taken = (read_state(workspace) for workspace in context.folder.glob(f"*/{WORKSPACE}"))
         is_needed |= any(state and state.project == request.project for state in taken)
-        is_needed |= any(
-            task.spec.project == request.project for task in context.store.live(WORKED) if task.spec.workspace
-        )
         for workspace in context.mirrors.folders(".ws"):
             if (state := read_state(workspace)) and state.project == request.project:
                 is_needed |= not _drop_from(workspace)
