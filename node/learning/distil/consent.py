@@ -363,7 +363,7 @@ class MessageConsent:
         if not projects:
             return None
         offered = guesses(history.homeless, list(projects))
-        asked = "Tick the right ones, so that what you typed there counts for that project's lessons."
+        asked = "What you typed there counts for the lessons of the ticked project, or else for none."
         text, spans = as_lines([Asked(asked, tuple(map(choice_of, offered)), True)], numbered=True)
         return Question(
             "project of vanished folders",
