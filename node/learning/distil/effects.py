@@ -94,13 +94,13 @@ class LessonEffects:
             "read_before": len(effect.before),
             "said_since": sum(effect.since.values()),
             "read_since": len(effect.since),
-            "is_enough": len(effect.since) >= ENOUGH,
+            "is_enough": len(effect.since) >= ENOUGH or effect.is_still_repeated,
         }
 
     def works(self, lesson: str) -> bool:
-        """Tell whether the person had to say a lesson, and has stopped."""
+        """Tell whether sessions got a lesson, and the person did not have to repeat it."""
         effect = self._file.state.get(lesson, Effect())
-        return any(effect.before.values()) and bool(effect.since) and not effect.is_still_repeated
+        return bool(effect.since) and not effect.is_still_repeated
 
     async def change(self, unit: Unit, changed: Callable[[Effect], Effect]) -> None:
         """Change what is known of a lesson."""

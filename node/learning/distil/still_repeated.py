@@ -53,8 +53,8 @@ class StillRepeated:
         if effect.wording:
             lines.append(f"{REWORD}: {effect.wording}")
             options.append(REWORD)
-        if effect.command and not any(trigger_of(unit.text)):
-            lines.append(f"{TRIGGER}: also remind the agent when it runs `{effect.command}`")
+        if not any(trigger_of(unit.text)):
+            lines.append(f"{TRIGGER}: also remind the agent when it runs {effect.command or 'a command that you name'}")
             options.append(TRIGGER)
         return Question(
             f"still repeated {name}",
@@ -73,6 +73,8 @@ class StillRepeated:
         if option == REWORD:
             text = words or effect.wording
         elif option == TRIGGER:
+            if not (words or effect.command):
+                raise Refused(f'name the command, as in "{TRIGGER}: git commit"', reason="answers")
             text = with_trigger(words or effect.command, "", unit.text)
         elif option == EXPORT:
             note = f"to export it, run in the project: hivemesh lesson export --claude {short_id_of(unit.topic.key)}"

@@ -6,6 +6,7 @@ import json
 import re
 import time
 import uuid
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -155,7 +156,6 @@ def test_real_sessions_show_that_a_lesson_fails_and_status_counts_the_rest(tmp_p
 
         def answer_item(title: str, words: str) -> None:
             (item,) = until(title, lambda: [one for one in verb(laptop, "inbox") if title in one["what"]], 120)
-            if "still" in title: print(laptop.run("inbox").out)
             laptop.run("inbox", "answer", item["id"], words)
 
         laptop.run("lesson", "add")
@@ -165,29 +165,31 @@ def test_real_sessions_show_that_a_lesson_fails_and_status_counts_the_rest(tmp_p
         status = verb(laptop, "hive.status")
         assert (status["sessions_not_read"], status["messages_not_read"]) == ({"no_consent": 1}, {"too_short": 10})
 
+        def request_with(words: str) -> str:
+            requests = (json.dumps(body) for _, _, body in list(agents.models.seen) if body.get("tools"))
+            return next((request for request in requests if words in request), "")
+
         terminal = agents.terminal("claude", shop)
-        for _ in range(2):
-            terminal.prompt(TYPED)
-            until(
-                "it has the lesson", lambda: TYPED in (said := json.dumps(agents.models.seen[-1][2])) and LESSON in said
-            )
+        taught = 0
+        for number in range(10):  # A hook does not wait for a busy node, and such a session must not count.
+            terminal.prompt(f"{TYPED} in round {number}")
+            taught += LESSON in until("the model is asked", partial(request_with, f"in round {number}"))
             terminal.wait_said("done")
+            if taught == 2:
+                break
             terminal.prompt("/clear")
-        terminal.prompt("ASK Which? / This / That")
-        terminal.until("it asks", lambda: "Type something" in terminal.screen())
+        terminal.prompt("ASK Which? / This / That", "SAY understood")
+        terminal.wait("take That")
         terminal.press_until("3", lambda: "\u276f 3." in terminal.screen())
         terminal.keys("neither, keep it small")
         terminal.wait("keep it small")
-        terminal.answer(taken=lambda: "keep it small" in json.dumps(agents.models.seen[-1][2]))
-        terminal.wait_said("done")
-        terminal.close()
+        terminal.press_until("Enter", partial(request_with, "keep it small"))
+        terminal.wait_said("understood")
+        terminal.exit()
         verb(laptop, "hive.messages", cwd=str(shop), read=True)
-        assert any(
-            QUESTION in (said := json.dumps(body)) and ": neither, keep it small" in said
-            for _, _, body in agents.models.seen
-        )
-        assert "said in 10 of 10 sessions before, 2 of 3 since" in " ".join(laptop.run("lesson", "list").out.split())
-        print(laptop.run("lesson", "list").out, laptop.run("lesson", "status").out)
+        reading = [text for _, _, body in agents.models.seen if QUESTION in (text := json.dumps(body))][-1]
+        assert re.search(r"> \d+: neither, keep it small\W", reading)
+        assert "said in 10 of 10 sessions before, 2 of 2 since" in " ".join(laptop.run("lesson", "list").out.split())
         answer_item("still repeat", "Raise the version before each commit.")
         assert in_prompt(laptop, "shop", LESSON, "before each commit") == ["before each commit"]
         assert not agents.models.heard(WITHHELD[2])
