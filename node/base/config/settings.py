@@ -444,7 +444,8 @@ SETTINGS: tuple[Setting, ...] = (
         "words",
         [],
         "Projects in which a model reads your short messages each week, and proposes lessons.",
-        details="The inbox and `hivemesh lesson distill` ask for this. Switching `hive.lessons` off stops it too.",
+        details="The inbox and `hivemesh lesson distill` ask for this; only a yes there also covers answers and "
+        "instruction files. Switching `hive.lessons` off stops it too.",
     ),
     Setting(
         "hive.memory",

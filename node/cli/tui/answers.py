@@ -196,8 +196,9 @@ class Answers:
         for number, choice in zip(numbers, choices, strict=True):
             title = f"{'Untick' if number in self._marked else 'Tick'} {number}: {choice['label']}"
             yield Command(str(number), title, partial(self._tick, {number}), "tick" * (number == 1), keys=keys)
-        ask_number = partial(self._asker.ask_text, "Reword which number?", partial(self._reword, item, choices))
-        yield Command("say", "Reword one", ask_number, "reword")
+        if "reject" in (item["options"] or ()):  # Only lessons can be reworded.
+            ask_number = partial(self._asker.ask_text, "Reword which number?", partial(self._reword, item, choices))
+            yield Command("say", "Reword one", ask_number, "reword")
 
     def _tick(self, numbers: set[int]) -> None:
         self._marked = sorted({*self._marked} ^ numbers)

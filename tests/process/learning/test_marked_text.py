@@ -58,7 +58,7 @@ def check_sessions(fleet: Fleet, folders: dict[str, Path]) -> dict[str, Session]
         git(mini, mini.user, "clone", "-q", str(session.folder), f"{side}/api")
         laptop.run("lesson", "export", "--claude", "--yes", cwd=session.folder)
         found = {
-            "start": until("it is told", lambda folder=session.folder: hook(laptop, folder)),
+            "start": until("it is told", lambda folder=session.folder: hook(laptop, folder, agent="codex")),
             "start in a clone": until("it is told", lambda side=side: hook(mini, mini.user / side / "api")),
             "export": (session.folder / "CLAUDE.md").read_text(),
             "lessons": session.call("hive.lessons"),
