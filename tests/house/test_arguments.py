@@ -17,7 +17,7 @@ SOURCES = [*sorted((ROOT / "node/tasks").rglob("*.py")), ROOT / "node/terminals/
 READERS = ("flag", "text", "texts", "optional_text", "integer", "optional_integer", "args.get")
 OF_OTHER_OPERATIONS = {
     "cluster_handlers.py": {"add", "remove"},
-    "handlers.py": {"offers", "answer", "input", "say", "logs", "wait", "list_tasks"},
+    "handlers.py": {"offers", "answer", "input", "say", "logs", "wait", "task", "list_tasks"},
     "result_handlers.py": {"apply_artifacts", "_write_received"},
     "several/handlers.py": {"follow"},
     "step/step_socket.py": {"run_step_socket"},

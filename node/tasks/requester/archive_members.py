@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import io
 import os
+import struct
+import sys
+import zlib
 from importlib import import_module
 
 MEMBERS_MAX = 100_000
@@ -16,6 +19,19 @@ _STREAMS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma"}
 _ZIP = b"PK\x03\x04"
 _OTHER_FORMATS = (b"7z\xbc\xaf\x27\x1c", b"Rar!\x1a\x07", b"\x28\xb5\x2f\xfd", b"\x04\x22\x4d\x18")
 """7-Zip, RAR, Zstandard and LZ4."""
+_DAMAGE = (
+    OSError,
+    EOFError,
+    ValueError,
+    IndexError,
+    OverflowError,
+    RuntimeError,
+    MemoryError,
+    ImportError,
+    struct.error,
+    zlib.error,
+)
+"""Errors of the decoders, beside their own classes."""
 _TAR_MARK, _TAR_MARK_AT = b"ustar", 257
 
 
@@ -26,9 +42,14 @@ def is_archive(content: bytes) -> bool:
 
 def list_members_untrusted(name: str, content: bytes) -> dict[str, int] | None:
     """Return the size of each file in an archive, by its path; None if the archive cannot be read."""
+    import tarfile
+    import zipfile
+
+    # Zipfile has imported lzma, if this Python has it.
+    of_lzma = getattr(sys.modules.get("lzma"), "LZMAError", OSError)
     try:
         return _list_members(name, content)
-    except Exception:  # The decoders raise errors of a dozen unrelated classes.
+    except (*_DAMAGE, of_lzma, tarfile.TarError, zipfile.BadZipFile):
         return None
 
 
