@@ -276,10 +276,15 @@ def test_a_phone_trusts_a_new_work_tree_and_the_session_goes_on_at_the_reset_aft
     scene.choose(phone, item, "rust")
     row = scene.reaches(mini, terminal, "your_turn", last_words="begun", branch="fix")
 
+    models = scene.agents["mini"].models
+    models.seen.clear()
     scene.choose(phone, scene.use_up(mini, phone, row, 30), "wait")
     mini.end()
     mini.up(listen=mini.facts["listen"][0])
+    if agent == "claude":
+        until("it continues by itself", lambda: models.heard("usage limit has reset"), 240)
     scene.reaches(mini, terminal, "your_turn", last_words="after the reset")
+    assert models.heard("The quota has been reset") == (agent == "codex")
     assert ask(mini, "inbox") == []
 
 
