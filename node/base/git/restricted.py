@@ -18,7 +18,7 @@ from node.base.system.files import opened_user_folder
 
 SETTLED_NS = 2_000_000_000
 """Git compares whole seconds, so it can miss a write or a ``chmod`` just after the index was written."""
-_USUAL_MODES = (0o644, 0o664, 0o755, 0o775, 0o777)
+USUAL_MODES = (0o644, 0o664, 0o755, 0o775, 0o777)
 
 
 async def list_restricted(git: Git, repository: Repository, tracked: list[bytes], index_ns: int) -> list[bytes]:
@@ -36,7 +36,7 @@ def _search(top: Path, tracked: list[bytes]) -> list[bytes]:
     with opened_user_folder(top) as at:
         for path in tracked:
             try:
-                is_usual = os.lstat(path, dir_fd=at).st_mode & 0o777 in _USUAL_MODES
+                is_usual = os.lstat(path, dir_fd=at).st_mode & 0o777 in USUAL_MODES
             except OSError:  # Its folder may come back.
                 is_usual = False
             if not is_usual:

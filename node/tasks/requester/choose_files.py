@@ -57,10 +57,10 @@ async def extra_files_for(
     snapshot: Snapshot | None,
     folder: Path,
     of_folder: Mapping[str, os.stat_result],
-) -> tuple[ExtraFiles | None, list[str], list[str]]:
-    """Store the files that go beside the tree; returns their part of the offer, their paths, and notes."""
+) -> tuple[ExtraFiles | None, dict[str, os.stat_result], list[str]]:
+    """Store the files that go beside the tree; returns their part of the offer, their states, and notes."""
     if not (request.with_paths or request.agreed_paths or of_folder):
-        return None, [], []
+        return None, {}, []
     if snapshot is None or request.cwd is None:
         raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
     if request.cluster:

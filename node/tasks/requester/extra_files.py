@@ -134,8 +134,8 @@ async def prepare_extra_files(
     worker: NodeId,
     agreed: Collection[str] = (),
     of_folder: Mapping[str, os.stat_result] | None = None,
-) -> tuple[ExtraFiles, list[str], list[str]]:
-    """Store the files of ``--with``, and return their part of the offer, their paths, and notes for the user.
+) -> tuple[ExtraFiles, dict[str, os.stat_result], list[str]]:
+    """Store the files of ``--with``, and return their part of the offer, their states, and notes for the user.
 
     Args:
         context: Shared dependencies of the task code.
@@ -198,7 +198,7 @@ async def prepare_extra_files(
                 extra = replace(extra, commit=commit, changed_times=changed_times)
         if moving := sorted(listing.optional.difference(listing.files)):
             notes.append(f"not sent, since a program is writing them: {some_paths(moving)}")
-        return extra, list(listing.files), notes
+        return extra, listing.files, notes
 
 
 async def _list_sources(context: TaskContext, snapshot: Snapshot, git: Git, sent: Path) -> dict[str, str]:

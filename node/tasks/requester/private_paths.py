@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,30 +13,35 @@ from trio.to_thread import run_sync
 from mesh.base.codec import encode
 from mesh.base.names import NodeId
 from node.base.git.empty_folders import folders_above
-from node.base.git.unpack import list_tree
+from node.base.git.restricted import USUAL_MODES
 from node.base.git.untracked import looks_secret
 from node.base.messages.empty_folders import EMPTY_FOLDERS_REVISION
-from node.base.messages.extra_files import shown_path, some_paths
+from node.base.messages.extra_files import some_paths
 from node.base.messages.private_paths import PRIVATE_PATHS_REVISION, SHARED_RIGHTS, pack_masks
 from node.base.messages.tasks import TaskSpec
 from node.base.system.files import opened_user_folder
 from node.tasks.requester.tree_layout import SPEC_BYTES_MAX
 from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import folders_of
 
 
 async def with_private_paths(
-    context: TaskContext, worker: NodeId, spec: TaskSpec, top: Path, paths: Collection[bytes], umask: int
+    context: TaskContext,
+    worker: NodeId,
+    spec: TaskSpec,
+    top: Path,
+    paths: Collection[bytes],
+    umask: int,
+    further: Mapping[str, os.stat_result] = {},
 ) -> tuple[TaskSpec, list[str]]:
-    """Return the specification with the private ones of a tree's ``paths`` and of ``--with``, and notes."""
+    """Return the specification with the private ones of a tree's ``paths`` and of the ``further`` files, and notes."""
     spec = replace(spec, private_paths=b"")
     revision = revision_of(context, worker)
     if revision is not None and revision < EMPTY_FOLDERS_REVISION:  # There every file is private.
         return spec, []
-    if (extra := spec.extra_files) and extra.commit:
-        mirror = context.mirrors.for_extra_files(context.directory.me.owner, b"", extra.source)
-        stored = await list_tree(context.isolated_git, mirror.folder, extra.commit, ["."])
-        paths = [*paths, *(os.fsencode(shown_path(path)) for path in stored)]
+    unusual = [path for path, found in further.items() if found.st_mode & 0o777 not in USUAL_MODES]
+    paths = [*paths, *map(os.fsencode, (*unusual, *folders_of(further) - {".."}))]
     masks = await run_sync(find_masks, top, paths, umask)
     if not masks:
         return spec, []

@@ -7,7 +7,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -256,8 +256,8 @@ class TaskSubmitter:
         if snapshot is not None:
             await choose_folder(context, draft, snapshot)
         of_folder = draft.whole.files if draft.whole else draft.builds.files
-        extra_files, extra_paths, extra_notes = await extra_files_for(context, request, snapshot, folder, of_folder)
-        auto_setup, setup_notes = await agree_on_setup(context, request, snapshot, folder, extra_paths)
+        extra_files, further, extra_notes = await extra_files_for(context, request, snapshot, folder, of_folder)
+        auto_setup, setup_notes = await agree_on_setup(context, request, snapshot, folder, list(further))
         if auto_setup is not None and repository is not None and is_at_home(context, request):
             installs = tuple(with_own_package(repository.top, install) for install in auto_setup.installs)
             auto_setup = dataclasses.replace(auto_setup, installs=installs, goes_on=True)
@@ -288,7 +288,7 @@ class TaskSubmitter:
             spec = dataclasses.replace(spec, lessons=await self.lessons(spec, repository.top if repository else folder))
         if snapshot is not None:
             spec = await self._with_place(request, spec, snapshot, folder)
-            spec, layout_notes = await self._with_layout(request, spec, snapshot)
+            spec, layout_notes = await self._with_layout(request, spec, snapshot, further)
             draft.notes += tuple(layout_notes)
         is_agreed = request.access.as_me or request.is_repeated
         task, workspace_notes = with_workspace(
@@ -347,7 +347,7 @@ class TaskSubmitter:
         if setup:
             await check_setup(self._context, setup, request)
         builds = await choose_builds(self._context, request, snapshot)
-        extra_files, _, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
+        extra_files, further, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
         present = dataclasses.replace(
             with_lacking(self._context, request.node, spec, builds),
             tree=snapshot.commit,
@@ -356,7 +356,7 @@ class TaskSubmitter:
             setup=setup,
             extra_files=extra_files,
         )
-        present, layout_notes = await self._with_layout(request, present, snapshot)
+        present, layout_notes = await self._with_layout(request, present, snapshot, further)
         return present, dataclasses.replace(snapshot, notes=(*snapshot.notes, *layout_notes))
 
     async def _with_place(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot, folder: Path) -> TaskSpec:
@@ -371,11 +371,15 @@ class TaskSubmitter:
         place = await trio.to_thread.run_sync(own_place, context, spec, top, request.shell, request.is_typed)
         return dataclasses.replace(spec, place=dataclasses.replace(place, is_detached=request.detach))
 
-    async def _with_layout(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot) -> tuple[TaskSpec, list[str]]:
+    async def _with_layout(
+        self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot, further: Mapping[str, os.stat_result]
+    ) -> tuple[TaskSpec, list[str]]:
         spec = dataclasses.replace(spec, place=dataclasses.replace(spec.place, environments=snapshot.environments))
         spec, notes = with_tree_layout(self._context, request.node, spec, snapshot)
         top = snapshot.repository.top
-        spec, of_modes = await with_private_paths(self._context, request.node, spec, top, snapshot.paths, request.umask)
+        spec, of_modes = await with_private_paths(
+            self._context, request.node, spec, top, snapshot.paths, request.umask, further
+        )
         return spec, notes + of_modes
 
     def check_can_submit(self, node: NodeId, cluster: str = "", *, is_terminal: bool = False) -> None:
