@@ -160,8 +160,8 @@ SETTINGS: tuple[Setting, ...] = (
         False,
         "Give all rights on this machine to your admin machines, also later ones.",
         stops=True,
-        details="`join --managed` sets it. Other machines then approve only if you name them. The value `off` of a "
-        "right, a line of `policy` and `must_ask` still hold.",
+        details="`join --managed` sets it, and it ends when the machine leaves that fleet. Other machines approve only "
+        "if you name them. The value `off` of a right, a line of `policy` and `must_ask` still apply.",
     ),
     Setting(
         "rules",
