@@ -25,6 +25,7 @@ from hive.unit import LESSON, NOTE_TOOL, TYPED, Finding, text_pattern
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable
+from node.base.agents.extras import LIBRARY
 from node.base.agents.registry import title_of
 from node.base.git.command import Git, GitFailed
 from node.base.storage.state_file import StateFile
@@ -40,7 +41,10 @@ from node.sessions.transcripts.store import DAY_MS
 
 QUOTE_CHARS_MAX = 200
 """Characters of a message that are stored as a lesson's evidence."""
-_INSTRUCTION_FILES = (":(top,glob)**/CLAUDE.md", ":(top,glob)**/AGENTS.md", ":(top,glob).claude/rules/**/*.md")
+_INSTRUCTION_FILES = [
+    f":(top,glob){path}"
+    for path in (f"**/{LIBRARY.instructions}", "**/AGENTS.md", f"{LIBRARY.project_folder}/rules/**/*.md")
+]
 _COMMAND = re.compile(r"[\w ./:=-]{1,80}")
 
 

@@ -14,12 +14,13 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError
+from node.base.agents.extras import LIBRARY
 from node.base.git.command import Git
 from node.learning.sync.files import line_end
 
 SHARED = "AGENTS.md"
 """The instruction file that most agents read."""
-RULES_FILE = ".claude/rules/hivemesh-lessons.md"
+RULES_FILE = f"{LIBRARY.project_folder}/rules/hivemesh-lessons.md"
 """A file that Claude Code loads beside AGENTS.md; it gets the lessons where imports cannot help."""
 IMPORTS_MAX = 8
 """Files that an export imports. Each is then loaded in every session, and not only for work in its folder."""
@@ -30,7 +31,7 @@ _IMPORTABLE = re.compile(r"(?!\.\./)[\w./-]+", re.ASCII)
 
 async def hidden_in(git: Git, top: Path) -> list[str]:
     """List the files that a CLAUDE.md at the top of a project hides, by their paths from there."""
-    names = {SHARED, f".claude/{SHARED}"}
+    names = {SHARED, f"{LIBRARY.project_folder}/{SHARED}"}
     names.update(f"{'../' * depth}{SHARED}" for depth in range(1, len(top.parts)))
     with suppress(MeshError):  # It is no repository.
         listed = await git.run(["ls-files", "-zco", "--exclude-standard"], cwd=top, stdout_bytes_max=1 << 28)
@@ -39,7 +40,7 @@ async def hidden_in(git: Git, top: Path) -> list[str]:
 
 
 def _in_force(top: Path, names: set[str]) -> list[str]:
-    if os.path.exists(top / ".claude/CLAUDE.md"):  # They are hidden already.
+    if os.path.exists(top / LIBRARY.project_folder / LIBRARY.instructions):  # They are hidden already.
         return []
     return sorted(name for name in names if os.path.isfile(top / name))
 

@@ -66,5 +66,5 @@ PART = ExtrasPart(
     NotesLayout(
         "projects", "autoMemoryDirectory", "settings.json", (".claude/settings.json", ".claude/settings.local.json")
     ),
-    LibraryLayout("CLAUDE.md", "settings.json", ".claude/settings.local.json"),
+    LibraryLayout("CLAUDE.md", "settings.json", ".claude/settings.local.json", ".claude"),
 )

@@ -79,11 +79,13 @@ class LibraryLayout(NamedTuple):
         instructions: The user's instructions in the agent's folder, and a project's at its top.
         rules: The user's permission rules, in the agent's folder.
         project_rules: The user's own permission rules in a project.
+        project_folder: The agent's folder in a project, with further instructions.
     """
 
     instructions: str
     rules: str
     project_rules: str
+    project_folder: str
 
 
 class ExtrasPart(NamedTuple):
