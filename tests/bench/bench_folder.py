@@ -1,7 +1,8 @@
 """Typed runs after Enter at each question, beside those of version 0.8.0, and beside ``rsync -a`` and ssh.
 
-``python -m tests.bench.bench_folder [PART ...]`` takes about four minutes. The subjects take turns in one interactive
-shell. Processor time counts all processes of both ends. Needs Linux, sshd and rsync, and root for the part ``line``.
+``python -m tests.bench.bench_folder [PART ...]`` takes under five minutes on idle cores. The subjects take turns in
+one interactive shell. Processor time counts all processes of both ends. Needs Linux, sshd and rsync, and root for the
+part ``line``.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from typing import NamedTuple
 
 from tests.bench.bench_commands import Machines, open_machines
 from tests.bench.bench_line import MINI, Line, open_ends
-from tests.bench.bench_rsync import LARGE_FILE_BYTES, LARGE_FILES, by_hand, repository
+from tests.bench.bench_rsync import by_hand, repository
 from tests.bench.bench_usual import tree_s
 from tests.fakes.trees import write
 from tests.lan.lab import missing
@@ -34,9 +35,9 @@ from tests.process.nodes import ROOT
 RELEASE = ROOT / "tests/released/f605a7eb/hivemesh-0.8.0-py3-none-any.whl"
 SOURCES = 200
 EDITED = "src/part0/module0.txt"
-FIRST_ROUNDS, ROUNDS = 2, 7
+FIRST_ROUNDS, ROUNDS = 2, 5
 """The first rounds send everything, and are not counted."""
-PAUSE_S = 0.4
+PAUSE_S = 0.3
 """Time in which the worker puts its workspace back."""
 QUICK_RUNS, LARGE_BYTES, NEW_BYTES = 20, 50_000_000, 24_000_000
 
@@ -79,16 +80,16 @@ def typed(terminal: int, tree: Path, command: list[str], pause_s: float = PAUSE_
     return Spent(wall_s, processor_s() - time.process_time() - before_s)
 
 
-def in_turn(terminal: int, tree: Path, commands: list[list[str]]) -> list[Spent]:
+def in_turn(terminal: int, tree: Path, commands: list[list[str]], rounds: int = ROUNDS) -> list[Spent]:
     """Edit one file a round, and return each command's medians."""
     spent: list[list[Spent]] = [[] for _ in commands]
-    for number in range(FIRST_ROUNDS + ROUNDS):
+    for number in range(FIRST_ROUNDS + rounds):
         with (tree / EDITED).open("a") as file:
             file.write(f"edit {number}\n")
         for turn in range(len(commands)):
             at = (number + turn) % len(commands)
             spent[at].append(typed(terminal, tree, commands[at]))
-    return [Spent(*map(statistics.median, zip(*rounds[FIRST_ROUNDS:], strict=True))) for rounds in spent]
+    return [Spent(*map(statistics.median, zip(*runs[FIRST_ROUNDS:], strict=True))) for runs in spent]
 
 
 def project(folder: Path, ignored_files: int) -> Path:
@@ -121,13 +122,6 @@ def measure_files(terminal: int, ours: Machines, released: Machines) -> None:
             print(f"{line} {now_s:.3f} and {then_s:.3f}, ratio {now_s / (then_s or 1e-9):.2f}", flush=True)
 
 
-def measure_large(terminal: int, ours: Machines) -> None:
-    tree = repository(ours.folder / "large", LARGE_FILES, 2, LARGE_FILE_BYTES)
-    rsync = by_hand(ours.shared_ssh, ours.folder / "there-large", None)
-    run, peer = in_turn(terminal, tree, [[*ours.run, "--", "true"], rsync])
-    print(f"{LARGE_FILES:,} tracked files, wall: {run.wall_s:.2f} s, rsync with ssh {peer.wall_s:.2f} s", flush=True)
-
-
 def size_bytes(folder: Path) -> int:
     # A file that vanishes meanwhile makes du fail, but not its sum.
     return 1024 * int(subprocess.run(["du", "-sk", folder], capture_output=True, check=False).stdout.split()[0])
@@ -145,7 +139,7 @@ def measure_disk(terminal: int, machines: Machines) -> None:
         check = f"tail -n 1 data/large.bin | grep -aq 'edit {number}$'"
         walls_s.append(typed(terminal, tree, [*machines.run, "--", "sh", "-c", check], pause_s=0).wall_s)
         kept.append([(size_bytes(home) - start) / LARGE_BYTES for home, start in zip(homes, before, strict=True)])
-    time.sleep(5)
+    time.sleep(4)
     print(
         f"{QUICK_RUNS} quick runs, each after an edit in 50 MB that do not shrink: {statistics.median(walls_s):.2f} s"
     )
@@ -173,12 +167,10 @@ def measure_line() -> None:
             print(f"  {what}: {run.wall_s:.2f} s, rsync with ssh {rsync.wall_s:.2f} s, ratio {ratio:.2f}", flush=True)
 
         print("20 Mb/s and 100 ms, with 5,000 ignored files and a test of one second; wall time")
-        show("an edit", *in_turn(terminal, tree, [ours, theirs]))
-        for what, path in (("a new ignored file", "data/new"), ("a new file", "new"), ("that file replaced", "new")):
-            (tree / path).write_bytes(b"\0" + os.urandom(NEW_BYTES))
-            if what == "a new file":  # Or Enter would leave it out.
-                subprocess.run(["git", "add", path], cwd=tree, check=True)
-            show(f"{what}, 24 MB", typed(terminal, tree, ours), typed(terminal, tree, theirs))
+        show("an edit", *in_turn(terminal, tree, [ours, theirs], 3))
+        (tree / "new").write_bytes(os.urandom(NEW_BYTES))
+        subprocess.run(["git", "add", "new"], cwd=tree, check=True)  # Or Enter would leave it out.
+        show("a new file of 24 MB", typed(terminal, tree, ours), typed(terminal, tree, theirs))
 
 
 def program(checkout: Path) -> list[str]:
@@ -187,7 +179,7 @@ def program(checkout: Path) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("parts", nargs="*", metavar="PART", help="files, disk, line; large is left out unless named")
+    parser.add_argument("parts", nargs="*", metavar="PART", help="files, disk, line")
     parts = parser.parse_args().parts or ["files", "disk", "line"]
     with open_shell(os.environ) as terminal, open_machines(program(ROOT)) as ours:
         if "files" in parts:
@@ -197,8 +189,6 @@ def main() -> None:
                     measure_files(terminal, ours, released)
         if "disk" in parts:
             measure_disk(terminal, ours)
-        if "large" in parts:
-            measure_large(terminal, ours)
     if "line" in parts:
         measure_line()
 
