@@ -102,8 +102,9 @@ async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> D
 def _drop_from(workspace: Path) -> bool:
     """Delete the sent files that no run has changed from a kept workspace; False if some may remain."""
     try:
-        delete_paths(workspace, [EXTRA])
-        (workspace / EXTRA).mkdir(mode=0o700)
+        for stored in workspace.glob(f"{EXTRA}/*"):
+            if stored.is_symlink() or not stored.is_dir():  # A folder has a sibling, which an install may have built.
+                stored.unlink()
         delete_paths(workspace / "tree", find_untouched(workspace / "tree", read_in_place(workspace).states))
     except (OSError, ValueError):
         return False

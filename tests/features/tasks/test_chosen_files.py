@@ -84,6 +84,19 @@ def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Pe
     assert "payroll" in decline(person, top, "data/payroll", script="ls data").out
 
 
+def test_a_no_to_the_folder_reaches_the_files_that_a_scripts_run_has_put_aside(person: Person):
+    top = person.project("aside", {}, "data")
+    write(top, {"data/a": "Dugong3Reef"})
+    person.sh(top)
+    person.is_typing = False
+    assert person.files(top) == set()
+    assert has_trace(person.mini, "Dugong3Reef")
+    person.is_typing = True
+    person.answers = ["n\n"]
+    assert person.files(top, "--ask-setup") == set()
+    assert not has_trace(person.mini, "Dugong3Reef")
+
+
 def test_a_declined_file_goes_once_its_task_has_ended_and_its_machine_is_back(person: Person):
     laptop, mini = person.laptop, person.mini
     top = person.project("waiting", {}, "*.csv")
