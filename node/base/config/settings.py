@@ -316,7 +316,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "tasks.keep",
         "names",
-        [".venv", "node_modules", "target"],
+        [".venv", "node_modules", "target", ".tox"],
         "Folders to cache between tasks, after the repository's setup script has filled them.",
         details="An entry is a folder name at any depth, a path in the project, or a path in the task's home folder. A "
         "cache is shared only by tasks of the same person in the same repository. Example: "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
@@ -14,6 +15,7 @@ from mesh.base.printable import truncate
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX
 from node.jobs.plan.profile import AUTO, NONE, ModelRow, Profile
 from node.jobs.plan.profile_keys import TEXT_CHARS_MAX, parse_profile_untrusted
+from node.jobs.profile.detect.affected import affected_for
 from node.jobs.profile.detect.candidates import Candidates, Check, OneTest, sample_for
 from node.jobs.profile.detect.ci import all_of
 from node.jobs.profile.detect.ci_omitted import omitted_commands
@@ -32,6 +34,8 @@ AGENT_S = 600
 """Running time of the agent that writes a profile; then it is ended."""
 WORDS_BYTES_MAX = 600
 """Bytes of the last words of that agent that the person is shown when it found no check."""
+SLOW_CHECK_S = 60
+"""Running time of a check above which a command for the affected tests is proposed."""
 PROFILE_FILE = "profile.toml"
 PROMPT = """\
 Find out how this repository is tested. You can only read: look at its README, its notes for contributors, its CI files and its manifests.
@@ -53,6 +57,7 @@ publish or deploy. Do not make one up that passes without testing: if there are 
 """  # noqa: E501
 _SETUP = "\nUnless you name a setup, it is: {}. Then .venv/bin and node_modules/.bin are first on PATH.\n"
 _FAILED = "\nThe file $HOME/failed.txt has what was tried and did not work.\n"
+_TOX = re.compile(r"(?:^|&& )((?:uv run |python3? -m )?tox(?: (?!-- )[\w=,.-]+)*)(?= &&|$)")
 
 
 @dataclass(slots=True)
@@ -120,7 +125,7 @@ class Detection:
         profile, sample = self.candidates.paths, ""
         found = await self._first_that_passes() or await self._with_other_setup()
         if found is not None:
-            found = await self._with_linters(*found)
+            found = await self._with_linters(*await self._with_tox_built(*found))
         elif "check" not in self.used.edited and not self.by_agent and not self._has_setup_failed():
             profile, sample, found = await self._ask_agent()
         if found is None:
@@ -164,7 +169,8 @@ class Detection:
             lost="",
             is_read_as_yaml=True,
         )
-        return await self.with_one_test(with_proof(version, "check", found[1], now_ms()), own_way)
+        version = await self._with_affected(with_proof(version, "check", found[1], now_ms()))
+        return await self.with_one_test(version, own_way)
 
     def _is_agreed(self, command: str) -> bool:
         old = self.used.profile
@@ -244,6 +250,33 @@ class Detection:
         elif failed is not None:
             self.left_out[" && ".join(map(str, installs))] = _why_failed(failed)
         return found
+
+    async def _with_tox_built(self, check: Check, checked: Checked) -> tuple[Check, Checked]:
+        """Have the setup build tox's environments, so that they are cached, if the check then still passes."""
+        calls = _TOX.findall(check.command)
+        is_automatic = self.setup == AUTO and "setup" not in self.used.edited and not self.prover.has_script
+        if not calls or not is_automatic or [one.folder for one in self.prover.installs] != [""]:
+            return check, checked
+        # Without the project's own package, which each check installs from its own files.
+        builds = [f"PATH=$PWD/.venv/bin:$PATH {call} --notest --skip-pkg-install" for call in calls]
+        self.setup = " && ".join([self.prover.installs[0].command, *builds])
+        if len(self.setup.encode()) <= INSTALL_BYTES_MAX and (again := await self._run(check.command)).on == checked.on:
+            return check, again
+        self.setup = AUTO
+        return check, checked
+
+    async def _with_affected(self, version: Version) -> Version:
+        """Add a command for the affected tests to a slow check, if it works wherever the check does."""
+        whole = version.checked["check"]
+        found = affected_for(version.profile.check, self.files)
+        if found is None or whole.seconds <= SLOW_CHECK_S or "affected" in self.used.edited:
+            return version
+        affected, trial = found
+        checked = await self._run(trial)
+        if not set(whole.on) <= set(checked.on):
+            return version
+        version = replace(version, profile=replace(version.profile, affected=affected))
+        return with_proof(version, "affected", checked, 0)
 
     async def _with_linters(self, check: Check, checked: Checked) -> tuple[Check, Checked]:
         """Add the linters that pass, unless the check runs them already."""

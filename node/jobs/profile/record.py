@@ -136,6 +136,8 @@ def with_edit(version: Version, key: str, value: object, checked: Checked | None
     version = replace(version, profile=with_value(version.profile, key, value), edited=edited)
     if key == "check":
         version = replace(version, source="you", copied_from="", left_out={}, lost="")
+        if "affected" not in edited:  # It has a copy of the old check.
+            version = replace(version, profile=replace(version.profile, affected=""))
     return with_proof(version, "test_one" if key == "test_passed" else key, checked, now_ms)
 
 

@@ -38,6 +38,9 @@ _PRODUCTION = ("prod", "production", "main")
 _LINT = ("lint", "linting", "typing", "types", "typecheck", "mypy", "style")
 _LINTER = re.compile(r"(ruff|mypy|flake8|pyright|black|isort|pylint)(?![\w.-])", re.IGNORECASE)
 MAKE_VENV = "python3 -m venv .venv"
+_PIP = ".venv/bin/pip install"
+_NO_PACKAGE = "echo 'hivemesh: the project is no package, so only its dependencies are installed'"
+_COMPILES = re.compile(r"maturin|scikit_build|mesonpy|ext-modules")
 _MARKS = frozenset(name for installer in INSTALLERS.values() for name in (*installer.locks, *installer.manifests))
 _OF_WHOLE_BUILD = ("cargo", "maven", "gradle")
 """Tools whose topmost manifest covers those below it."""
@@ -164,10 +167,14 @@ def plan_installs_untrusted(
     for folder, language in find_projects(folders, start):
         texts = {name: decode(contents.get(posixpath.join(folder, name), b"")) for name in READ}
         has_source = any(other.startswith(posixpath.join(folder, "src")) for other in folders)
-        tool, command, is_locked = _install(folders[folder], language, texts, choose, has_source=has_source)
-        if tool == "uv" and _starts_in_member(folders, folder, start, parse_toml(texts["pyproject.toml"])):
+        project = parse_toml(texts["pyproject.toml"])
+        lacks_package = _lacks_package(folders, folder, project)
+        tool, command, is_locked = _install(
+            folders[folder], language, texts, choose, has_source=has_source, lacks_package=lacks_package
+        )
+        if tool == "uv" and _starts_in_member(folders, folder, start, project):
             command += " --all-packages"
-        if tool == "poetry" and _lacks_package(folders, folder, parse_toml(texts["pyproject.toml"])):
+        if tool == "poetry" and lacks_package:
             command += " --no-root"
         if command and not any(
             INSTALLERS[one.tool].language == language and one.folder in upwards(start) for one in installs
@@ -194,7 +201,7 @@ def _starts_in_member(folders: Folders, root: str, start: str, project: Mapping[
 
 
 def _lacks_package(folders: Folders, root: str, project: Mapping[str, Any]) -> bool:
-    """Check whether Poetry would look for an application's own package in vain, which Poetry 2 takes for an error."""
+    """Check whether a build would look in vain for a package with the project's name, as in an application."""
     poetry = table(project, "tool", "poetry")
     name = table(project, "project").get("name") or poetry.get("name")
     if not isinstance(name, str) or "packages" in poetry or poetry.get("package-mode") is False:
@@ -208,7 +215,13 @@ def _lacks_package(folders: Folders, root: str, project: Mapping[str, Any]) -> b
 
 
 def _install(
-    names: Collection[str], language: str, texts: Mapping[str, str], choose: _Choose, *, has_source: bool
+    names: Collection[str],
+    language: str,
+    texts: Mapping[str, str],
+    choose: _Choose,
+    *,
+    has_source: bool,
+    lacks_package: bool,
 ) -> tuple[str, str, bool]:
     """Return the tool of a folder, its command, and whether a lock file decides the versions."""
     tool, locked, project = tools_for(names, language)[0], _locked(names, language), parse_toml(texts["pyproject.toml"])
@@ -224,7 +237,7 @@ def _install(
         tool = "poetry"
     command = INSTALLERS[tool].command if locked else INSTALLERS[tool].unlocked
     if tool == "pip":
-        command = _pip_command(names, project, texts, choose, has_source=has_source)
+        command = _pip_command(names, project, texts, choose, has_source=has_source, lacks_package=lacks_package)
         # So that pip names the mistake in a file that cannot be parsed.
         command = command or f"{MAKE_VENV} && .venv/bin/pip install -e ." * (
             not project and "[" in texts["pyproject.toml"]
@@ -291,34 +304,46 @@ def _requirements(names: Collection[str], choose: _Choose) -> list[str]:
 
 
 def _pip_command(
-    names: Collection[str], project: Mapping[str, Any], texts: Mapping[str, str], choose: _Choose, *, has_source: bool
+    names: Collection[str],
+    project: Mapping[str, Any],
+    texts: Mapping[str, str],
+    choose: _Choose,
+    *,
+    has_source: bool,
+    lacks_package: bool,
 ) -> str:
     """Build the command for pip; empty for a ``pyproject.toml`` that only holds the settings of tools."""
     # Each file by itself: one with hashes refuses any other requirement beside it.
-    calls = [f"-r {name}" for name in _requirements(names, choose)]
+    calls = [f"{_PIP} -r {name}" for name in _requirements(names, choose)]
     optional = table(project, "project", "optional-dependencies")
     extras = choose(optional or _setuptools_extras(texts))
-    editable = f"-e {shlex.quote('.[' + ','.join(extras) + ']') if extras else '.'}"
-    if "setup.py" in names or "build-system" in project or ("project" in project and has_source):
+    editable = f"{_PIP} -e {shlex.quote('.[' + ','.join(extras) + ']') if extras else '.'}"
+    lists = (table(project, "project").get("dependencies"), *(optional.get(name) for name in extras))
+    wanted = shlex.join(
+        one
+        for listed in lists
+        if isinstance(listed, list)
+        for one in listed
+        if isinstance(one, str) and one[:1].isalnum() and one.isprintable()
+    )
+    fits = len(wanted.encode()) < INSTALL_BYTES_MAX // 2
+    if "setup.py" in names or ("project" in project and has_source):
         calls.append(editable)
-    elif "project" in project:  # An application, which setuptools may be unable to package.
-        lists = (
-            table(project, "project").get("dependencies"),
-            *(optional[name] for name in extras if name in optional),
-        )
-        wanted = shlex.join(
-            one
-            for listed in lists
-            if isinstance(listed, list)
-            for one in listed
-            if isinstance(one, str) and one[:1].isalnum() and one.isprintable()
-        )
-        calls += [wanted if len(wanted.encode()) < INSTALL_BYTES_MAX // 2 else editable] * bool(wanted)
+    elif "build-system" in project:
+        # Templates give applications a build system too. Only the build can tell, since a package may have any name.
+        may_fail = lacks_package and not _COMPILES.search(texts["pyproject.toml"])
+        if may_fail and ("requirements.txt" in names or not wanted):
+            editable = f"({editable} || {_NO_PACKAGE})"
+        elif may_fail and fits:
+            editable = f"({editable} || ({_NO_PACKAGE} && {_PIP} {wanted}))"
+        calls.append(editable)
+    elif wanted:  # An application, which setuptools may be unable to package.
+        calls.append(f"{_PIP} {wanted}" if fits else editable)
     if groups := choose(table(project, "dependency-groups")):
-        calls += ["'pip>=25.1'", " ".join(f"--group {name}" for name in groups)]
+        calls += [f"{_PIP} 'pip>=25.1'", " --group ".join([_PIP, *groups])]
     command = MAKE_VENV if calls else ""
     for call in calls:
-        if len((longer := f"{command} && .venv/bin/pip install {call}").encode()) <= INSTALL_BYTES_MAX:
+        if len((longer := f"{command} && {call}").encode()) <= INSTALL_BYTES_MAX:
             command = longer
     return command
 

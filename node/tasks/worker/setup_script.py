@@ -84,7 +84,7 @@ was_read() { [ -n "$(find "$1" -anewer "$out/began" 2>/dev/null)" ]; }
 if [ -n "$out" ] && [ -d "$out/record" ]; then
     # Some disks keep no access times, and git reads files only to compare them with its index.
     if was_read "$out/record/sources" && ! was_read "$index"; then
-        find . \( -name .git -o -name .venv -o -name node_modules \) -prune \
+        find . \( -name .git -o -name .venv -o -name .tox -o -name node_modules \) -prune \
             -o -type f -anewer "$out/began" ! -newer "$out/began" -print0 >"$out/record/read" 2>/dev/null
     else
         echo "hivemesh: cannot tell which files the setup read; after changing one that it does not name, use --fresh" >&2
@@ -102,7 +102,7 @@ install() {
     ! grep -qxF -e "./${1:+$1/}.venv" -e "./${1:+$1/}node_modules" "$TMPDIR/there" || left=yes
     (cd "./$1" && sh -c "$2") </dev/null >&2
     code=$?
-    find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' -o -path '*/.husky/_' %(cached)s \) -prune \
+    find . \( -name .git -o -name .venv -o -name .tox -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' -o -path '*/.husky/_' %(cached)s \) -prune \
         -o ! -type d -newer "$TMPDIR/began" -print0 >"$TMPDIR/written" 2>/dev/null
     [ ! -s "$TMPDIR/written" ] || left=yes
     cat "$TMPDIR/written" >>"$outcomes"

@@ -12,7 +12,7 @@ from node.jobs.profile.detect.candidates import find_candidates_untrusted
 from node.jobs.profile.detect.files import Files
 from node.jobs.profile.detection import Detection
 from node.jobs.profile.proof import Prover, checked_of
-from node.jobs.profile.record import Record, Version, card_text, state_of
+from node.jobs.profile.record import Record, Version, card_text, state_of, with_edit
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
 from node.jobs.work.ports import Machine
@@ -221,3 +221,33 @@ async def test_the_checks_of_projects_below_the_top_folder_are_joined():
     web = Files({"package.json": b'{"scripts": {"test": "x"}}'})
     found, _ = with_installs(lambda *_: None, Files({}, (), (("a", web), ("b c", web))))
     assert (await found.run(lambda: 1)).profile.check == "(cd a && npm test) && (cd 'b c' && npm test)"
+
+
+JEST = Files({"package.json": b'{"scripts": {"test": "jest"}}'}, ("package.json",))
+
+
+@pytest.mark.parametrize(
+    ("seconds", "narrowed", "is_proposed"), [(61, "ok", True), (60, "ok", False), (61, "failed", False)]
+)
+async def test_only_a_slow_check_gets_affected_tests_and_only_if_they_can_run(seconds, narrowed, is_proposed):
+    def answer(action, _):
+        return {"outcome": narrowed if "--findRelatedTests" in action.command else "ok", "took_ms": 1000 * seconds}
+
+    version = await with_installs(answer, JEST)[0].run(lambda: 1)
+    assert (version.profile.check, bool(version.profile.affected)) == ("npm test", is_proposed)
+    assert with_edit(version, "check", "make test", None, 0).profile.affected == ""
+
+
+async def test_a_persons_command_for_affected_tests_stays():
+    used = Version(Profile(affected="mine"), edited=("affected",))
+    version = await with_installs(lambda *_: {"outcome": "ok", "took_ms": 99_000}, JEST, used)[0].run(lambda: 1)
+    assert with_edit(version, "check", "make test", None, 0).profile.affected == "mine"
+
+
+@pytest.mark.parametrize("outcome", ["ok", "failed"])
+async def test_the_setup_builds_the_environments_of_tox_if_the_check_then_passes(outcome):
+    files = Files({"tox.ini": b"[tox]\n"}, ("tox.ini",))
+    found, _ = with_installs(lambda _, setup: setup != "auto" and {"outcome": outcome}, files)
+    built = f"{PIP.command} && PATH=$PWD/.venv/bin:$PATH tox -e py --notest --skip-pkg-install"
+    profile = (await found.run(lambda: 1)).profile
+    assert (profile.check, profile.setup) == ("tox -e py", built if outcome == "ok" else "auto")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+
 import pytest
 
 from node.base.messages.auto_setup import INSTALLS_MAX
@@ -47,7 +49,7 @@ def planned(files: dict[str, str] | list[str], start: str = "") -> list[str]:
         (["tests/requirements.txt", "setup.py"], f"{VENV}{PIP}-r tests/requirements.txt{PIP}-e ."),
         (["Test/requirements.txt", "pyproject.toml"], f"{VENV}{PIP}-r Test/requirements.txt"),
         (["tests/requirements.txt", "Cargo.toml", "Cargo.lock"], "cargo fetch --locked"),
-        ({"pyproject.toml": "[build-system]\n" + EXTRAS}, f"{VENV}{PIP}-e '.[Test]'"),
+        ({"pyproject.toml": "[build-system]\n" + EXTRAS, "a/b.py": ""}, f"{VENV}{PIP}-e '.[Test]'"),
         (
             {"pyproject.toml": '[project]\ndependencies = ["six>=1; x == \'y\'", "--index-url=evil"]'},
             f"""{VENV}{PIP}'six>=1; x == '"'"'y'"'"''""",
@@ -140,3 +142,30 @@ def test_the_members_of_a_uv_workspace_are_installed_for_a_command_that_starts_i
     files = {"uv.lock": "", "pyproject.toml": "[project]\n[tool.uv.workspace]", "packages/api/pyproject.toml": ""}
     assert planned(files, "packages/api") == ["uv sync --locked --all-packages"]
     assert planned(files, "packages") == ["uv sync --locked"]
+
+
+APPLICATION = '[project]\nname = "shop"\ndependencies = ["flask"]\n[build-system]\n'
+
+
+@pytest.mark.parametrize(
+    ("files", "failing", "installed", "code"),
+    [
+        ({"requirements.txt": ""}, "-e", "-r requirements.txt", 0),
+        ({}, "-e", "flask", 0),
+        ({}, "nothing", "-e .", 0),
+        ({"requirements.txt": ""}, "-r", "", 1),
+        ({"shop/a.py": ""}, "-e", "", 1),
+        ({"setup.py": ""}, "-e", "", 1),
+        ({"pyproject.toml": APPLICATION + 'build-backend = "maturin"'}, "-e", "", 1),
+    ],
+)
+def test_only_an_application_without_a_package_gets_past_a_failed_build(tmp_path, files, failing, installed, code):
+    pip = tmp_path / ".venv/bin/pip"
+    pip.parent.mkdir(parents=True)
+    pip.write_text(f'#!/bin/sh\nshift; [ "$1" != {failing} ] && echo "$@"\n')
+    pip.chmod(0o755)
+    (command,) = planned({"pyproject.toml": APPLICATION, "api/a.py": "", **files})
+    done = subprocess.run(["sh", "-c", command.replace(VENV, "true")], cwd=tmp_path, text=True, capture_output=True)
+    lines = done.stdout.splitlines()
+    assert ("".join(line for line in lines if "no package" not in line), done.returncode) == (installed, code)
+    assert ("no package" in done.stdout) == (failing == "-e" and code == 0)
