@@ -3,6 +3,7 @@ name: CI
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
   # Once a week the shards run with the newest agents, which change without us.
   schedule:
@@ -75,3 +76,32 @@ jobs:
       # Also after a failed pairing: a hosted Mac may deny the local network.
       - if: ${{ !cancelled() }}
         run: .venv/bin/python -m pytest -q -n 2 --dist loadfile
+
+  release:
+    name: attach the wheel to the release
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    needs: linux
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      # The wheel is named by the tag, so a tag that is not the version fails here.
+      - run: |
+          python -m pip wheel --quiet --no-deps --wheel-dir dist .
+          cd dist
+          sha256sum "hivemesh-${GITHUB_REF_NAME#v}-py3-none-any.whl" > SHA256SUMS
+      - env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          if gh release view "$GITHUB_REF_NAME" > /dev/null; then
+            gh release upload "$GITHUB_REF_NAME" dist/* --clobber
+          else
+            gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --notes "See CHANGELOG.md."
+          fi
