@@ -91,6 +91,7 @@ AFTER_PREFIX = (
     Key("R", "restart", {"R": "restart"}),
     Key("X", "remove", {"X": "rm"}),
     Key("Q", "end all terminals", {"Q": "close_all"}),
+    Key("H", "hold", {"H": "hold"}),
     Key("S", "settings", {"S": "settings"}),
     Key("P", "profile", {"P": "profile"}),
     Key("s", "hide the list", {"s": "sidebar"}),

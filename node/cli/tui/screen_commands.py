@@ -80,7 +80,9 @@ def screen_commands(app: FleetScreen, entry: Entry | None) -> Iterator[Command]:
     yield Command("", "Pair a phone", partial(app.leave_to_pair, phone=True))
     yield Command("stop_all", "Stop all agents", lambda: app.actions.stop_all())
     yield Command("resume_all", "Resume all agents", lambda: app.actions.resume_all(), "resume all" if is_held else "")
-    yield Command("", "End the hold" if is_held else "Hold the fleet: start nothing new", lambda: app.actions.hold())
+    yield Command(
+        "hold", "End the hold" if is_held else "Hold the fleet: start nothing new", lambda: app.actions.hold()
+    )
     yield Command("close_all", "End all terminals of this machine", lambda: app.actions.close_all())
     yield Command("mode", "Change the mode: whether lessons answer prompts", app.ask_mode)
     yield Command("waiting", "Go to who has waited longest", partial(app.go, "waiting"))

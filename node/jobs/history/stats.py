@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import math
+import shlex
 import statistics
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from typing import Any
 
 from node.jobs.history.store import Row
 
 FLAKY_NAMED_MAX = 10
 """Flaky tests that are named for one class, the most frequent first."""
+PROPOSAL_STEPS_MIN = 10
+"""Merged steps of a size, or of one model in it, below which no budget or model is proposed."""
+_WRITERS = {"S": "writer.small", "M": "writer.medium", "hub": "writer.hard"}
 _ORDER = {"S": 0, "M": 1, "hub": 2}
 
 
@@ -41,6 +47,40 @@ def summarize(rows: Iterable[Row], by: str, name_of: Callable[[str], str]) -> li
                 "flaky": len(flakes),
                 "flaky_tests": [{"test": test, "count": count} for test, count in names.most_common(FLAKY_NAMED_MAX)],
                 "by": _parts(members, by, name_of),
+                "proposals": _proposals(key[0], members),
+            }
+        )
+    return found
+
+
+def _proposals(size: str, rows: Sequence[Row]) -> list[dict[str, object]]:
+    """Propose the budget that sufficed for nine in ten merged steps, and the cheapest of the most reliable models."""
+    if size not in _WRITERS:
+        return []
+    found: list[dict[str, object]] = []
+    costs = sorted(row.cost_usd for row in rows if row.outcome == "merged" and row.cost_usd)
+    if len(costs) >= PROPOSAL_STEPS_MIN:
+        budget_usd = math.ceil(round(100 * costs[math.ceil(0.9 * len(costs)) - 1], 6)) / 100
+        found.append(
+            {
+                "budget_usd": budget_usd,
+                "evidence": f"enough for 9 in 10 of {len(costs)} merged steps; add it up over a job's steps",
+                "command": f"hivemesh job start GOAL --budget-usd {budget_usd:.2f}",
+            }
+        )
+    models = [one for one in _parts(rows, "agent", str) if one["agent"] and one["merged"] >= PROPOSAL_STEPS_MIN]
+    if models:
+        # In so few steps, ten points are chance.
+        reliable_pct = max(one["first_try_pct"] for one in models) - 10
+        reliable = [one for one in models if one["first_try_pct"] >= reliable_pct]
+        best = min(reliable, key=lambda one: (one["cost_usd"] or math.inf) / one["merged"])
+        model = f"{best['agent']}:{best['model'] or 'default'}"
+        found.append(
+            {
+                "model": model,
+                "evidence": f"{best['first_try_pct']}% of {best['tasks']} steps merged at the first try; "
+                f"models with enough steps: {len(models)}",
+                "command": f"hivemesh job models set {_WRITERS[size]} {shlex.quote(model)}",
             }
         )
     return found
@@ -53,7 +93,7 @@ def _grouped(rows: Iterable[Row], key: Callable[[Row], tuple[str, ...]]) -> dict
     return groups
 
 
-def _parts(rows: Sequence[Row], by: str, name_of: Callable[[str], str]) -> list[dict[str, object]]:
+def _parts(rows: Sequence[Row], by: str, name_of: Callable[[str], str]) -> list[dict[str, Any]]:
     def head(key: tuple[str, ...]) -> dict[str, object]:
         return (
             {"node": key[0] or None, "name": name_of(key[0]) if key[0] else None}

@@ -183,7 +183,8 @@ def record(turn: Turn, step: Step, outcome: Outcome) -> None:
             step=step.plan.name,
             outcome=outcome,
             kind=(step.plan.size or "M") if turn.job.is_planned else "file",
-            attempts=step.attempt,
+            # A rewritten step counts its attempts from one again.
+            attempts=max(step.attempt, 1 + step.lead_calls),
             choice=step.choice,
             node=step.node,
             platform=step.platform,

@@ -205,7 +205,7 @@ class Gate:
         if said is None or one.person or one.closed_ms:
             return Opinion()
         one.advice, one.source = said.verdict, MODEL
-        because = [{"id": MODEL, "text": f"the model said {said.verdict}"}]
+        because = [{"id": MODEL, "text": f"the model said {said.verdict}: {said.reason}"}]
         row = {"advice": said.verdict, "source": MODEL, "confidence": said.confidence, "because": because}
         if (
             said.answers
@@ -294,8 +294,8 @@ class Gate:
             )
 
     async def correct(self, decision: Mapping[str, Any], verdict: str) -> list[str]:
-        """Take a person's later verdict on a decision of the journal; returns the accepted lines and lessons that this
-        ended.
+        """Take a person's later verdict on a decision of the journal; returns the accepted lines, lessons and answers
+        of the model that this ended.
 
         Raises:
             Damaged, OurFault: It was not stored in full, and can be repeated.
@@ -307,9 +307,11 @@ class Gate:
         one.source, one.advice = text("source"), text("advice")
         happened, ended = text("person") or text("verdict"), []
         if one.source == MODEL and one.advice in _ANSWERS and one.advice != verdict:
+            if self.model_line():
+                ended.append("the model's automatic answers; to turn them on again: hivemesh rule drill")
             await self.end_model()
         if verdict != happened:
-            ended = await self._end_opposed(decision, one)
+            ended += await self._end_opposed(decision, one)
             cut = "…" * (len(one.subject.encode()) > TEXT_BYTES_MAX - 4)
             seen = Observation(
                 _source_id("correction", one.id, verdict),

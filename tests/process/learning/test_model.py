@@ -76,7 +76,10 @@ def test_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node,
         "it is recorded",
         lambda: [one for one in decisions(node, "shop") if (one["verdict"], one["source"]) == ("allow", "model")],
     )
-    verb(node, "gate.review", decision=row["decision"], verdict="deny")
+    for options in ((), ("--export", "md"), ("--export", "json")):
+        assert "own words" in node.run("rule", "log", *options).out
+    assert "hivemesh rule drill" in node.run("rule", "review", row["decision"], "deny").out
+    assert verb(node, "gate.review", decision=row["decision"], verdict="deny")["ended"] == []
     only_advised(session, "make four")
 
 

@@ -51,6 +51,10 @@ def _print_stats(console: Console, found: Any, arguments: argparse.Namespace) ->
     for row in found:
         for one in row["flaky_tests"]:
             console.note(shown(f"flaky {one['count']}x in {row['class']}: {one['test']}"))
+        for one in row.get("proposals", ()):
+            value = one.get("model") or f"{dollars(one['budget_usd'])} a step"
+            console.text(shown(f"proposed for {row['class']}: {value} ({one['evidence']})"), indent=4)
+            console.line(shown(f"  {one['command']}"))
 
 
 def _name(part: Mapping[str, Any]) -> str:

@@ -497,7 +497,7 @@ async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
         assert "HELD" not in text_of(app)
         await press(app, *by_menu("hold"), "y")
         await shows(app, " HELD ", "not heard of: mini (too old)")
-        await press(app, B, *by_menu("hold"), "y")
+        await press(app, B, "H", "y")
         await shows(app, " HELD shop ", "tasks that start: 2")
         assert app.client.asked("hold.off") == [{"wide": True}]
 

@@ -443,6 +443,7 @@ async def test_rows_count_once_and_give_an_estimate_from_the_fifth_on(shop: Shop
         "flaky": 1,
         "flaky_tests": [{"test": "test_a", "count": 1}],
         "by": None,
+        "proposals": [],
     }
     assert [(one["agent"], one["model"], one["merged"], one["tasks"]) for one in row["by"]] == [
         ("claude", None, 5, 5),

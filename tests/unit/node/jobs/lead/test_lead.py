@@ -15,6 +15,7 @@ from node.jobs.lead.documents import document_of
 from node.jobs.lead.lead import predecessor_of
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Choice
+from node.jobs.state.actions import Record
 from node.jobs.state.events import Answered
 from node.jobs.state.job import Settings
 from tests.effort import soak_only
@@ -133,6 +134,12 @@ def test_a_rewritten_step_keeps_the_checks_of_its_person():
     world.agents["a"] = in_turn(QUESTION)
     world.agents["/lead"] = in_turn(decide(change=task("c", "a.py", more='replaces = "a"')))
     assert [one.command for one in world.run().of("run", "c")] == ["lint"]
+
+
+def test_a_step_that_the_lead_rewrote_is_no_first_try():
+    world = blocked(decide(change=task("c", "a.py", more='replaces = "a"')))
+    merged = {one.step: one.attempts for one in world.issued if isinstance(one, Record) and one.outcome == "merged"}
+    assert (world.job.steps["c"].attempt, merged["c"]) == (1, 2)
 
 
 def test_a_change_that_makes_a_cycle_through_a_replacement_is_refused():
