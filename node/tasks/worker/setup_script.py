@@ -120,7 +120,16 @@ install() {
 """  # noqa: E501
 NOT_KEPT = "hivemesh: agents and later tasks do not get this file of the setup, since tasks.keep lacks its folder: ~/"
 """Start of a line in a setup's output; a path in the home follows."""
-_HOME_CACHES = (".cache", ".npm", ".local/state", ".config/go/telemetry", ".cargo/.*", "go/pkg/sumdb", "Library/Caches")
+_HOME_CACHES = (
+    ".cache",
+    ".npm",
+    ".local/state",
+    ".local/share/virtualenv",
+    ".config/go/telemetry",
+    ".cargo/.*",
+    "go/pkg/sumdb",
+    "Library/Caches",
+)
 """Patterns of what tools write into the home by the way, and do not miss later."""
 _LIST_HOME = r"""
 in_home() { (cd && find . \( %s \) -prune -o -type l -print -o -type f -exec cksum {} +) 2>/dev/null | LC_ALL=C sort; }
