@@ -65,7 +65,7 @@ from node.machines.access.publishing.feature import INDEX_HOST, INDEX_SOURCE
 from node.machines.backup.feature import BACKUP, RECOVERY
 from node.machines.doctor.feature import DOCTOR, LAPSES, PROTECTIONS
 from node.machines.doctor.handlers import sandbox_warnings
-from node.machines.feature import EVENTS, INTRODUCTIONS, MACHINE_TRUST, MACHINES, NODE_COMMANDS
+from node.machines.feature import EVENTS, INTRODUCTIONS, MACHINE_TRUST, MACHINES, NODE_COMMANDS, POOL
 from node.machines.hole_punch import HOLE_PUNCH
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION, UNCLAIMED
 from node.machines.mesh import MESH, open_mesh
@@ -129,7 +129,7 @@ _ON_WORK: tuple[Feature[Any], ...] = (
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
 )  # fmt: skip
 _ON_MACHINES: tuple[Feature[Any], ...] = (
-    PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS, PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP,
+    PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS, PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP, POOL,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, PHONE_SETUP, PHONE_FORWARDER,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip

@@ -14,6 +14,7 @@ from node import VERSION
 from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
+from node.base.peers.purposes import PURPOSE_CONFIG
 from node.base.projects.clones import read_clones
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
@@ -27,6 +28,7 @@ from node.machines.joint_introductions import JointIntroductions
 from node.machines.managed import Managed
 from node.machines.mesh import MESH
 from node.machines.node_handlers import NodeHandlers
+from node.machines.pool.load import report_load
 from node.machines.trust import TrustHandlers
 from node.tasks.feature import TASKS
 from node.terminals.feature import TERMINALS
@@ -93,6 +95,14 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
         Operation("config.reload", "config_reload", agents="refused"),
         Operation("down", "down", agents="refused"),
     ),
+)
+POOL: Feature[object] = Feature(
+    "the pool of workers",
+    "node.machines.pool.settings:RemoteSettings",
+    operations=(Operation(replies.CONFIG_REMOTE, "send", agents="refused", command="config --machine"),),
+    serves={PURPOSE_CONFIG: "serve"},
+    prepare=report_load,
+    wraps=(replies.PEERS, replies.DOCTOR),
 )
 
 

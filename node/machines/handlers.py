@@ -265,6 +265,9 @@ class MachineHandlers:
             "last_seen_s": seen_s,
             "addresses": list(member.addresses),
             "version": member.version,
+            "slots": None,
+            "slots_used": None,
+            "disk_free_mb": None,
             "may": [right for right, answer in answers.items() if answer.word == "yes"],
         }
         rights = [{"right": right, "answer": one.word, "because": one.because} for right, one in answers.items()]

@@ -26,8 +26,8 @@ TASKS_MAX = 50
 """Finished tasks in the topic ``tasks``, the newest."""
 WHOLE_BYTES = 1 << 20
 """Longest text of an inbox item that is fetched in full; a longer one stays cut, and cannot be allowed."""
-_GAPS_S = {"tasks": 0.1, "status": 2.0, "workers": 3.0, "lessons": 2.0, "jobs": 0.5}
-_CLOCKS = frozenset({"age_s", "last_seen_s", "rtt_ms", "uptime_s", "unheard_s"})
+_GAPS_S = {"tasks": 0.1, "peers": 1.0, "status": 2.0, "workers": 3.0, "lessons": 2.0, "jobs": 0.5}
+_CLOCKS = frozenset({"age_s", "last_seen_s", "rtt_ms", "uptime_s", "unheard_s", "disk_free_mb"})
 _KEYS = {
     "sessions": ("node", "agent", "session", "terminal"),
     "inbox": ("node", "id"),
@@ -194,9 +194,9 @@ class Feed:
         elif name == "status":
             await self._poll(name, partial(run, name, {"project_names": True}), publish)
         else:
-            await self._poll(
-                name, tasks if name == "tasks" else partial(run, "hold.status" if name == "hold" else name, {}), publish
-            )
+            # Only `peers` takes the argument.
+            read = partial(run, "hold.status" if name == "hold" else name, {"load": True})
+            await self._poll(name, tasks if name == "tasks" else read, publish)
 
     async def _poll(self, name: str, read: Callable[[], Awaitable[object]], publish: Callable[[object], None]) -> None:
         wait_s = REFRESH_S

@@ -518,6 +518,10 @@ class AskCapacity:
     access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
 
 
+ONLY_LOOK = AskCapacity(KIND_RUN, None, 1)
+"""The question of a machine that plans no task, for which a worker with a full disk deletes nothing."""
+
+
 @dataclass(frozen=True, slots=True)
 class Capacity:
     """Capabilities and load of a machine; a requester that may not run anything there gets only the reason.

@@ -33,10 +33,21 @@ class Peer(_Machine):
         "What it may do here without confirmation: `read`, `brake` (pause), `speak` (control sessions), `run` (tasks), "
         "`install` (updates).",
     ]
+    slots: Annotated[int | None, "The number of tasks that it can run at the same time."]
+    slots_used: Annotated[int | None, "The slots in use, also by other people's tasks."]
+    disk_free_mb: Annotated[int | None, "Free disk space for tasks. Null on another person's machine."]
     rights: NotRequired[
         Annotated[list[dict[str, str]], "With `--rights`: each `right`, `answer` (`yes`, `ask`, `no`) and `because`."]
     ]
     label: NotRequired[str]
+
+
+class RemoteSetting(TypedDict):
+    """One machine's answer to ``config --machine``: the value, or with a ``reason`` why there is none."""
+
+    name: str
+    text: str
+    reason: str | None
 
 
 class Worker(_Machine, total=False):

@@ -21,7 +21,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import REACHED_PORTS_MAX
 from node.base.messages.extra_files import WHOLE_FOLDER_REVISION
-from node.base.messages.tasks import KIND_RUN, AskCapacity
+from node.base.messages.tasks import ONLY_LOOK
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
@@ -124,7 +124,7 @@ async def _has_this_system(context: TaskContext, worker: NodeId) -> bool:
     member = context.directory.member(worker)
     if member is not None and worker not in context.platforms:
         with trio.move_on_after(answer_s(member)), suppress(MeshError):
-            if platform := (await request_capacity(context, worker, AskCapacity(KIND_RUN, None, 1))).platform:
+            if platform := (await request_capacity(context, worker, ONLY_LOOK)).platform:
                 context.platforms[worker] = platform
     system = "macos" if sys.platform == "darwin" else sys.platform
     return context.platforms.get(worker) == f"{system}-{os.uname().machine}"

@@ -25,6 +25,7 @@ from node.base.messages.tasks import (
     KIND_INPUT,
     KIND_RUN,
     MOVE_REVISION,
+    ONLY_LOOK,
     TASK_MESSAGES,
     AskCapacity,
     Capacity,
@@ -380,7 +381,7 @@ class Placement:
     async def _lent_machines(self) -> list[str]:
         """Name other people's machines that run tasks for this one. The question says nothing of the project."""
         others = [one for one in self._context.directory.members() if one.is_in and not one.mine]
-        found = await self._ask_in_rounds(others, AskCapacity(KIND_RUN, None, 1), (), asks_all=True)
+        found = await self._ask_in_rounds(others, ONLY_LOOK, (), asks_all=True)
         return sorted(
             one.name for one in found if one.capacity and (one.capacity.verdict != "deny" or one.capacity.allows_others)
         )

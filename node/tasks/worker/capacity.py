@@ -13,7 +13,7 @@ from mesh.base.ports import Incoming, Member
 from mesh.base.printable import truncate
 from node.base.git.mirror import Mirror
 from node.base.messages.agents import AgentSpec
-from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
+from node.base.messages.tasks import ONLY_LOOK, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
 from node.base.peers.serving import request_of
 from node.base.system.load import available_bytes, idle_processors, processors
 from node.tasks.agent.setup import agents_of, lack_of
@@ -45,7 +45,8 @@ class CapacityServer:
         asked = request_of(incoming, TASK_MESSAGES, AskCapacity)
         requester = self._context.directory.member(incoming.channel.peer)
         capacity = self.own(requester, asked)
-        if capacity.refusal == "disk_full" and trio.current_time() >= self._freed_s + FREEING_PAUSE_S:
+        needs_room = capacity.refusal == "disk_full" and asked != ONLY_LOOK
+        if needs_room and trio.current_time() >= self._freed_s + FREEING_PAUSE_S:
             self._freed_s = trio.current_time()
             await self._context.space.make_room()
             capacity = self.own(requester, asked)

@@ -7,7 +7,8 @@ import sys
 import time
 from typing import Any
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, Usage
+from node.base import replies
 from node.base.config.live import LIVE_KEYS
 from node.base.config.lost_settings import lost_warnings
 from node.base.config.setting import check_value, read_typed
@@ -24,6 +25,8 @@ from node.tasks.space.limits import LIMIT_KEYS, SpaceLimits
 
 HEADS = (Column("KEY"), Column("VALUE", 0, 12), Column("FROM", 2), Column("ABOUT", 1, 20))
 _MEASURE_S = 600.0
+_EXIT_CODES = {None: 0, "usage": 2, "away": 4, "silent": 4}
+"""By the reason in another machine's row; any other reason is a refusal."""
 _OF_THE_HOOK = ("rules", "danger")
 """Settings that take effect without a node."""
 _READ_AT_USE = ("tui.", "bell.", "models.", "query.")
@@ -36,7 +39,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner.add_parser("show").set_defaults(act=_show)
     get = inner.add_parser("get")
     get.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
-    get.set_defaults(act=_get)
+    _add_machines(get, "get", _get)
     for how in ("set", "add", "remove"):
         change = inner.add_parser(how)
         change.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
@@ -51,14 +54,52 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
                 metavar="HASH",
                 help="only if the file is unchanged since `config list --json` gave this file_hash",
             )
-        change.set_defaults(act=_change, how=how, if_hash=None)
+        _add_machines(change, how, _change)
     unset = inner.add_parser("unset")
     unset.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
-    unset.set_defaults(act=_unset)
+    _add_machines(unset, "unset", _unset)
     inner.add_parser("reload").set_defaults(act=_reload)
     token = inner.add_parser("claude-token")
     token.add_argument("--remove", action="store_true", help="delete the stored token")
     token.set_defaults(act=_agent_token)
+
+
+def _add_machines(parser: argparse.ArgumentParser, how: str, here: Any) -> None:
+    parser.add_argument("--machine", action="append", default=[], help="on these machines, separated by commas")
+    parser.add_argument("--all", action="store_true", help="on all your other workers")
+    parser.set_defaults(act=_on_machines, here=here, how=how, value="", if_hash=None)
+
+
+def _on_machines(arguments: argparse.Namespace, console: Console) -> Any:
+    """Send the command to the chosen machines, and ask for each on which it would delete only copies."""
+    if not (arguments.machine or arguments.all):
+        return arguments.here(arguments, console)
+    if arguments.if_hash or (arguments.machine and arguments.all):
+        raise Usage("give only one of --machine, --all and --if-hash")
+
+    def send(machines: list[str], yes: bool) -> list[replies.RemoteSetting]:
+        order = dict(how=arguments.how, key=arguments.key, value=arguments.value, machines=machines, yes=yes)
+        return call(console.home, replies.CONFIG_REMOTE, order, timeout_s=None)
+
+    rows = send(arguments.machine, console.yes)
+    for row in rows:
+        if row["reason"] != "needs_yes":
+            continue
+        if not console.may_ask():
+            row["text"] += "; to confirm, add --yes"
+        elif console.ask(shown(f"On {row['name']}, {row['text']}. Set it?")):
+            row.update(send([row["name"]], yes=True)[0])
+    console.show(rows, _print_machines)
+    return max(_EXIT_CODES.get(row["reason"], 5) for row in rows)
+
+
+def _print_machines(console: Console, rows: list[replies.RemoteSetting]) -> None:
+    for row in rows:
+        line = shown(f"{row['name']}: {row['text']}")
+        if row["reason"]:
+            console.warn(line)
+        else:
+            console.line(line)
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:

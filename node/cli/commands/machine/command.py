@@ -10,7 +10,7 @@ from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
 from node.base import replies
 from node.cli.client import ANSWER_S, call
-from node.cli.console import Console, age, shown
+from node.cli.console import Console, age, shown, size
 from node.cli.lists import Listing, fields, filters_of, refuse_list_options
 from node.cli.table import Column, local_time, machine, print_fields, print_table
 
@@ -27,6 +27,8 @@ PEERS_HEADS = (
     Column("SEEN", 2),
     Column("VERSION", 7),
     Column("ADDRESSES", 3),
+    Column("SLOTS", 1),
+    Column("FREE DISK", 1),
 )
 MACHINES = Listing(
     "machines",
@@ -87,7 +89,7 @@ def _peers(arguments: argparse.Namespace, console: Console) -> int:
     on_event = below.append if explain else console.show_event
 
     def fetch() -> tuple[Any, list[str]]:
-        args = {"rights": arguments.rights, "explain": explain}
+        args = {"rights": arguments.rights, "explain": explain, "load": True}
         if console.on_terminal and not arguments.state:  # People need not see the memberships that have ended.
             args["members"] = True
         return call(console.home, replies.PEERS, args, on_event=on_event), []
@@ -114,6 +116,11 @@ def _print_rights(console: Console, found: list[replies.Peer]) -> None:
 
 def peer_cells(row: replies.Peer) -> tuple[object, ...]:
     """Format a machine as a row below PEERS_HEADS."""
+    slots = free_disk = None
+    if row.get("slots"):
+        slots = f"{row['slots_used']}/{row['slots']}"
+    if (free_mb := row.get("disk_free_mb")) is not None:
+        free_disk = f"{size(free_mb * 1_000_000)}B"
     return (
         row["state"],
         machine(row).removesuffix(f" ({row['state']})"),
@@ -124,6 +131,8 @@ def peer_cells(row: replies.Peer) -> tuple[object, ...]:
         age(row["last_seen_s"]),
         str(row["version"] or "").removeprefix("hivemesh "),
         row["addresses"],
+        slots,
+        free_disk,
     )
 
 

@@ -57,7 +57,7 @@ class MachinesPane(ListPane):
         """Read the machines again and again."""
         while True:
             status = await self.client.call(replies.STATUS)
-            peers = await self.client.call(replies.PEERS, {"members": True})
+            peers = await self.client.call(replies.PEERS, {"members": True, "load": True})
             with suppress(MeshError):  # A node that still runs an older version lacks it.
                 self._quota = await self.client.call("quota")
             own: Any = {

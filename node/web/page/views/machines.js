@@ -1,13 +1,13 @@
 // Machines: the map, and the same as a table.
 
 import { h } from "../dom.js";
-import { counted, duration, isOver, roundTrip } from "../format.js";
+import { bytes, counted, duration, isOver, roundTrip } from "../format.js";
 import { machineName, may, state } from "../state.js";
 import { badge, empty, heading, meta, paged, table } from "../widgets.js";
 import { map } from "./map.js";
 import { phonesPanel } from "./phones.js";
 
-const COLUMNS = ["Machine", "State", "Person", "Link", ">Round trip", ">Sessions", ">Tasks", ">Last seen", "Version"];
+const COLUMNS = ["Machine", "State", "Person", "Link", ">Round trip", ">Sessions", ">Tasks", ">Last seen", "Version", ">Slots", ">Free disk"];
 
 function cells(/** @type {Peer & {self?: boolean}} */ machine) {
   const link = state.topology?.links.find((one) => [machine.node, state.status.node.id].every((id) => id === one.from || id === one.to));
@@ -23,6 +23,8 @@ function cells(/** @type {Peer & {self?: boolean}} */ machine) {
     state.tasks.filter((task) => task.node === machine.node && !isOver(task)).length,
     machine.state === "live" ? "now" : machine.last_seen_s == null ? "never" : `${duration(machine.last_seen_s)} ago`,
     machine.version?.replace(/^hivemesh /, ""),
+    machine.slots && `${machine.slots_used}/${machine.slots}`,
+    machine.disk_free_mb != null && bytes(machine.disk_free_mb * 1e6),
   ];
 }
 

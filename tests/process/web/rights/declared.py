@@ -62,6 +62,7 @@ MOVES = Guarded("sessions", "tests/process/terminals/test_move.py")
 SPEAKS = Guarded("sessions", "tests/process/sessions/test_say_sessions.py")
 BINDS_ROLE = Guarded("sessions, if a rule names the role", "tests/process/coordination/test_roles.py")
 DELETES = Guarded("terminals", "tests/features/machines/test_space.py")
+CONFIGURES = Guarded("terminals", "tests/features/machines/test_pool.py")
 INSTALLS = Guarded("updates, or a yes there", "tests/released/test_update.py")
 PROMOTES = Guarded("the role admin", "tests/unit/mesh/replica/test_promotion.py")
 HOSTS = Guarded("a yes there, or the role admin on a mere relay", "tests/lan/test_publishing.py")
@@ -141,6 +142,7 @@ CHANNELS: dict[str, dict[str, Effect]] = {
         "space.DeleteFile": DELETES,
     },
     "end of a workspace": {"space.SessionEnded": OWN, "space.DropSent": OWN},
+    "settings": {"config.ConfigOrder": CONFIGURES},
     "start of a session": {
         "start.AskOffer": READS,
         "start.StartInSandbox": USES_TERMINAL,
@@ -151,6 +153,7 @@ CHANNELS: dict[str, dict[str, Effect]] = {
 """Each purpose by its name, with the messages that open it, as ``MODULE.CLASS``."""
 
 REPLIES = {
+    "config": "ConfigOutcome",
     "attach": "Closed Colours Copied Dropped Entered Keys Output Resize Shown Submit Text",
     "claims": "ClaimRow ClaimsEnd",
     "git": "Looked",

@@ -1,0 +1,36 @@
+"""Messages between machines of one owner for ``config --machine``."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Registry, Size
+
+_Text = Annotated[str, Size(0, 32_768)]
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigOrder:
+    """Request to read or change a setting.
+
+    Attributes:
+        how: ``get``, ``set``, ``unset``, ``add`` or ``remove``.
+        is_confirmed: The change may delete only copies.
+    """
+
+    how: _Text
+    key: _Text
+    value: _Text
+    is_confirmed: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigOutcome:
+    """The setting's value as it is typed; with a ``reason``, the sentence why nothing was done."""
+
+    text: _Text
+    reason: _Text = ""
+
+
+CONFIG_MESSAGES = Registry({510: ConfigOrder, 511: ConfigOutcome})
