@@ -116,6 +116,16 @@ def bugs() -> Iterator[list[BaseException]]:
         raise BaseExceptionGroup("the node went on after unforeseen errors", handler.found)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Check the fixture ``shared_fleet`` for leftovers as a part of the test, since no rerun excuses a teardown."""
+    shared = getattr(item, "funcargs", {}).get("shared_fleet")
+    if shared is None:
+        return (yield)
+    with shared.leaving_nothing():
+        return (yield)
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--full", action="store_true", help="also run every other test that asserts behaviour")
     parser.addoption("--soak", action="store_true", help="as --full, with tests/soak and more examples and seeds")

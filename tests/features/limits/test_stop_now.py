@@ -22,10 +22,12 @@ from node.limits.hold.stop import stop_all
 from node.sessions.processes import family
 from node.sessions.processes.family import ProcessFamily
 from tests.fakes.windows import open_window
-from tests.features.cli.test_names import AGENT, end, is_paused, row_of
+from tests.features.cli import test_names
+from tests.features.cli.test_names import AGENT, is_paused, row_of
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, Session, operate
-from tests.process.nodes import NEAR_S, repository, until
+from tests.process.leftovers import SharedFleet
+from tests.process.nodes import NEAR_S, Node, repository, until
 
 
 @pytest.fixture(scope="module")
@@ -36,6 +38,11 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         yield opened
 
 
+@pytest.fixture(autouse=True)
+def shared_fleet(fleet: Fleet) -> SharedFleet:
+    return SharedFleet(fleet.nodes, fleet.end_sessions)
+
+
 @pytest.fixture
 def folder(fleet: Fleet, request: pytest.FixtureRequest) -> Iterator[Path]:
     """A repository with ``loop.sh NAME``, which writes its process id to NAME and runs until the test ends."""
@@ -43,6 +50,12 @@ def folder(fleet: Fleet, request: pytest.FixtureRequest) -> Iterator[Path]:
     (shop / "loop.sh").write_text('echo $$ > "$1.new"; mv "$1.new" "$1"; while [ -e loop.sh ]; do sleep 0.1; done\n')
     yield shop
     (shop / "loop.sh").unlink()
+
+
+def end(seen_at: Node, session: Session) -> None:
+    """End a session after its turn. Else the inbox says that it died, some seconds later."""
+    session.stop()
+    test_names.end(seen_at, session)
 
 
 def is_alive(folder: Path, name: str) -> bool:

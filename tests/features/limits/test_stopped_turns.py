@@ -12,11 +12,15 @@ import trio
 from node.limits.budgets.service import Budgets
 from node.sessions.say.delivery import SayDelivery
 from tests.features.fleet import open_network
-from tests.features.limits.test_budgets import session, started, verdict
+from tests.features.limits import test_budgets
+from tests.features.limits.test_budgets import started, verdict
 from tests.process.budgets import Spender, items, rules
 from tests.process.inbox.test_recovery import set_status
+from tests.process.leftovers import SharedFleet
 from tests.process.nodes import NEAR_S, Node, until
 from tests.process.prompts import answer, name_answerers, verb
+
+_spenders: list[Spender] = []
 
 
 @pytest.fixture(scope="module")
@@ -29,9 +33,29 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Node
 
 
 @pytest.fixture(autouse=True)
+def shared_fleet(fleet: tuple[Node, Node]) -> SharedFleet:
+    return SharedFleet(fleet, end_spenders)
+
+
+@pytest.fixture(autouse=True)
 def idle_hooks(monkeypatch: pytest.MonkeyPatch) -> None:
     """These sessions have no hook that waits, so a message to them stays in the queue."""
     monkeypatch.setattr(SayDelivery, "can_reach", lambda self, key: True)
+
+
+def session(node: Node, project: str) -> Spender:
+    _spenders.append(test_budgets.session(node, project))
+    return _spenders[-1]
+
+
+def end_spenders() -> None:
+    while _spenders:
+        spender = _spenders.pop()
+        spender.hook("Stop")
+        spender.hook("SessionEnd", reason="other")
+        for item in verb(spender.node, "inbox"):
+            if item["session"] == spender.id:
+                spender.node.run("deny", item["id"], code=None)
 
 
 def is_told(spender: Spender) -> bool:

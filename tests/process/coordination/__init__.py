@@ -255,10 +255,12 @@ class Fleet:
         self.nodes: list[Node] = []
         self.agents: dict[str, Agents] = {}
         self._stack = stack
+        self._sessions: list[Session] = []
 
     def session(self, node: Node, folder: Path, *, role: str = "", resume: str = "") -> Session:
         """Start a light Claude Code, and wait until all running machines know it."""
         session = Session(node, folder, "claude", self._process(node, "claude", folder), resume)
+        self._sessions.append(session)
         if role:
             session.call("role.bind", role=role)
         self.wait_known(session, role)
@@ -268,9 +270,20 @@ class Fleet:
         """Start light sessions of Codex in one server, as an editor does."""
         process = self._process(node, "codex", node.user, "app-server")
         sessions = [Session(node, folder, "codex", process) for folder in folders]
+        self._sessions += sessions
         for session in sessions:
             self.wait_known(session)
         return sessions
+
+    def end_sessions(self) -> None:
+        """End the light sessions that still run, each after its turn, so that the inbox gets no item about it."""
+        running = [session for session in self._sessions if session.process.child.returncode is None]
+        self._sessions = []
+        for session in running:
+            session.stop()
+            session.hook("SessionEnd", reason="other")
+        for session in running:  # Those of Codex share a process.
+            session.kill()
 
     def settle(self) -> None:
         """Wait until all running nodes have caught up."""

@@ -14,6 +14,7 @@ import pytest
 from node.hooks.protocol import MAIL_SENTENCE
 from tests.fakes.agents import Terminal, needs
 from tests.process.coordination import Fleet, machines, open_fleet, operate
+from tests.process.leftovers import SharedFleet
 from tests.process.nodes import repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
@@ -29,6 +30,14 @@ class Scene:
         self.models = self.agents.models
         self.models.scripts[MAIL_SENTENCE] = "MCP read_inbox {}\nDO echo also without the tool\nSAY mail is read"
         self._numbers = itertools.count()
+        self._terminals: list[Terminal] = []
+
+    def close_terminals(self) -> None:
+        """Close them after their turns. Else the inbox says that a session died, some seconds later."""
+        until("no turn runs", lambda: not operate(self.mini, "fleet", status="working"))
+        while self._terminals:
+            if (terminal := self._terminals.pop()).alive():
+                terminal.close()
 
     def start(self, agent: str, *options: str) -> tuple[Terminal, str, Path]:
         """Start an idle session; returns its terminal, its role and its folder."""
@@ -36,6 +45,7 @@ class Scene:
         folder = repository(self.mini, role)
         self.mini.run("role", "bind", role, "--cwd", str(folder))
         terminal = self.agents.terminal(agent, folder, *options)
+        self._terminals.append(terminal)
         for number in range(30):  # Claude Code takes prompts before its MCP servers have started.
             terminal.prompt(f"SAY {role} is ready {number}.")
             terminal.wait_said(f"{role} is ready {number}.")
@@ -89,6 +99,11 @@ class Scene:
 def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     with open_fleet(tmp_path_factory.mktemp("mail"), *machines(2), real=True) as fleet:
         yield Scene(fleet)
+
+
+@pytest.fixture(autouse=True)
+def shared_fleet(scene: Scene) -> SharedFleet:
+    return SharedFleet([scene.laptop, scene.mini], scene.close_terminals)
 
 
 def is_tool_result(item: dict[str, Any], text: str) -> bool:

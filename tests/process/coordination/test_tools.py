@@ -20,6 +20,7 @@ from tests.fakes.mcp_client import call_line, open_client
 from tests.fakes.old_lines import WITH_SESSIONS
 from tests.process.cli.test_init import tree
 from tests.process.coordination import Fleet, home_of, open_fleet, operate
+from tests.process.leftovers import SharedFleet
 from tests.process.nodes import NEAR_S, repository
 
 
@@ -27,6 +28,11 @@ from tests.process.nodes import NEAR_S, repository
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     with open_fleet(tmp_path_factory.mktemp("tools"), "laptop") as fleet:
         yield fleet
+
+
+@pytest.fixture(autouse=True)
+def shared_fleet(fleet: Fleet) -> SharedFleet:
+    return SharedFleet(fleet.nodes, fleet.end_sessions)
 
 
 _SDK_CLIENT = """
@@ -59,6 +65,8 @@ def test_the_official_client_uses_the_server_in_both_revisions(fleet: Fleet):
     assert [row[0] for row in rows] == ["2026-07-28", "2025-11-25"]
     for _, names, me, sent, is_error in rows:
         assert (names, me["session"], sent["from"]["session"], is_error) == (list(TOOLS), session.id, session.id, True)
+    for question in node.ask("inbox"):
+        node.run("deny", question["id"])
 
 
 def test_a_plugins_server_below_no_known_session_is_not_the_person(fleet: Fleet):

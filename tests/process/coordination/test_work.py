@@ -24,6 +24,7 @@ from node.hooks.mcp.server import ask_machines
 from tests.fakes import tool_agent
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.jobs import kill_tasks
+from tests.process.leftovers import SharedFleet
 from tests.process.nodes import NEAR_S, Node, git, open_network, repository, until
 
 _numbers = itertools.count()
@@ -76,7 +77,13 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     with open_workers(
         tmp_path_factory.mktemp("work"), "laptop", "mini", settings="rules = ['deny path=\"secret/**\"']\n"
     ) as opened:
+        opened.nodes[0].run("config", "set", "hive.lessons", "off")  # Ten sessions would bring an item.
         yield opened
+
+
+@pytest.fixture(autouse=True)
+def shared_fleet(fleet: Fleet) -> SharedFleet:
+    return SharedFleet(fleet.nodes, fleet.end_sessions)
 
 
 def new_session(fleet: Fleet) -> Session:
@@ -84,9 +91,8 @@ def new_session(fleet: Fleet) -> Session:
 
 
 @pytest.fixture
-def session(fleet: Fleet) -> Iterator[Session]:
-    yield (made := new_session(fleet))
-    made.kill()
+def session(fleet: Fleet) -> Session:
+    return new_session(fleet)
 
 
 def program(*lines: str) -> str:
@@ -203,7 +209,6 @@ def test_the_tool_does_not_start_outside_the_sessions_folder(fleet: Fleet, sessi
     (build / ".gitignore").write_text("*")
     inside = fleet.session(session.node, build)
     there = inside.tool("run", command="echo ran", on="mini")
-    inside.kill()
     assert (there["exit_code"], there["output"]) == (125, "")
     assert "nothing in build/" in str(there)
 
@@ -230,10 +235,7 @@ def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, sessi
     allowed = "echo curl > a.txt; git gc -h 2>&1; cat a.txt"  # Two streams have no order between them.
     assert session.tool("run", command=allowed)["output"].endswith("curl\n")
     [codex] = fleet.codex(session.node, session.folder)
-    try:
-        assert "git gc" in codex.tool("run", command="git gc --prune")["error"]
-    finally:
-        codex.kill()
+    assert "git gc" in codex.tool("run", command="git gc --prune")["error"]
 
 
 def test_a_follow_up_after_apply_gets_the_present_files(fleet: Fleet):
