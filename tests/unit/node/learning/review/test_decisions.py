@@ -10,7 +10,7 @@ import pytest
 from markdown_it import MarkdownIt
 
 from node.base.journal.store import DecisionFilter, Entry, find_decisions
-from node.cli.commands.rule.log import _line, markdown_lines
+from node.cli.commands.rule.log import _lines, markdown_lines
 from node.cli.commands.rule.review import _keys
 from node.cli.commands.rule.stats import scorecard
 from node.learning.review.decisions import decisions_in, folded
@@ -66,7 +66,7 @@ def test_a_claimed_field_of_any_type_breaks_no_view(tmp_path):
         for value in values
     ]
     found = list(decisions_in(write_journal(tmp_path / "journal.db", rows), DecisionFilter()))
-    assert all(line.isprintable() for line in (*map(_line, found), *markdown_lines(found), *scorecard(impact(found))))
+    assert all(line.isprintable() for line in (*_lines(found), *markdown_lines(found), *scorecard(impact(found))))
     assert json.dumps(
         [learning(found), accuracy(found), accuracy(found, ("project", "severity", "confidence")), times(found)]
     )
