@@ -30,6 +30,7 @@ from node.inbox.inbox import Inbox, InboxItem
 from node.inbox.items.call_text import PLAN_ACTION
 from node.inbox.items.choices import read_spans
 from node.inbox.items.how_to_answer import answer_there, how_to_answer, may_deny, no_lasting_yes
+from node.inbox.items.item import hints_of
 from node.inbox.items.offers import CHOOSE, read_picks, with_offers
 from node.inbox.items.open_items import OpenItems
 from node.inbox.items.upkeep import item_without_hook
@@ -201,6 +202,7 @@ class InboxHandlers:
             "options": list(more.options) or None,
             "says": more.says,
             "wakes": more.wakes,
+            "hints": hints_of(item.body),
         }
         row["covers"] = None
         if is_of_limit(item):
@@ -212,16 +214,17 @@ class InboxHandlers:
         row["by_own_rules"] = item.body.by_own_rules and is_mine
         row["raises_limit"] = more.raises_limit and is_of_limit(item) and is_mine
         row["raised_today"] = row["raises_limit"] and self.daily_raise.is_used
-        row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None}
+        row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None, "obstacle": None}
         deniable = bool(row["can_answer"])
+        if not deniable:
+            row["obstacle"] = "requester"
         if item.body.of_session is not None and machine is not None:
             deniable = may_deny(more, me, machine)
-            row["can_answer"], row["how"] = how_to_answer(item.body, me, machine)
+            row["obstacle"], row["how"] = how_to_answer(item.body, me, machine)
         if not reachable:
-            row["can_answer"], row["how"] = (
-                False,
-                f"{row['name']} is unreachable, so this may be over already; answer it there",
-            )
+            row["obstacle"] = "unreachable"
+            row["how"] = f"{row['name']} is unreachable, so this may be over already; answer it there"
+        row["can_answer"] = row["obstacle"] is None
         own = self.open_items.find(item.body.request) if item.node == me.node else None
         return with_offers(
             row,
@@ -253,6 +256,7 @@ class InboxHandlers:
             "agent_reason": None,
             "plain_why": None,
             "asked": [],
+            "hints": [],
             "rest": None,
             "summary": None,
             "title": None,

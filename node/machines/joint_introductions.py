@@ -87,12 +87,14 @@ class JointIntroductions:
             assert item.body.of_session is not None
             by_rights[item.body.of_session.inherited].append(host.name)
         ids = ", ".join(f"{item.text_id[:8]} ({host.name})" for host, item in parts)
+        hint = f"To choose, allow or deny each: {ids}"
         return Proposal(
             f"introductions {base32(new.node)}",
             speak_question(title(new), ", ".join(host.name for host, _ in parts)),
-            f"{describe(new, by_rights)}\nTo choose, allow or deny each: {ids}",
+            f"{describe(new, by_rights)}\n{hint}",
             partial(self._pass_on, parts),
             published=False,
+            hints=(hint,),
             settle_limited=partial(self._pass_on, parts, False, is_limited=True),
         )
 

@@ -35,8 +35,25 @@ _ANSWERS = {
 """The kinds of answers, each with the one whose rights it needs; any other is refused. ``lasting`` is a mode or a
 lasting choice that the agent offers, and ``pick`` has choices without own words.
 """
-_NO_SAY = "this phone may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
-_NO_EDITS = "this phone may not accept edits; to let it, see on the machine: hivemesh dashboard phone set --help"
+_TO_LET_IT = "; to let it, see on the machine: hivemesh dashboard phone set --help"
+_REFUSALS = {
+    "read_only": "this login cannot answer; use `hivemesh dashboard` or `hivemesh inbox`",
+    "unknown": "this answer cannot be given here; use `hivemesh inbox`",
+    "machine_only": "a phone cannot give this answer; on one of your machines, run: hivemesh inbox",
+    "skips_rules": "this answer could let the agent run without your rules, so a phone cannot give it; use a machine",
+    "relay_dangerous": (
+        "through a relay, a phone cannot allow a dangerous call, an unreadable one, or one that a "
+        "repository's rule, a limit or a claim asks about; use one of your machines"
+    ),
+    "relay_sandbox": "through a relay, a phone lets only agents in a sandbox begin; use one of your machines",
+    "raised_today": USED_UP,
+    "say": f"this phone may not write to agents{_TO_LET_IT}",
+    ALLOW_ASKED: f"this phone may not allow what your rules ask about{_TO_LET_IT}",
+    START: f"this phone may not start agents{_TO_LET_IT}",
+    SPEND: f"this phone may not raise a limit{_TO_LET_IT}",
+    EDITS: f"this phone may not accept edits{_TO_LET_IT}",
+}
+"""The sentence for each obstacle. The page has its own words for them."""
 
 
 def answer_kind(sent: Row) -> str:
@@ -57,7 +74,13 @@ def answer_kind(sent: Row) -> str:
 
 
 def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, words: str = "") -> str | None:
-    """Return why a token may not give an answer, or None.
+    """Return the sentence that says why a token may not give an answer, or None."""
+    obstacle = _obstacle(rights, item, do, words)
+    return obstacle and _REFUSALS[obstacle]
+
+
+def _obstacle(rights: Collection[str], item: replies.InboxItem, do: str, words: str = "") -> str | None:
+    """Name what keeps a token from giving an answer, or return None.
 
     With the right ``answer`` alone one may deny, and allow a tool call once. Words reach the agent as a ``say`` does,
     an allowed task is work that starts, and any other yes lasts.
@@ -69,30 +92,24 @@ def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, wo
         words: The answer, or the reason for a denial.
     """
     if "answer" not in rights:
-        return "this login cannot answer; use `hivemesh dashboard` or `hivemesh inbox`"
+        return "read_only"
     if do not in _ANSWERS:
-        return "this answer cannot be given here; use `hivemesh inbox`"
+        return "unknown"
     is_consented = _is_consented(rights, item, do, words)
     do = _ANSWERS[do]
     if ORDINARY_ONLY in rights and item.get("dangerous") and do != "deny":
         if not item.get("by_own_rules"):
-            return (
-                "through a relay, a phone cannot allow a dangerous call, an unreadable one, or one that a "
-                "repository's rule, a limit or a claim asks about; use one of your machines"
-            )
+            return "relay_dangerous"
         if ALLOW_ASKED not in rights:
-            return (
-                "this phone may not allow what your rules ask about; "
-                "to let it, see on the machine: hivemesh dashboard phone set --help"
-            )
+            return ALLOW_ASKED
     if "always" not in rights and item.get("mode") == SCREEN and _skips_hooks(item, do, words):
-        return "this answer could let the agent run without your rules, so a phone cannot give it; use a machine"
+        return "skips_rules"
     if is_consented:
         return None
     if item.get("starts") and do != "deny" and "always" not in rights:
         return _start_refusal(rights, item)
     if item.get("says") and item.get("mode") == DECISION and do in ("allow", "answer"):
-        return None if "say" in rights else _NO_SAY
+        return None if "say" in rights else "say"
     if item.get("raises_limit") and do == "allow" and not words and "always" not in rights:
         return _spend_refusal(rights, item)
     accepts_edits = do == "edits" or (do == "allow" and item.get("wakes"))
@@ -104,9 +121,9 @@ def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, wo
     if do == "answer" and item["kind"] == "permission":
         needed = "always"  # The words name a choice of a terminal's dialog, which can be a lasting yes.
     if needed not in rights or (has_words and "always" not in rights and _is_order(item, words)):
-        return "a phone cannot give this answer; on one of your machines, run: hivemesh inbox"
+        return "machine_only"
     if has_words and "say" not in rights:
-        return _NO_SAY
+        return "say"
     return None
 
 
@@ -143,22 +160,22 @@ def _skips_hooks(item: replies.InboxItem, do: str, words: str) -> bool:
 
 def _start_refusal(rights: Collection[str], item: replies.InboxItem) -> str | None:
     if START not in rights:
-        return "this phone may not start agents; to let it, see on the machine: hivemesh dashboard phone set --help"
+        return START
     if ORDINARY_ONLY in rights and item["starts"] not in (INSIDE, EITHER):
-        return "through a relay, a phone lets only agents in a sandbox begin; use one of your machines"
+        return "relay_sandbox"
     return None
 
 
 def _edits_refusal(rights: Collection[str], item: replies.InboxItem) -> str | None:
     if item.get("wakes") and "say" not in rights:
-        return _NO_SAY
-    return None if EDITS in rights else _NO_EDITS
+        return "say"
+    return None if EDITS in rights else EDITS
 
 
 def _spend_refusal(rights: Collection[str], item: replies.InboxItem) -> str | None:
     if SPEND not in rights:
-        return "this phone may not raise a limit; to let it, see on the machine: hivemesh dashboard phone set --help"
-    return USED_UP if ORDINARY_ONLY in rights and item["raised_today"] else None
+        return SPEND
+    return "raised_today" if ORDINARY_ONLY in rights and item["raised_today"] else None
 
 
 def _is_order(item: replies.InboxItem, words: str) -> bool:
@@ -188,10 +205,11 @@ def with_item_actions(row: replies.InboxItem, rights: Collection[str]) -> replie
         do = answer_kind(offered["send"]) if offered["do"] in ("mode", "also") else offered["do"]
         if do == "answer" and _may_only_pick(rights, row):
             row = {**row, "asked": [{**question, "words": None} for question in row["asked"]]}
-        elif refusal := answer_refusal(rights, row, do):
-            narrowed["refused"] = offered["refused"] or refusal
+        elif not offered["refused"] and (obstacle := _obstacle(rights, row, do)):
+            narrowed["obstacle"] = obstacle
+            narrowed["refused"] = _REFUSALS[obstacle]
             for more in (("say",), (ALLOW_ASKED,), (START,), (SPEND,), (EDITS,), ("say", EDITS)):
-                if not offered["refused"] and not answer_refusal({*rights, *more}, row, do):
+                if not answer_refusal({*rights, *more}, row, do):
                     narrowed.setdefault("lacks", more[0])
         if do == "deny" and offered["needs"] == "text" and answer_refusal(rights, row, do, "a reason"):
             narrowed["needs"] = None

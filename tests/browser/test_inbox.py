@@ -87,7 +87,7 @@ def test_a_request_keeps_its_place_when_another_ends_and_cannot_be_allowed_just_
     count_posts(page)
     page.browser.evaluate(FREEZE)
     answer(laptop, first.item(laptop), "deny")
-    page.find(".outcome", "No longer waits")
+    page.find(".outcome", "No longer waiting")
     assert page.browser.evaluate(top) == before
     page.browser.keys("y")
     page.browser.evaluate("void (performance.now = (at => () => at)(performance.now() + 5000))")
@@ -168,7 +168,9 @@ def test_a_machine_that_is_not_named_can_only_deny_and_is_told_what_to_type(page
     try:
         hook = session(mini).prompt(command="make deploy")
         page.go("inbox")
-        page.find(".request", "machine trust")
+        page.find(".request .hint", "Answer this on mini")
+        page.click(".request summary", "Details")
+        page.find(".request details p", "machine trust")
         assert not page.has(".request button", "Allow")
         page.click(".request button", "Deny")
         assert reply(hook)["behavior"] == "deny"

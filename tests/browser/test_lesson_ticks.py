@@ -18,7 +18,7 @@ def test_only_ticked_lessons_are_accepted_and_one_in_other_words(page: Page, mac
     page.go("inbox")
     page.find(".ticks label", RULES[1])
     assert page.count(".ticks :checked") == 0
-    page.click(".request button", "Tick all")
+    page.click(".request button", "Select all")
     page.find(".request .primary", "Accept 3")
     page.click(".ticks label", second)
     page.click(".ticks li:nth-child(3) button", "Reword")

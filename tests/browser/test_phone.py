@@ -70,10 +70,13 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
         page.lacks(".say")
         hook = agent.prompt("AskUserQuestion", questions=[question])
         page.go("inbox")
-        page.find(".request .hint", "--say yes")
+        page.find(".request .hint", "This phone may not write to agents. Answer this on mini.")
+        assert not page.has("nav .count")
+        page.click(".request summary", "Details")
+        page.find(".request details p", "--say yes")
         assert not page.has(".options")
 
-        laptop.run(*page.text(".request .hint").partition(": hivemesh ")[2].split())
+        laptop.run(*page.text(".request details p").partition(": hivemesh ")[2].split())
         page.click(".live .options button", "Blue")
         assert reply(hook)["updatedInput"]["answers"] == {"Which colour?": "Blue"}
 
@@ -91,10 +94,9 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
         warning = browser.call("/alert/text", "GET")
         assert "cannot resume" in warning
         page.confirm()
-        page.click(".detail button", "How to resume")
-        assert browser.call("/alert/text", "GET") in warning
-        page.confirm()
-        laptop.run(*warning.partition(": hivemesh ")[2].split())
+        page.find(".controls .hint", "Resume on your computer")
+        page.click(".controls summary", "Details")
+        laptop.run(*page.text(".controls details p").partition(": hivemesh ")[2].split())
         browser.call("/refresh")
         page.click(".detail button", "Resume")
         page.find(".detail button", "Stop")

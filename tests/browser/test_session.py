@@ -83,7 +83,7 @@ def test_a_plan_hides_nothing_and_only_its_own_button_sends_it_back(page: Page, 
     page.browser.keys(ENTER, holding=CONTROL)
     page.find(".say", "Queued")
     page.browser.keys("fewer steps")
-    page.click(".docked button", "Send back with message")
+    page.click(".docked button", "Request changes")
     assert reply(hook)["message"].endswith("Their reason: fewer steps")
     page.find(".say textarea:placeholder-shown")
 
@@ -132,7 +132,10 @@ def test_the_diff_has_the_commits_and_then_the_rest(page: Page, machines: list[N
     assert printed.out.strip() == git(mini, prices.parent, "diff", "HEAD").strip()
     assert "Charge more" in printed.err
     page.find(".code.added .violet", "return")
-    page.find(".detail a", "Diff+1 \u22121")
+    page.click(".about summary")
+    page.find(".about dd", "1 changed")
+    assert not page.has(".sums .toned, .detail a .toned"), "the folder's lines are not the session's"
+    page.click(".about summary")
     page.browser.emulate(1400, 900)
     assert None not in page.browser.evaluate(IN_SIGHT, page.find(".beside .turn"), page.find(".beside .code"))
     (prices.parent / ".gitignore").write_text("prices.py")
@@ -170,7 +173,7 @@ def test_a_machine_that_is_away_is_one_notice(page: Page, machines: list[Node]):
     page.find(".docked")
     mini.kill()
     try:
-        page.find(".banner", "mini is asleep")
+        page.find(".banner", "mini was last seen")
         assert page.count(".detail :is(.banner, .problem, .hint, .request)") == 1
     finally:
         mini.up()

@@ -60,7 +60,7 @@ def test_a_phone_starts_hands_over_and_continues(scene: Scene, tmp_path: Path): 
         page.find("a.row.task", "Write both halves.")
         page.click("a.row", "to apply")
         page.find(".file", "whole.txt")
-        page.click("button", "Put it on a branch")
+        page.click("button", "Create branch")
         page.find("[role=status]", "It is on the branch hivemesh/")
         check_accessible(page, "phone-branch")
 

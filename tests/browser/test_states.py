@@ -20,7 +20,7 @@ pytestmark = needs_browser
 def test_empty_views_say_what_to_do(page: Page):
     for place, text in (
         ("sessions", "hivemesh init"),
-        ("inbox", "Nothing waits"),
+        ("inbox", "Nothing is waiting"),
         ("tasks", "No tasks yet"),
         ("hive", "hivemesh lesson add"),
         ("sessions/x/y", "not listed"),
@@ -123,7 +123,7 @@ def test_a_token_that_may_only_read_gets_no_buttons(page: Page, machines: list[N
     page.browser.evaluate("sessionStorage.setItem('hivemesh.token', arguments[0])", token)
     page.browser.call("/refresh")
     page.go("inbox")
-    page.find(".request", "may look, but not answer")
+    page.find(".request", "This login is view-only")
     assert not page.has(".request button")
     page.go("tasks")
     page.find("h1", "Tasks")
@@ -148,16 +148,16 @@ def test_a_hidden_tab_gives_up_its_stream_and_still_counts(page: Page, machines:
 def test_a_page_that_wakes_says_loading_until_it_knows(page: Page, machines: list[Node], wake: str):
     process = machines[0].process
     page.go("inbox")
-    page.find(".live .empty", "Nothing waits")
+    page.find(".live .empty", "Nothing is waiting")
     process.send_signal(signal.SIGSTOP)
     try:
         page.browser.evaluate(f"void ({wake})")
         page.find(".pane", "Loading")
-        assert "waits" not in page.text(".pane")
+        assert "waiting" not in page.text(".pane")
     finally:
         process.send_signal(signal.SIGCONT)
-    page.find(".live .empty", "Nothing waits")
-    assert ("no longer waits" in page.text(".pane")) == ("inbox/new" in wake)
+    page.find(".live .empty", "Nothing is waiting")
+    assert ("no longer waiting" in page.text(".pane")) == ("inbox/new" in wake)
 
 
 def test_a_silent_node_is_noticed_and_the_page_comes_back_with_its_typed_text(page: Page, machines: list[Node]):

@@ -125,7 +125,7 @@ def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(mach
 
     (mini.shop / "Makefile").write_text("deploy:\n\ttouch deployed\n")
     begin(mini, "claude", "DO make deploy")
-    find(here, "Needs you.* 1 waits")
+    find(here, "Needs you.* 1 waiting")
     here.keys("Home", "j")
     find(here, "y allows")
     press_until(here, ("y",), (mini.shop / "deployed").exists)

@@ -57,7 +57,7 @@ def spend_a_while_away(page: Page, agents: Agents, laptop: Host) -> None:
     page.click(".say button", "Send")
     claude.until("the new session has it", lambda: agents.models.heard("Now the totals."))
     page.go(f"sessions/{laptop.id}/{row['session']}")
-    page.click("a", "Open the new session")
+    page.click("a", "Open new session")
     page.find(".turn", "Now the totals.")
 
 

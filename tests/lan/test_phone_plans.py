@@ -48,10 +48,10 @@ def approve_a_plan(page: Page, agents: Agents, laptop: Host, mini: Host, agent: 
     page.find(CARD, "Write twenty parts")
     page.click(f"{CARD} button", "Change…")
     page.browser.keys("Ten will do.")
-    page.click(f"{CARD} button", "Send back with message")
+    page.click(f"{CARD} button", "Request changes")
     page.find(CARD, "Write ten parts")
     assert (models.heard("Ten will do."), any(map(Path.exists, files))) == (True, False)
-    page.click(f"{CARD} button", "Approve, and accept its edits" if agent == "claude" else "Approve")
+    page.click(f"{CARD} button", "Approve, auto-accept edits" if agent == "claude" else "Approve")
 
     page.find(CARD, "git push")
     assert [file.read_text() for file in files] == ["made\n"] * 10

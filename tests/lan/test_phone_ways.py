@@ -109,7 +109,7 @@ def use_from_afar(page: Page, agents: Agents, laptop: Host, mini: Host, vps: Hos
     page.click(".request:not(.over) button", "Allow")
     claude.until("the call has run", (shop / "again").exists)
 
-    page.find(".request:not(.over)", "cannot allow a dangerous call")
+    page.find(".request:not(.over) .hint", "A phone cannot allow a risky call through a relay")
     assert not page.has(".request .primary")
     (item,) = [one for one in verb(laptop, "inbox") if one["dangerous"]]
     assert client.ask(f"/api/inbox/{item['id']}", {"answer": "allow", "digest": item["digest"]})[0] == 403
@@ -127,7 +127,7 @@ def use_from_afar(page: Page, agents: Agents, laptop: Host, mini: Host, vps: Hos
     assert [path.read_bytes() == photo.read_bytes() for path in mini.home.glob("put/*/*")] == [True]
     page.click(".detail button", "Stop")
     page.confirm()
-    page.find(".detail button", "How to resume")
+    page.find(".detail .hint", "Resume on your computer")
     agents.models.release("stopped")
     claude.wait("paused")
     assert not (shop / "never").exists()

@@ -182,7 +182,7 @@ def answer_by_notification(world: SimpleNamespace, page: Page) -> None:
     # The page closes the notification of an answered request; without the page, a further push does.
     closing = world.service.next()
     for close in (lambda: browser.evaluate(WAKE), lambda: deliver(browser, closing)):
-        page.find(".live .empty", "Nothing waits")
+        page.find(".live .empty", "Nothing is waiting")
         deliver(browser, posted)
         until("a notification is shown", lambda: browser.evaluate(SHOWN))
         close()

@@ -27,6 +27,7 @@ QUESTIONS_MAX = 16
 """Questions of an item whose positions it carries; an item with more is read like one of an older version."""
 CHOICES_MAX = 64
 """Choices of one question, in the same way."""
+HINTS_MAX = 16
 LASTING_MAX = 4
 """Lasting choices of an item; an agent has at most one of each kind."""
 LASTING_LABEL_BYTES_MAX = 200
@@ -140,6 +141,7 @@ class SessionRequest:
         wakes: A yes sets idle sessions to work, if the answer says that it may.
         effect: A sentence about what a yes does beyond the item's text, or empty.
         subagent: Name of the sub-agent that asks, or empty.
+        hint_lines: Indices of the text's lines that only name commands for a shell; the page shows them on request.
     """
 
     mode: _Word
@@ -173,6 +175,7 @@ class SessionRequest:
     wakes: bool = field(default=False, metadata=LATER)
     effect: _Field = field(default="", metadata=LATER)
     subagent: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    hint_lines: Annotated[bytes, Size(0, HINTS_MAX)] = field(default=b"", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,6 +34,13 @@ class ItemAction(Action, total=False):
     done: Annotated[str, "The word that reports the action afterwards, such as `allowed`."]
     usual: Annotated[bool, "The action is the item's plain yes."]
     warning: Annotated[str | None, "A question that the user should confirm first."]
+    obstacle: NotRequired[
+        Annotated[
+            str,
+            "Why this token cannot take an action that its machine could: the right that a phone lacks, or "
+            "`read_only`, `machine_only`, `skips_rules`, `relay_dangerous`, `relay_sandbox` or `raised_today`.",
+        ]
+    ]
     lacks: NotRequired[
         Annotated[
             str, "`say`, `allow_asked`, `start`, `spend` or `edits`: a right that the phone lacks for the action."
@@ -68,6 +75,11 @@ class InboxItem(TypedDict, total=False):
     agent_reason: Annotated[str | None, "Codex's own reason for asking. Agents always get null."]
     can_answer: Annotated[bool, "You can allow the item from this machine."]
     how: Annotated[str | None, "What to type to answer the item."]
+    obstacle: Annotated[
+        str | None,
+        "Why you cannot allow the item from this machine: `own_dialog`, `terminal`, `not_trusted`, `local_only`, "
+        "`secret`, `size`, `requester` or `unreachable`. More values may be added.",
+    ]
     advice: Annotated[
         dict[str, Any] | None,
         "What your lessons advise for this tool call, as `rule test --lessons` prints it. Agents always get null.",
@@ -110,6 +122,7 @@ class InboxItem(TypedDict, total=False):
     subagent: Annotated[str | None, "The name of the sub-agent that asks. Agents always get null."]
     summary: Annotated[str | None, "One line for a list. Agents always get null."]
     asked: Annotated[list[ItemQuestion], "The item's questions with their choices."]
+    hints: Annotated[list[str], "The lines of `command` that only name commands for a shell. Agents get none."]
     rest: Annotated[str | None, "The part of `command` that follows the questions."]
     actions: Annotated[list[ItemAction], "The possible answers."]
     actionable: Annotated[bool, "You can allow or deny the item from this machine. The screens list such items first."]

@@ -46,7 +46,7 @@ def _why_not(do: str, entry: Entry) -> str:
     if do in ("allow", "deny"):
         return f"{entry.name} asks for nothing"
     if do == "stop" and "at_limit" in entry.row.get("health", ()):
-        return f"a spending limit holds {entry.name}; allow more in the inbox"
+        return f"{entry.name} is paused by a spending limit; allow more in the inbox"
     if do == "resume":
         return f"{entry.name} is not paused"
     if do == "stop" and any(one["do"] == "resume" for one in entry.row.get("actions", ())):
@@ -204,7 +204,7 @@ class Actions(TaskActions, StopActions):
         if found and (inputs == self._app.inputs or found[0]["state"] == "dropped"):
             self._tell_of_message(entry, found[0])
         elif inputs == self._app.inputs:
-            self._app.tell(f"your message to {self._named(entry)} no longer waits")
+            self._app.tell(f"your message to {self._named(entry)} is no longer queued")
 
     async def _do_allow(self, entry: Entry) -> None:
         """Show the request, since only one that is on the screen is answered."""

@@ -228,7 +228,7 @@ class Answers:
 
     def _if_seen(self, item: replies.InboxItem, pressed_s: float, run: Callable[[], object]) -> object:
         if identity(item) != identity(self.item):
-            self._asker.tell("not answered: that item is gone or has changed; look again", error=True)
+            self._asker.tell("not answered: that item is gone or has changed; read it again", error=True)
         elif self._sent == identity(item):
             self._asker.tell("your answer is on its way")
         elif not self._asker.has_shown_all():
@@ -282,7 +282,7 @@ class Answers:
             self._answers = answers
             self._marked = []
         else:
-            self._asker.tell("not answered: that item is gone or has changed; look again", error=True)
+            self._asker.tell("not answered: that item is gone or has changed; read it again", error=True)
 
     def _send(self, item: replies.InboxItem, action: replies.ItemAction, **given: Any) -> None:
         self._sent = identity(item)

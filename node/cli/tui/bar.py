@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from node.base import replies
 from node.cli.console import age, counted
-from node.cli.shared.sessions.git_text import git_branch, git_marks
+from node.cli.shared.sessions.git_text import git_branch, git_words
 from node.cli.tui.lines import Line, Span, clipped, spread, width_of_line
 from node.cli.tui.state import FleetState
 
 _GAP: Span = ("  ", "")
+_TITLE_AND_BRANCH_MIN = 20
 
 
 def bar_line(
@@ -33,7 +34,7 @@ def bar_line(
         in_terminal: A terminal has the keys; the way back is named if there is room.
     """
     count = state.waiting()
-    waits: Span = (f" {count} wait{'s' * (count == 1)} ", "bold red reverse") if count else ("none waits", "dim")
+    waits: Span = (f" {count} waiting ", "bold red reverse") if count else ("0 waiting", "dim")
     right = [waits, _GAP, (prefix, "bold"), (" ? help ", "dim")]
     if state.gone_s is not None:
         return spread(
@@ -47,7 +48,9 @@ def bar_line(
     room = columns - width_of_line([*place, *right]) - 1
     git = row.get("git")
     branch = git_branch(git) if git else row.get("branch")
-    marks = [(f" {git_marks(git)}", "")] if git else []
+    marks = [(f" {git_words(git)}", "")] if git else []
+    if width_of_line(marks) > room - _TITLE_AND_BRANCH_MIN:  # The details have them too.
+        marks = []
     git = [_GAP, (branch, "magenta")] if branch else []
     room -= width_of_line(marks)
     name = (

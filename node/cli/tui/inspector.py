@@ -190,8 +190,11 @@ def overview_lines(
 ) -> list[Line]:
     """Format a group, or say what to do with an empty list, unless some machines are away."""
     if group is None:
+        none = "No sessions yet."
+        if state.has_just_started:
+            none = "No sessions yet, but earlier ones may still be loading."
         empty = shown(state.unheard_note(away_names(state.peers), "sessions")) or (
-            "No sessions yet.\n\nc opens a terminal with a shell or an agent.\nD hands a prompt to another machine, "
+            f"{none}\n\nc opens a terminal with a shell or an agent.\nD hands a prompt to another machine, "
             "! a command.\ng starts a job from a goal.\nA pairs with another machine.\n\n"
             "Agents that you start elsewhere appear by themselves."
         )

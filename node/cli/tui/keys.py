@@ -82,7 +82,7 @@ OF_GRAPHS = (
 )
 AFTER_PREFIX = (
     Key("t", "list", {"t": "tree"}),
-    Key("w", "who waits", {"w": "waiting"}),
+    Key("w", "next waiting", {"w": "waiting"}),
     Key("j k", "next, previous session", {"j": "next", "k": "previous", "n": "next", "p": "previous"}),
     Key("1-9", "that session", {digit: f"session {digit}" for digit in DIGITS}),
     Key("d", "leave", {"d": "quit"}),
@@ -163,7 +163,7 @@ def hint_line(commands: Sequence[Command], back: tuple[str, str], columns: int, 
 
 def prefix_hints(columns: int) -> Line:
     """Format the hints for the key after the prefix."""
-    hints = [("t", "list"), ("w", "who waits"), ("j", "next session"), ("c", "new"), ("a", "inbox")]
+    hints = [("t", "list"), ("w", "next waiting"), ("j", "next session"), ("c", "new"), ("a", "inbox")]
     return fitted_hints(hints, [("d", "leave"), (".", "menu"), ("?", "help")], columns)
 
 

@@ -26,6 +26,10 @@ GLYPHS: dict[str, Span] = {
     "ended": ("·", "dim"),
 }
 """Glyph of each status; they differ without colour too."""
+_NAME_LINES = {"session": 2, "ready": 2, "item": 3}
+"""Lines that the name of an entry may fill."""
+_AROUND_NAME = 9
+"""Columns of the number, the glyph and the age."""
 _TASK_ENDS: dict[str, Span] = {"done": ("✓", "green"), "cancelled": GLYPHS["ended"]}
 
 
@@ -37,7 +41,7 @@ def glyph_of(entry: Entry) -> Span:
 
 
 def entry_lines(entry: Entry, columns: int, now_s: float, *, is_numbered: bool = True) -> list[Line]:
-    """Format an entry: one line, and a second one for a session whose group does not say where it is."""
+    """Format an entry: its name, and below it the place unless its group says that."""
     fold: Span = (f" +{entry.hidden}" if entry.hidden else "", "cyan")
     if entry.kind == "group":
         title = (entry.name, "bold red" if entry.name == NEEDS_YOU and not entry.aside else "bold")
@@ -63,9 +67,10 @@ def entry_lines(entry: Entry, columns: int, now_s: float, *, is_numbered: bool =
                 columns,
             )
         ]
-    left = [(f"{entry.number if is_numbered and entry.number else ' '} ", "dim"), glyph, (" " + entry.name, quiet)]
+    name, further = _wrapped_name(entry, columns - _AROUND_NAME - len(fold[0]), quiet)
+    left = [(f"{entry.number if is_numbered and entry.number else ' '} ", "dim"), glyph, (" " + name, quiet)]
     if entry.kind in ("item", "ready") or (entry.kind == "task" and "~" in entry.aside):  # A suffix must not be cut.
-        return [spread(left, [time], columns), spread([("    " + entry.aside, "cyan")], [], columns)]
+        return [spread(left, [time], columns), *further, spread([("    " + entry.aside, "cyan")], [], columns)]
     if entry.kind == "task":
         return [spread(left, [*clipped([(entry.aside, "cyan")], columns // 4), time], columns)]
     row = entry.session
@@ -79,7 +84,23 @@ def entry_lines(entry: Entry, columns: int, now_s: float, *, is_numbered: bool =
         left += [(" [", "dim"), *clipped([(branch, "dim")], room), ("]", "dim")]
     elif branch and branch not in ("main", "master"):  # It tells the work trees of one project apart.
         aside = " · ".join(filter(None, (aside, branch)))
-    return [spread(left, right, columns), *([spread([("    " + aside, "cyan")], [], columns)] if aside else [])]
+    if aside:
+        further.append(spread([("    " + aside, "cyan")], [], columns))
+    return [spread(left, right, columns), *further]
+
+
+def _wrapped_name(entry: Entry, room: int, style: str) -> tuple[str, list[Line]]:
+    """Split a name into the start that fits beside the age, and the lines that continue it."""
+    if entry.kind not in _NAME_LINES:
+        return entry.name, []
+    if entry.row.get("stale"):
+        room -= len("stale")
+    start, *others = folded(entry.name, room)
+    columns = room + _AROUND_NAME
+    parts = folded("".join(others), columns - 4)
+    last = _NAME_LINES[entry.kind] - 2
+    parts[last:] = ["".join(parts[last:])]
+    return start.rstrip(), [spread([("    " + part.rstrip(), style)], [], columns) for part in parts if part]
 
 
 class Sidebar(LinesView):

@@ -26,6 +26,8 @@ INBOX_ARGS = {"whole_bytes": 0}
 HANDLED_MAX = 20
 """Tasks that stay listed because the user has acted on them; the earliest one leaves."""
 HOLD_ARGS = {"brief": True}
+_FIRST_SCAN_S = 120
+"""Time after its start in which the node may still be reading transcripts for the first time."""
 _STATUS_ARGS = {"project_names": True}
 
 Row = dict[str, Any]
@@ -61,11 +63,13 @@ class FleetState:
     handled: dict[str, replies.Task] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
     project_names: dict[str, str] = field(default_factory=dict)
+    has_just_started: bool = False
 
     def take_status(self, status: replies.Status) -> None:
         """Keep the parts of ``status`` that change; an older node lacks them."""
         self.warnings = status.get("warnings", [])
         self.project_names = status.get("project_names", {})
+        self.has_just_started = "node" in status and status["node"].get("uptime_s", _FIRST_SCAN_S) < _FIRST_SCAN_S
 
     def with_usual_project(self, row: _Listed) -> _Listed:
         """Return a row as it is shown: with the one name that stands for all clones of its repository."""

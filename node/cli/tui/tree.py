@@ -11,13 +11,13 @@ from typing import Any, Final, Literal, cast
 
 from mesh.base.ids import short_session
 from node.base import replies
-from node.base.agents.registry import all_agents
 from node.base.operations.task_command import command_title, split_shard
 from node.cli.console import counted
 from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, seconds, status_of, unfinished
 from node.cli.shared.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 from node.inbox.items.offers import is_only_dismissed
+from node.inbox.items.title import item_title
 from node.sessions.fleet.filter import SEARCHED
 
 GROUPS = ("project", "machine", "status")
@@ -33,8 +33,6 @@ _TASK_STATUS = {
     "accepted": "unknown",
 }
 _SEARCHED: Final = (*SEARCHED, "prompt", "what", "command")
-_BEFORE_GOAL = re.compile(r"^job [a-z2-7]{12}: (?:approve the [^:]+: )?")
-"""Start of a job's request, which would fill its row of the list."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -395,10 +393,10 @@ def _task(state: FleetState, task: replies.Task) -> Entry:
 def _item(state: FleetState, item: replies.InboxItem) -> Entry:
     kind = "to approve" if item["kind"] == "gate" else item["kind"]
     key, place = f"item/{item['node']}/{item['id']}", f"{kind} · {state.machine_name(item)}"
-    name = _BEFORE_GOAL.sub("", first_line(item.get("summary") or item["what"]))
-    for agent in all_agents():  # A narrow list shows only the start, which must tell two events apart.
-        name = name.removeprefix(f"{agent.title} in {item.get('project')} ")
-    return Entry(key, "item", name, "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
+    name = item.get("summary") or item["what"]
+    if name == item["what"]:
+        name = item_title(item)
+    return Entry(key, "item", first_line(name), "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
 
 
 def _ready(state: FleetState, ready: Row) -> Entry:

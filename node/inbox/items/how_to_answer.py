@@ -30,8 +30,8 @@ def no_lasting_yes(machine: str) -> str:
     )
 
 
-def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool, str]:
-    """Return whether a session's item, as it is shown on this machine, can be settled here, and what to type."""
+def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[str | None, str]:
+    """Return what keeps this machine from settling a session's item, as the row's ``obstacle``, and what to type."""
     request, short, here = body.of_session, base32(body.request)[:12], me.node == machine.node
     assert request is not None
     deny, named = f"hivemesh deny {short}", here or me.node[:4] in request.answerers
@@ -40,33 +40,35 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
     if request.mode == SCREEN:
         return _how_to_choose(body, request, me, machine, named=named)
     if request.mode not in (DIALOG, PASS, PROPOSAL, PROBLEM):
-        return False, answer_there(request, machine.name)
+        return "own_dialog", answer_there(request, machine.name)
     if request.mode == PROBLEM:
         there = "" if here else f" on {machine.label}, type there"
-        return named, f"to find the cause{there}: hivemesh doctor; to dismiss this{'' if named else there}: {deny}"
+        if named:
+            return None, f"to find the cause{there}: hivemesh doctor; to dismiss this: {deny}"
+        return "not_trusted", f"to find the cause{there}: hivemesh doctor; to dismiss this{there}: {deny}"
     if request.mode == PROPOSAL and not here and not (named and (body.cause or request.takes_lasting)):
         others = " or on a machine that may answer its agents" if request.takes_lasting else ""
-        return False, f"{deny}; to accept it on {machine.label}{others}, type there: hivemesh allow {short}"
+        return "local_only", f"{deny}; to accept it on {machine.label}{others}, type there: hivemesh allow {short}"
     if request.withheld:
         return (
-            False,
+            request.withheld,
             f"{deny}; only {machine.label} can allow it: {WITHHELD.get(request.withheld, 'it is not shown in full')}",
         )
     if not named:
         return (
-            False,
+            "not_trusted",
             f"{deny}; for other answers {machine.label} must name this machine, type there: {naming_command(me)}",
         )
     if not body.complete:
-        return True, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
+        return None, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
     if request.modes:
         return (
-            True,
+            None,
             f"hivemesh allow {short}, or {deny}; a yes gives {request.modes[0]} mode, unless you add --mode "
             f"{' or '.join(request.modes[1:])}",
         )
     return (
-        True,
+        None,
         f"{answer_command(short, request.questions) if request.questions else f'hivemesh allow {short}'}, or {deny}",
     )
 
@@ -83,42 +85,42 @@ def may_deny(request: SessionRequest, me: Member, machine: Member) -> bool:
 
 def _how_to_choose(
     body: WaitingBody, request: SessionRequest, me: Member, machine: Member, *, named: bool
-) -> tuple[bool, str]:
+) -> tuple[str | None, str]:
     short = base32(body.request)[:12]
     if not named:
         way = f"on {machine.label}, type there: {request.opener}"
-        return False, f"{way}; to answer from here, type there: {naming_command(me)}"
+        return "not_trusted", f"{way}; to answer from here, type there: {naming_command(me)}"
     if request.withheld or not request.questions:
-        return False, f"hivemesh deny {short} presses Escape; or enter it: {request.opener}"
+        return "terminal", f"hivemesh deny {short} presses Escape; or enter it: {request.opener}"
     if not body.complete:
-        return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
+        return None, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
     ways = f"hivemesh inbox answer {short} NUMBER, or hivemesh deny {short} for Escape"
-    return True, f"{ways}; or enter it: {request.opener}"
+    return None, f"{ways}; or enter it: {request.opener}"
 
 
-def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[bool, str]:
+def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[str | None, str]:
     short, options = base32(body.request)[:12], request.options
     if not may_deny(request, me, machine):
-        return False, f"this machine may not answer for {machine.label}; type there: hivemesh inbox {short}"
+        return "not_trusted", f"this machine may not answer for {machine.label}; type there: hivemesh inbox {short}"
     if request.withheld:
         return (
-            False,
+            request.withheld,
             f"hivemesh deny {short}; for other answers go to {machine.label}: "
             f"{WITHHELD.get(request.withheld, 'it is not shown in full')}",
         )
     if not body.complete:
-        return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
+        return None, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
     if body.kind == PROPOSAL and ALL in options:
         how = f"hivemesh inbox answer {short} {ALL}, or with numbers such as 1,3"
         if "reject" in options:  # Only lessons can be reworded.
-            return True, f'{how} and "2: NEW TEXT"'
-        return True, f"{how}, or {' or '.join(options[1:])}"
+            return None, f'{how} and "2: NEW TEXT"'
+        return None, f"{how}, or {' or '.join(options[1:])}"
     if body.kind == PROPOSAL and options:
         taken = [one for one in options if one != EDIT] + ["the new text"] * (EDIT in options)
-        return True, f"{answer_command(short, 1)}, with {' or '.join(taken)}"
+        return None, f"{answer_command(short, 1)}, with {' or '.join(taken)}"
     if body.asked:  # It explains its options, and takes nothing else.
-        return True, f"{answer_command(short, 1)}, with {' or '.join(options)}"
-    return True, answer_command(short, 1) + f", with {', '.join(options)} or your own words" * bool(options)
+        return None, f"{answer_command(short, 1)}, with {' or '.join(options)}"
+    return None, answer_command(short, 1) + f", with {', '.join(options)} or your own words" * bool(options)
 
 
 def answer_command(short: str, questions: int) -> str:

@@ -6,13 +6,22 @@ part.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from hive.redaction.redact import contains_secret, redact
 from mesh.base.codec import encode
 from mesh.base.crypto import digest
 from mesh.base.printable import escaped_exactly, truncate
-from node.base.messages.inbox import FIELD_BYTES_MAX, WHOLE_BYTES_MAX, SessionRequest
+from node.base.messages.inbox import (
+    DECISION,
+    FIELD_BYTES_MAX,
+    HINTS_MAX,
+    PROBLEM,
+    PROPOSAL,
+    WHOLE_BYTES_MAX,
+    SessionRequest,
+)
 from node.base.messages.tasks import SHOWN_BYTES_MAX, WHAT_BYTES_MAX, WaitingBody
 from node.inbox.items.call_text import CallText, escaped_lines
 from node.inbox.items.choices import after_escape
@@ -64,9 +73,8 @@ class Item:
         head = replace(body, what=truncate(body.what, WHAT_BYTES_MAX), command="")
         if head.of_session is not None and not _room(replace(head, asked=())):
             # Without these, the longest fields fit into a record.
-            body = replace(
-                body, of_session=replace(head.of_session, lasting=(), agent_reason="", effect="", subagent="")
-            )
+            fewer = replace(head.of_session, lasting=(), agent_reason="", effect="", subagent="", hint_lines=b"")
+            body = replace(body, of_session=fewer)
             head = replace(head, of_session=body.of_session)
         if body.complete and replace(head, command=truncate(body.command, _room(head))) == body:
             return body
@@ -115,9 +123,25 @@ def make_item(kind: str, session: str, call: CallText, request: SessionRequest, 
     covered = [*(text.encode() for text in shown), *map(encode, asked)]
     if request.yes_label:
         covered.append(request.yes_label.encode())
+    if request.hint_lines:
+        covered.append(request.hint_lines)
     seen = digest(*covered, key=nonce[16:], person=b"hivemesh-prompt")
     body = WaitingBody(kind, nonce[:16], _field(session, 64) or None, None, None, *shown, True, seen, now_ms)
     return Item(replace(body, asked=asked), request, redacted)
+
+
+def hint_lines(text: str, hints: Collection[str]) -> bytes:
+    """Find the lines of a text that are among its hints; an index takes one byte."""
+    lines = text.split("\n")[:256]
+    return bytes(at for at, line in enumerate(lines) if line in hints)[:HINTS_MAX]
+
+
+def hints_of(body: WaitingBody) -> list[str]:
+    """Return the lines that only name commands. Only the node's own texts have some, and only when they are whole."""
+    request = body.of_session
+    if request is None or not body.complete or request.mode not in (DECISION, PROPOSAL, PROBLEM):
+        return []
+    return [line for at, line in enumerate(body.command.split("\n")[:256]) if at in request.hint_lines]
 
 
 def shown_reason(reason: str) -> str:

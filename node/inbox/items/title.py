@@ -30,6 +30,8 @@ _PARSED_CHARS = 2_000
 _NAMED = 5
 _ACTION = re.compile(rf"(\w+)(?:, working on [^,]+,)? (?:wants to use ([^\s;]+)|({PLAN_ACTION})|(asks \w+ questions?))")
 """Items of tasks and of older machines name their tool only in this sentence."""
+_OF_JOB = re.compile(r"job [a-z2-7]{12}: ")
+"""Scripts find the id of a job's item in its description. A person knows the job by its goal."""
 _PATCHED = re.compile(r"^\s{0,80}\*\*\* (Add|Update|Delete|Move) (?:File|to): (.+)", re.MULTILINE)
 _WORD = re.compile(r"\w[\w.+-]{0,23}", re.ASCII)
 _BY_TOOL = {
@@ -51,6 +53,8 @@ def item_tool(row: replies.InboxItem) -> str | None:
 def item_title(row: replies.InboxItem) -> str:
     """Say what is at stake, such as ``Run git push?``."""
     tool = item_tool(row)
+    if of_job := _OF_JOB.match(row["what"]):
+        return f"Job: {row['what'][of_job.end() :]}"
     if tool is None:
         action = _ACTION.match(row["what"])
         if action and action[4] and row["kind"] == QUESTION:

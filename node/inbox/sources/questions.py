@@ -26,7 +26,7 @@ from node.base.peers.rights import SPEAK, RightSettings, may
 from node.inbox.check_answer import ALLOW, possible_answerers
 from node.inbox.items.call_text import CallText
 from node.inbox.items.choices import Spans
-from node.inbox.items.item import Item, make_item
+from node.inbox.items.item import Item, hint_lines, make_item
 from node.inbox.items.open_items import OpenItem, OpenItems
 from node.inbox.items.ticks import ticks_text
 from node.inbox.sources.who_may_answer import Rights, check_decision, check_session_answer, lasting_refusal
@@ -68,6 +68,7 @@ class Question:
         quotes: For each choice, words that only this machine shows beside it.
         effect: Returns what an answer causes, if the answerer must be able to cause that too.
         stops: The options that only stop work, and so need no such right; by default, the one that a denial means.
+        hints: The lines of the text that only name commands for a shell.
     """
 
     key: str
@@ -87,6 +88,7 @@ class Question:
     quotes: tuple[tuple[str, ...], ...] = ()
     effect: Callable[[Member, RightSettings], Effect] | None = None
     stops: tuple[str, ...] = ()
+    hints: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +111,7 @@ class Proposal:
         inherited: See there too.
         settle_limited: Takes the place of ``settle`` for a denial by somebody who may not say yes.
         wake: Lets the stopped sessions go on after a yes that may do so, given whether it is from this machine.
+        hints: The lines of the text that only name commands for a shell.
     """
 
     key: str
@@ -127,6 +130,7 @@ class Proposal:
     inherited: tuple[str, ...] = ()
     settle_limited: Callable[[], Awaitable[str]] | None = None
     wake: Callable[[bool], Awaitable[None]] | None = None
+    hints: tuple[str, ...] = ()
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -176,7 +180,7 @@ class NodeQuestions:
             one.settle_limited = question.settle_limited
             if question.wake is not None:
                 one.wake = question.wake
-                one.change(wakes=True, effect="A yes also lets the sessions go on that this limit has stopped.")
+                one.change(wakes=True, effect="The sessions that this limit stopped will continue.")
             one.change(raises_limit=question.raises_limit, introduces=question.introduces, inherited=question.inherited)
             if (one.published, one.item.body.advice) != (question.published, question.advice):
                 one.advise(question.advice)
@@ -298,18 +302,20 @@ async def _decide(question: Question, answerer: Member, option: str, words: str)
 
 def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> Item:
     """Build a question's item. One that is published without its secret gets a random id, which betrays nothing."""
+    hints = hint_lines(question.text, question.hints)
     if isinstance(question, Proposal):
         text = CallText(question.what, question.form, question.text)
         request = SessionRequest(
             PROPOSAL, "", question.project, yes_label=question.yes_label, raises_limit=question.raises_limit
         )
+        request = replace(request, hint_lines=hints)
         item = make_item(PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=now_ms)
         item = replace(item, body=replace(item.body, cause=question.cause), gives_right=bool(question.introduces))
         guessable = item.request.withheld == "secret" and question.published
         return item if guessable else replace(item, body=replace(item.body, request=content[:16]))
     options = tuple(option for option in question.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]
     request = SessionRequest(
-        DECISION, "", question.project, options=options, starts=question.starts, says=question.says
+        DECISION, "", question.project, options=options, starts=question.starts, says=question.says, hint_lines=hints
     )
     make = partial(
         make_item,

@@ -520,8 +520,9 @@ class Profiles:
                     "\n".join([text, "", *lines]),
                     SET_SETUP,
                 )
-            text += f"\n\nIn {record.top}:\n  hivemesh job profile show\n  {mend}"
-            await self._decisions.ask_person(question("problem", what, text, settle, ("detect", "reject")))
+            hints = (f"In {record.top}:", "  hivemesh job profile show", *f"  {mend}".split("\n"))
+            text = "\n".join([text, "", *hints])
+            await self._decisions.ask_person(question("problem", what, text, settle, ("detect", "reject"), hints=hints))
         elif record.used.lost:
             what = f"The check of the jobs in {record.project} can miss failures"
             text = (

@@ -190,10 +190,12 @@ class DepartedLessons:
             self._questions.withdraw(_KEY)
             return
         later = f"hivemesh lesson import --from {quote(min(names)) if len(names) == 1 else 'all'}"
-        text = "\n".join(["Check that these are yours:", *map(_line, asked), f"To choose, or later: {later}"])
+        hint = f"To choose, or later: {later}"
+        text = "\n".join(["Check that these are yours:", *map(_line, asked), hint])
         settle = partial(self._settle, {saved.unit.content_id.hex() for saved in asked}, later)
         what = f"Keep the lessons of {', '.join(sorted(names))}, which left the fleet?"
-        await self._questions.ask_person(Proposal(_KEY, what, text, settle, published=False, yes_label="Keep"))
+        proposal = Proposal(_KEY, what, text, settle, published=False, yes_label="Keep", hints=(hint,))
+        await self._questions.ask_person(proposal)
 
     async def _settle(self, contents: set[str], later: str, is_allowed: bool) -> str:
         def decline(old: dict[bytes, Saved]) -> dict[bytes, Saved]:

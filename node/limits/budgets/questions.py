@@ -26,6 +26,9 @@ def described(scope: dict[str, str | None]) -> str:
     return f"project {scope['project']}" if "project" in scope else scope.get("agent") or "this machine"
 
 
+_HINT = "To change the limit, see: hivemesh help spending"
+
+
 class Questions:
     """Keeps one item open for each cause. One that was denied comes back at the next call that it stops.
 
@@ -91,7 +94,7 @@ class Questions:
         if is_common:
             yes += f" to {whom}" if standing.scope else ""
             yes += " on all machines where the one that answers may control sessions"
-        text = f"{line.in_words()}\nA yes {yes}. To change the limit, see: hivemesh help spending"
+        text = f"{line.in_words()}\nA yes {yes}.\n{_HINT}"
         label = "Continue"
         has_amount = standing.is_reached and line.measure != "quota"
         if has_amount:
@@ -107,6 +110,7 @@ class Questions:
             published=not is_common or bool(subject.session),
             cause=self.cause(standing),
             yes_label=label,
+            hints=(_HINT,),
             raises_limit=has_amount and any(line.id == other.id for other in own),
             # Another machine's yes is not shared, or it would borrow this machine's right to speak.
             settle_remote=partial(self._settle, _key(standing), partial(self._meter.go_on, standing)),

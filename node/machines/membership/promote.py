@@ -79,8 +79,9 @@ class PromoteHandlers:
 
         what = f"Only {self.replica.me.name} can add and remove machines"
         commands = [f"  hivemesh machine key promote {member.unique_name}" for member in candidates[:3]]
-        text = "\n".join(["If it is lost, the others must pair anew. To let another one do that too:", *commands])
-        return Question(_NOTICE, "problem", what, text, settle, ("ok",), published=False)
+        hints = ("To let another machine add and remove machines too:", *commands)
+        text = "\n".join(["If it is lost, the others must pair again.", *hints])
+        return Question(_NOTICE, "problem", what, text, settle, ("ok",), published=False, hints=hints)
 
     async def _set_notice(self, when: bytes) -> None:
         await self.database.write(lambda connection: store.put_fact(connection, _NOTICE, when))

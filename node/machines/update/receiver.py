@@ -190,10 +190,11 @@ class Receiver:
             *(f"needs    {requirement}" for requirement in added),
             "This code will run as you, without a sandbox.",
             f"Allow it only if you typed `hivemesh machine update` on {attempt.name}, which printed this sha256.",
-            "To take all updates of your machines unasked: hivemesh machine trust --updates mine",
         ]
+        hint = "To take all updates of your machines unasked: hivemesh machine trust --updates mine"
         what = f"{attempt.name} offers to update this machine to {attempt.after}"
-        return await self.box.ask_person(Proposal(_KEY, what, "\n".join(lines), partial(self._settle, attempt)))
+        text = "\n".join([*lines, hint])
+        return await self.box.ask_person(Proposal(_KEY, what, text, partial(self._settle, attempt), hints=(hint,)))
 
     def _sender(self, attempt: Attempt) -> Member | None:
         return self.directory.member(NodeId(bytes.fromhex(attempt.sender)))

@@ -61,7 +61,7 @@ SETTLE_S = 1.0
 _BUSY = {
     "working": "the session is working; it gets the message at the end of its turn",
     "stuck": "the session seems stuck; it gets the message at the end of its turn",
-    "needs_you": "the session waits for an answer in `hivemesh inbox`; it gets the message at the end of its turn",
+    "needs_you": "the session is waiting for an answer in the inbox; it gets the message at the end of its turn",
 }
 
 _log = logging.getLogger(__name__)

@@ -130,9 +130,12 @@ class GivenUpTasks:
             cause = (task.worker, task.detail, _advice(task), task.exit_code is not None and task.key)
             by_cause.setdefault(cause, []).append(task)
         groups = list(by_cause.values())
-        lines = [line for group in groups[:LISTED_MAX] for line in self._describe(group)]
+        described = [self._describe(group) for group in groups[:LISTED_MAX]]
+        lines = [line for part in described for line in part]
+        hints = [part[-1] for part in described]
         if others := sum(map(len, groups[LISTED_MAX:])):
-            lines.append(f"and {others} more: hivemesh task list --all")
+            hints.append("  to list all: hivemesh task list --all")
+            lines += [f"and {others} more", hints[-1]]
         options: tuple[str, ...] = ("ok",)
         if count := sum(map(_can_retry, tasks)):
             lines.append(f"`{RETRY}` sends the tasks again that never started ({count} of {len(tasks)})")
@@ -146,6 +149,7 @@ class GivenUpTasks:
             options,
             effect=lambda *_: Effect("runs your tasks again"),
             stops=("ok", "dismiss"),
+            hints=tuple(hints),
         )
 
     def _summary(self, tasks: Sequence[Task]) -> str:

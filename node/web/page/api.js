@@ -43,7 +43,7 @@ async function send(url, options, hint) {
 async function sendWith(secret, url, options) {
   if (secret && ON_LOOPBACK) await checkListener(secret, (body) => send(path("proof"), { ...posting(body), signal: options.signal }));
   const headers = { ...options.headers, ...(secret && { Authorization: `Bearer ${secret}` }) };
-  return send(url, { ...options, headers }, options.body && "It may have got the request; look before you repeat it.");
+  return send(url, { ...options, headers }, options.body && "It may have received the request. Check before you try again.");
 }
 
 /**

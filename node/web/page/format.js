@@ -78,10 +78,13 @@ export function taskTitle(/** @type {Task} */ task) {
   return (task.job && task.title) || task.prompt || task.title || label + (argv.length === 3 && argv[0] === "sh" && argv[1] === "-c" ? argv[2] : commandLine(argv));
 }
 
+/** Whether a session has changed lines in a copy of its own. In a shared folder they can be anybody's. */
+export const hasOwnChanges = (/** @type {Session} */ row) => Boolean(row.apply_on) && row.git?.added + row.git?.removed > 0;
+
 const PAUSES = ["paused", "stopped"];
 export const isPaused = (/** @type {Session} */ row) => row.health.some((word) => PAUSES.includes(word));
 /** The status that people are shown. A command in the background keeps a session `working` after its turn. */
 export const statusOf = (/** @type {Session} */ row) => (row.status === "needs_you" ? row.status : row.stopping ? "stopping" : row.status === "working" && (row.background || isPaused(row)) ? "your_turn" : row.status);
-/** The words of a session's health, without the pause while "stopping" stands for it. */
-export const healthOf = (/** @type {Session} */ row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)) && !(word === "paused" && row.health.includes("at_limit")))
+/** The words of a session's health, without the pause while another word stands for it. */
+export const healthOf = (/** @type {Session} */ row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)) && !(word === "paused" && (row.health.includes("at_limit") || row.health.includes("stopped"))))
   .concat(["limit", "lost"].includes(row.cut_short) && !isPaused(row) ? ["cut short"] : []);

@@ -65,8 +65,10 @@ function holdBanner(holds) {
   const paused = new Set([...holds, ...(state.hold?.paused ?? [])].map((one) => one.session).filter((id) => id && running.has(id)));
   const texts = holds.filter((hold) => hold.scope !== "session").map(holdText);
   const stopping = state.sessions?.filter((row) => row.stopping && paused.has(row.session)).length ?? 0;
+  // The mark of a single session says it all.
+  if (!texts.length && paused.size < 2) return null;
   const label = texts.length > 0 ? "On hold" : stopping > 0 ? "Stopping" : "Paused";
-  if (stopping > 0) texts.push(`${counted(stopping, "session")} still at work.`);
+  if (stopping > 0) texts.push(`${counted(stopping, "session")} still working.`);
   if (paused.size > stopping) texts.push(`${counted(paused.size - stopping, "session")} paused.`);
   return texts.length > 0 && h("div.banner.with-button.violet", { class: label !== "On hold" && "of-sessions" }, h("p", h("strong", label), texts.join(" ")), resumeAllButton());
 }
@@ -112,7 +114,7 @@ function contained(view) {
     return view();
   } catch (error) {
     reportError(error);
-    return h("div.pane", problem({ message: `This view could not be drawn: ${error.message}`, hint: "Reload the page, or use hivemesh fleet tui." }));
+    return h("div.pane", problem({ message: `This view could not be drawn: ${error.message}`, hint: "Reload the page." }));
   }
 }
 

@@ -32,8 +32,16 @@ export const state = {
 export const drafts = new Map();
 
 export const now = () => Date.now() + state.skewMs;
-/** The one count of all that waits for the person. */
-export const waitingCount = () => (state.inbox ? state.inbox.length + state.ready.length : 0);
+/** Whether this screen can settle an item. A no alone does not, unless the item takes nothing else. */
+export const isAnswerable = (/** @type {InboxItem} */ item) => item.actions.some((one) => !one.refused && (one.do !== "deny" || item.actions.length === 1));
+
+/** The one count of all that waits for the person. A phone counts only what it can answer. */
+export function waitingCount() {
+  if (!state.inbox) return 0;
+  if (state.me?.kind === "device") return state.inbox.filter(isAnswerable).length + state.ready.length;
+  return state.inbox.length + state.ready.length;
+}
+
 export const may = (right) => Boolean(state.me?.rights.includes(right));
 
 export const agentName = (/** @type {Session | Task | InboxItem | Step} */ row) => state.me?.agents?.find((agent) => agent.name === row.agent)?.title ?? row.agent;

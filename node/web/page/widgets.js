@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 import { words } from "./format.js";
 import { isArmed } from "./guard.js";
 import { absentLabels, drafts, redraw, state } from "./state.js";
+import { errorText } from "./wording.js";
 
 const ICONS = {
   sessions: "M3 5h18v14H3zM7 10l3 2.5L7 15M13 15h4",
@@ -33,11 +34,11 @@ export const tone = (word) => Object.keys(TONES).find((name) => TONES[name].incl
 export const icon = (name) => h("svg.icon", { viewBox: "0 0 24 24", "aria-hidden": true }, h("path", { d: ICONS[name] }));
 export const dot = (word) => h("span.dot", { class: tone(word), "aria-hidden": true });
 export const badge = (word, colour = tone(word)) => h("span.badge", { class: colour }, words(word));
-export const empty = (title, ...text) => h("div.empty", h("p.strong", title), h("p", text));
+export const empty = (title, ...text) => h("div.empty", h("p.strong", title), h("div", text));
 // In place of "none": a list that lacks the rows of some machines is never called empty.
 export const unheard = (names, what) => names.length > 0 && h("p.hint", `No answer from ${absentLabels(names).join(", ")}; ${what} there may be missing.`);
 export const loading = () => h("p.empty", { "aria-busy": true }, "Loading…");
-export const problem = (error) => error && h("p.problem", { role: "alert" }, error.message, error.hint && h("span.hint", error.hint));
+export const problem = (error) => error && h("div.problem", { role: "alert" }, errorText(error));
 export const button = (label, onclick, props) => h("button", { type: "button", onclick, ...props }, label);
 
 /** A question of the node, with a button for the yes that is inert at first. */
@@ -52,7 +53,7 @@ export function diffLines(text, paint = (line, marked) => marked) {
 }
 
 export const changedLines = (/** @type {GitState} */ { added, removed, untracked }) =>
-  h("span.number", h("span.toned.green", `+${added} `), h("span.toned.red", `−${removed}`), untracked > 0 && `, ${untracked} new`);
+  h("span.number", h("span.toned.green", `+${added} `), h("span.toned.red", `−${removed}`), untracked > 0 && `, ${untracked} untracked`);
 
 /** A line of short facts; empty ones are left out. */
 export const meta = (...parts) => h("span.meta", parts.map((part) => part && h("span", part)));

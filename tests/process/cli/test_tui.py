@@ -82,7 +82,7 @@ def test_the_command_shows_another_machine_live_and_outlasts_a_restart_of_the_no
     laptop, mini = fleet.laptop, fleet.mini
     terminal = ask(mini, "terminal.new", agent="shell", name="work", cwd=str(fleet.shop))["terminal"]
     with open_window(laptop, laptop.words("tui")) as window:
-        window.shows("○ work", "main clean  mini", "none waits", "Ctrl-b ? help")
+        window.shows("○ work", "main clean  mini", "0 waiting", "Ctrl-b ? help")
         window.keys("C-b", "1", "C-b", "s")
 
         def calculate(sum_: int) -> None:
@@ -101,7 +101,7 @@ def test_the_command_shows_another_machine_live_and_outlasts_a_restart_of_the_no
         window.shows("no node for", "+42+", "work")
         laptop.up(listen=fleet.listen)
         hook = Session(mini, fleet.shop).prompt(command="make deploy")
-        window.shows("Needs you", "1 waits")
+        window.shows("Needs you", "1 waiting")
         until(
             "title and bell",
             lambda: (window.fact("pane_title"), window.fact("window_bell_flag")) == ("(1) hivemesh", "1"),

@@ -254,7 +254,7 @@ def test_a_raised_limit_needs_one_tap(site: Site, agent: str) -> None:
     with rules(site.laptop, "limit tokens=2500 per=session then=pause"):
         run = run_into_limit(site, agent, f"{agent}-raised")
         item = run.item()
-        assert "lets the sessions go on" in item["effect"]
+        assert "sessions that this limit stopped will continue" in item["effect"]
         run.say_yes(item)
         finish(run)
 

@@ -185,7 +185,7 @@ class InboxPane(ListPane):
         elif self.entries.item == _RUNS:
             lines = [Line("Commands that you ran on other machines changed files there. None of it is applied here.")]
         else:
-            lines = [Line("reading…" if self._items is None else shown(self._unheard) or "nothing waits for you", DIM)]
+            lines = [Line("reading…" if self._items is None else shown(self._unheard) or "nothing is waiting", DIM)]
         self._pin_choices(lines)
         self.show_detail(identity(item), lines)
 

@@ -18,7 +18,7 @@ from node.base.messages.inbox import PROBLEM, SessionRequest
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
 from node.inbox.items.call_text import CallText
-from node.inbox.items.item import make_item
+from node.inbox.items.item import hint_lines, make_item
 from node.inbox.items.open_items import OpenItem, OpenItems
 from node.machines.doctor.lapses.denials import Denials, outcome_of
 from node.machines.doctor.lapses.record import (
@@ -192,8 +192,9 @@ class LapseWatch:
             sentences.insert(0, "Restart this session: it was open during the setup, so it has no hooks.")
         elif lapse.kind == "unguarded":
             sentences.append(f"Likely causes: {likely_causes(agent)}.")
-        text = CallText(action, "text", " ".join([*sentences, _LATER]))
-        request = SessionRequest(PROBLEM, agent, "" if lapse.project == NO_PROJECT else lapse.project, lapse.folder)
+        text = CallText(action, "text", " ".join(sentences) + f"\n{_LATER}")
+        project = "" if lapse.project == NO_PROJECT else lapse.project
+        request = SessionRequest(PROBLEM, agent, project, lapse.folder, hint_lines=hint_lines(text.text, [_LATER]))
         # The id follows from the lapse, so that it outlives a restart.
         subject = f"{agent} {lapse.kind} {lapse.session} {self._record(agent).dismissed_ms}"
         nonce = digest(subject.encode(), size=48, person=b"hivemesh-lapse")

@@ -16,7 +16,7 @@ export function branchButton(/** @type {Session} */ row) {
   const { run, result, error, blocked } = action(`branch ${row.terminal}`);
   const send = () => run(() => post(path("terminals", row.terminal, "branch")).finally(readReady));
   const made = result && `It is on the branch ${result.branch} on ${row.apply_on}. ${result.notes.join(" ")}`;
-  return [h("div.tools", button("Put it on a branch", send, { disabled: blocked }), h("span.dim", { role: "status" }, made)), problem(error)];
+  return [h("div.tools", button("Create branch", send, { disabled: blocked }), h("span.dim", { role: "status" }, made)), problem(error)];
 }
 
 /** `appliedIn` is null if the changes are not applied, and undefined for a terminal, whose changes go on. */
@@ -33,13 +33,13 @@ export function applyControls(id, appliedIn) {
     h("div.tools",
       (isOpen || !isApplied) && button("Apply", () => send("apply", { undo: false }), { class: "primary", disabled: blocked, "data-key": "Y" }),
       (isOpen || isApplied) && button("Undo", () => send("apply", { undo: true }), { disabled: blocked, "data-key": "u" }),
-      !isApplied && button("Put it on a branch", () => send("apply", { branch: `task-${id.slice(0, 8)}` }), { disabled: blocked }),
+      !isApplied && button("Create branch", () => send("apply", { branch: `task-${id.slice(0, 8)}` }), { disabled: blocked }),
       state.ready.some((one) => one.id === id) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),
       h("span.dim", { role: "status" }, busy ? "Working…" : (result && outcome(result)) || (appliedIn && `Applied in ${appliedIn}.`))),
     result?.warning && h("p.banner.amber", { role: "alert" }, `Warning: ${result.warning}`),
     result?.files && result.earlier.length > 0 && h("p.banner.amber", { role: "alert" }, "These are only this task's own changes. Also apply what it continued:",
       result.earlier.map((one) => [" ", h("a", { href: link("tasks", one, "diff") }, one.slice(0, 12))])),
-    problem(error?.reason === "conflict" && !error.hint?.startsWith("first:") ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Put it on a branch, and merge that with git." }
+    problem(error?.reason === "conflict" && !error.hint?.startsWith("first:") ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Create a branch, and merge it with git." }
       : error?.hint?.startsWith("apply them with") ? { message: error.message } : error),
     result?.asks && confirmation(`apply ${id} ${result.asks} ${result.tree}`, result.message, `Yes, ${sent.body.undo ? "undo" : "apply"} it`, () => send("apply", agreed())));
 }

@@ -7,6 +7,7 @@ import { counted, cut } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, redraw, redrawNow } from "../state.js";
 import { action, button, changedLines, draft, empty, field, form, loading, problem } from "../widgets.js";
+import { details } from "../wording.js";
 import { colouredLine } from "./code.js";
 import { notesMessage, parseDiff } from "./patch.js";
 import { outcome } from "./say.js";
@@ -101,10 +102,10 @@ export function diffView(to, url, version = "", isAway = false) {
   const sections = value?.sections.map((section) => [
     sectionTitle(section),
     filesOf(section),
-    section.cut && h("p.banner.amber", "This is only the start of the diff. ", h("code", section.commit ? `git show ${section.commit}` : "hivemesh diff"), " shows all of it."),
+    section.cut && h("div.banner.amber", "This is only the start of the diff.", details("To see all of it: " + (section.commit ? `git show ${section.commit}` : "hivemesh diff"))),
   ]);
   const adrift = [...review.notes].filter(([name]) => value && !placed.has(name));
-  const hint = to.refused === "" ? "Pick a line for a note." : !isAway && to.refused;
+  const hint = to.refused === "" ? "Pick a line for a note." : !isAway && to.whyNot;
   return form("review", send,
     !isAway && problem(error),
     (value?.notes ?? []).map((note) => h("p.hint.banner.amber.sentence", note)),
@@ -115,7 +116,7 @@ export function diffView(to, url, version = "", isAway = false) {
       problem(sending.error),
       notes.length > 0 && h("details", h("summary", "The message"), h("pre", notesMessage(notes))),
       h("div.tools",
-        h("span.dim.grow", { role: "status" }, !notes.length && (sending.result ? outcome(sending.result) : hint)),
+        h("div.dim.grow", { role: "status" }, !notes.length && (sending.result ? outcome(sending.result) : hint)),
         button("Refresh", () => ((review.version += 1), redraw()), { class: "quiet" }),
         to.refused === "" && h("button.primary", { "aria-disabled": String(off) }, notes.length ? `Send ${counted(notes.length, "note")}` : "Send notes"))));
 }

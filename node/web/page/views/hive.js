@@ -7,6 +7,7 @@ import { isArmed } from "../guard.js";
 import { resource } from "../resource.js";
 import { may, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, loading, matching, meta, openAfter, paged, problem, refusal, search } from "../widgets.js";
+import { details } from "../wording.js";
 
 function stateOf(row) {
   if (row.retired) return "retired";
@@ -58,8 +59,8 @@ export function hiveView(id) {
   const list = (name, all) => paged(name, all, (shown) => h("ul.panel.list", shown.map((row) => lessonRow(row, row.lesson === id))));
   const none = draft("lessons") ? empty("No lesson matches", "Try fewer words.")
     : empty("No lessons yet",
-      "A lesson is suggested when you correct an agent, or when the same change fixes a failed command in two sessions. To write one yourself, run ",
-      h("code", 'hivemesh lesson add "TEXT"'), ". To have a model find what you keep telling your agents, run ", h("code", "hivemesh lesson distill"), ".");
+      "A lesson is suggested when you correct an agent, or when the same change fixes a failed command in two sessions.",
+      details('To write one yourself: hivemesh lesson add "TEXT"', "To have a model find what you keep telling your agents: hivemesh lesson distill"));
   return [
     h("div.pane.master",
       heading("Lessons", search("lessons", "Search lessons")),

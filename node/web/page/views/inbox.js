@@ -5,8 +5,9 @@ import { pathLine } from "../calls.js";
 import { h } from "../dom.js";
 import { age, counted, cut, duration, link, sessionLink, sessionTitle, shortId, taskTitle } from "../format.js";
 import { disarm, isArmed } from "../guard.js";
-import { agentName, away, drafts, machineName, may, now, redraw, redrawNow, state, waitingCount } from "../state.js";
+import { agentName, away, drafts, isAnswerable, machineName, may, now, redraw, redrawNow, state, waitingCount } from "../state.js";
 import { action, badge, button, dot, draft, empty, field, heading, lazy, loading, meta, paged, problem, unheard } from "../widgets.js";
+import { capitalized, explained, remark, whereToAnswer } from "../wording.js";
 import { readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
@@ -58,7 +59,7 @@ export function listed() {
       picks.delete(place.item.digest);
     }
   }
-  return [...places.values()].sort((one, other) => other.item.actionable - one.item.actionable);
+  return [...places.values()].sort((one, other) => isAnswerable(other.item) - isAnswerable(one.item));
 }
 
 /** Make Enter in a field press a button of its request. */
@@ -82,8 +83,11 @@ function takesOneTap(/** @type {InboxItem} */ item) {
   return item.kind !== "proposal" && item.mode !== "screen" && !item.starts && !item.dangerous && !isBegun && !unreadText(item);
 }
 
+/** The node names the lines of its own text that are advice for a shell. They stand under "Commands". */
+const withoutHints = (/** @type {InboxItem} */ item, text) => text.split("\n").filter((line) => !item.hints?.includes(line)).join("\n");
+
 function question(/** @type {InboxItem} */ item, /** @type {ItemQuestion} */ { text: asked, several, words, choices }, at) {
-  const title = asked && h("pre.command.prose", asked);
+  const title = asked && h("pre.command.prose", withoutHints(item, asked));
   const about = (choice) => choice.about && h("span.hint", choice.about);
   if (!possible(item, "answer")) return [title, choices.length > 0 && h("ol.offered", choices.map((choice) => h("li", choice.label, about(choice))))];
   const [name, picked] = [wordsName(item, at), pickedOf(item)[at]];
@@ -145,14 +149,14 @@ function tickControls(/** @type {InboxItem} */ item, /** @type {ItemAction} */ a
   const all = item.asked[0].choices.map((_, index) => index + 1);
   return [
     guardedButton(item, "accept", `Accept ${picked.length}`, () => send(item, body, "accepted"), { class: "primary", unready: !picked.length, "data-answer": picked.length ? "y" : undefined }),
-    button("Tick all", () => setPicked(item, 0, all), { "data-answer": picked.length ? undefined : "y" }),
+    button("Select all", () => setPicked(item, 0, all), { "data-answer": picked.length ? undefined : "y" }),
   ];
 }
 
 function text(/** @type {InboxItem} */ item) {
   if (takesTicks(item)) return [!takesRewording(item) && h("p", item.asked[0].text), ticks(item)];
   if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
-  if (!item.command || !(item.tool || item.form === "diff") || item.tool === "Bash") return item.command && h("pre.command", item.command);
+  if (!item.command || !(item.tool || item.form === "diff") || item.tool === "Bash") return item.command && h("pre.command", withoutHints(item, item.command));
   if (!drawnTexts.get(item)) drawnTexts.set(item, callText(item));
   return drawnTexts.get(item) ?? h("pre.command", item.command);
 }
@@ -165,12 +169,18 @@ function advice(/** @type {InboxItem} */ { form, advice: { advice: word, because
   return h("div", h("span.dim", isAboutFile ? "For edits of this file, lessons advise " : "Lessons advise "), badge(word), reasons);
 }
 
-function whyNot(/** @type {InboxItem} */ item, { lacks, refused } = item.actions[0] ?? {}) {
-  if (!lacks && item.subagent && item.mode === "there") return `Only its own dialog can answer this sub-agent: ${refused ?? item.how}`;
-  if (!lacks) return refused ?? item.how;
-  const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this phone", edits: "To accept edits from this phone" }[lacks] ?? "To answer from this phone";
+/** Say where to give an answer that this screen cannot give. */
+function whyNot(/** @type {InboxItem} */ item) {
+  const { obstacle, lacks, refused } = item.actions[0] ?? {};
+  const reason = obstacle ?? item.obstacle ?? (!item.complete && "size");
+  const sentence = whereToAnswer(reason, machineName(item), agentName(item) ?? "the agent");
+  if (!sentence) return h("p.hint.sentence", refused ?? item.how);
+  return explained(sentence, lacks ? howToPermit(item, lacks) : refused);
+}
+
+function howToPermit(/** @type {InboxItem} */ item, lacks) {
   const alsoEdits = item.wakes && lacks === "say" && !may("edits") ? " --edits yes" : "";
-  return `${aim}, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --${lacks.replace("_", "-")} yes${alsoEdits}`;
+  return `To permit it, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --${lacks.replace("_", "-")} yes${alsoEdits}`;
 }
 
 /** The text of a docked request, if its end has not been in sight. No yes is offered until then. */
@@ -196,7 +206,8 @@ function denial(/** @type {InboxItem} */ item, deny, sharedBox) {
     redrawNow();
     around.querySelector("textarea").focus();
   }
-  const label = reason ? `${isPlan(item) ? "Send back" : "Deny"} with message` : deny.label;
+  let label = deny.label;
+  if (reason) label = isPlan(item) ? "Request changes" : "Deny with message";
   return [
     takesWords && !sharedBox && drafts.has(box) && field("textarea.reason", box, { placeholder: "What should happen instead?", "aria-label": "Your message" }),
     takesWords && !reason && isPlan(item) && button("Change…", write, { class: "change" }),
@@ -205,8 +216,12 @@ function denial(/** @type {InboxItem} */ item, deny, sharedBox) {
   ];
 }
 
+function furtherLabel(/** @type {InboxItem} */ item, /** @type {ItemAction} */ { label, send }) {
+  if (!isPlan(item) || !send.mode) return label;
+  return send.mode === "accept-edits" ? "Approve, auto-accept edits" : `Approve, ${send.mode} mode`;
+}
+
 function controls(/** @type {InboxItem} */ item, answering, box) {
-  if (!may("answer")) return h("p.hint", "This login may look, but not answer. For one that may, run: hivemesh dashboard");
   const [allow, answer, deny] = ["allow", "answer", "deny"].map((name) => possible(item, name));
   const choices = pickedOf(item).map((numbers) => numbers.join(","));
   const words = item.asked.map((_, at) => draft(wordsName(item, at)).trim());
@@ -222,16 +237,16 @@ function controls(/** @type {InboxItem} */ item, answering, box) {
   const deniesByChoice = answer && item.asked.some((one) => one.choices.some((choice) => choice.action));
   const secret = answering.error?.reason === "needs_yes";
   return [
-    !yes && h("p.hint", whyNot(item)),
-    yes && !unread && !draft(box) && item.modes && item.actions.filter((one) => one.lacks === "edits").map((one) => h("p.hint", whyNot(item, one))),
+    !isAnswerable(item) && whyNot(item),
+    yes && !unread && !draft(box) && item.modes && item.actions.some((one) => one.lacks === "edits") && explained("Each edit will need your approval.", howToPermit(item, "edits")),
     h("div.tools.answers",
       // Deny keeps its place and its colour, so that the habit of allowing never denies.
-      !yes && deny && item.actions[0] !== deny && h("span.no-yes", "Not from here"),
-      yes && unread && h("span.no-yes", "Read first"),
+      !yes && deny && item.actions[0] !== deny && h("span.no-yes"),
+      yes && unread && h("span.no-yes", "Scroll to answer"),
       answer && takesTicks(item) ? tickControls(item, answer) : yes && !unread && needsYes && guardedButton(item, yes.label, isPlan(item) ? "Approve" : yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
         { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", "data-answer": "y", unready: yes === answer && !given.every(Boolean) }),
       deny && !deniesByChoice && denial(item, deny, box),
-      !(unread && isPlan(item)) && further.map((one) => guardedButton(item, one.label, isPlan(item) ? one.label.replace("Allow", "Approve") : one.label, () => perform(one),
+      !(unread && isPlan(item)) && further.map((one) => guardedButton(item, one.label, furtherLabel(item, one), () => perform(one),
         { class: one.send.mode === "accept-edits" ? "edits" : "quiet", unready: unread }))),
     problem(secret ? { message: answering.error.message } : answering.error),
     secret && h("div", guardedButton(item, "secret", "Send it anyway", () => send(item, { ...answering.sent.body, secret: true }, answering.sent.done, answering.sent.box))),
@@ -239,19 +254,20 @@ function controls(/** @type {InboxItem} */ item, answering, box) {
 }
 
 function outcome({ result, busy, error, sent }) {
-  if (!result) return busy ? "Sending…" : ["No longer waits", error?.message].filter(Boolean).join(": ");
-  return [sent.done[0].toUpperCase() + sent.done.slice(1), result.line, result.note].filter(Boolean).join(": ");
+  if (busy) return "Sending…";
+  if (!result) return h("div", h("p", "No longer waiting"), remark(error?.message));
+  return h("div", h("p", capitalized(sent.done)), remark(result.line), remark(result.note));
 }
 
 // A title may be an agent's word, so it is quoted behind a label.
 function source(/** @type {InboxItem} */ item) {
   const task = item.task && state.tasks.find((one) => one.task === item.task);
-  if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`), task && ` “${cut(taskTitle(task), 200)}”`, task?.project && ` in ${task.project}`);
+  if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, "Task"), task && ` “${cut(taskTitle(task), 200)}”`, task?.project && ` in ${task.project}`);
   // A dialog at an agent's start has no session yet; its item has the terminal's id as its task.
   const [label, key, id] = item.session ? ["Session", "session", item.session] : ["Terminal", "terminal", item.task];
   const row = id && state.sessions.find((one) => one.node === item.node && one[key] === id);
-  const name = id && `${label} ${shortId(id)}`;
-  return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, (row?.title || row?.terminal_name) && ` “${sessionTitle(row)}”`);
+  if (!row) return id && h("p.source.line", `${label} ${shortId(id)}`);
+  return h("p.source.line", h("a", { href: sessionLink(row) }, label), ` “${sessionTitle(row)}”`);
 }
 
 /** One request. All of its text stands above its buttons, and none is folded. It scrolls by itself only if it is docked below its conversation. */
@@ -267,18 +283,19 @@ export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item
   const content = text(item);
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header", dot(item.actionable ? "needs_you" : ""), h(level, item.title), readOn || h("span.dim.number", age(item.since))),
+    h("header", dot(isAnswerable(item) ? "needs_you" : ""), h(level, item.title), readOn || h("span.dim.number", age(item.since))),
     !isDocked && source(item),
     item.subagent && h("p.source", `Asked by the sub-agent “${item.subagent}”`),
     h("div.asked", isDocked && { key: `${item.digest} ${Boolean(drawnTexts.get(item))}`, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, content),
-    item.effect && h("p", item.effect),
+    item.hints?.length > 0 && h("details.more-text", h("summary", "Commands"), h("p", item.hints.join("\n"))),
+    isAnswerable(item) && item.effect && h("p", item.effect),
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
     item.plain_why && h("p.why", !item.why && h("span.dim", "The task reports: "), item.plain_why),
     item.advice && advice(item),
     h("p.where", !isDocked && agentName(item), requester && ` for ${machineName(requester)}`, " on ", h("b", machineName(item)), item.cwd && [" in ", isDocked ? pathLine(item.cwd) : h("code", item.cwd)],
       lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
     controls(item, answering, box),
-    over && h("p.outcome", { role: "status" }, outcome(answering)));
+    over && h("div.outcome", { role: "status" }, outcome(answering)));
 }
 
 const notificationsView = lazy("notifications", "notificationsView");
@@ -296,8 +313,8 @@ export function inboxView(id) {
   const isKnown = state.connection === "live";
   return h("div.pane.narrow", { key: id },
     heading("Inbox", meta(waitingCount() > 0 && `${waitingCount()} waiting`), h("a.button.quiet", { href: link("inbox", "notifications") }, "Notifications")),
-    isKnown ? isMissing && h("p.hint", "The request that you opened no longer waits.") : (isMissing || !all.length) && loading(),
+    isKnown ? isMissing && h("p.hint", "The request that you opened is no longer waiting.") : (isMissing || !all.length) && loading(),
     all.length ? paged("inbox", all, (shown) => h("div.requests", shown.map((place) => request(place, "h2"))))
-      : isKnown && (unheard(away(), "prompts") || (!state.ready.length && empty("Nothing waits for you", "Prompts, questions, plans and finished work appear here, from all your machines."))),
+      : isKnown && (unheard(away(), "prompts") || (!state.ready.length && empty("Nothing is waiting", "Prompts, questions, plans and finished work appear here, from all your machines."))),
     state.ready.length > 0 && h("ul.panel.list", readyRows()));
 }

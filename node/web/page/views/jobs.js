@@ -7,6 +7,7 @@ import { readReady } from "../live.js";
 import { resource } from "../resource.js";
 import { away, drafts, machineName, may, projectName, state, agentName } from "../state.js";
 import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
+import { explained } from "../wording.js";
 import { listed, request } from "./inbox.js";
 import { newJob } from "./start.js";
 
@@ -82,7 +83,7 @@ function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
       field("textarea", name, { rows: 1, placeholder: "Your words or reason", "data-key": "i", "aria-label": `Your words or reason for ${step ? `step ${step.step}` : "the job"}` }),
     offered.length > 0 && h("div.tools",
       offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], "data-key": { pause: "Z", resume: "C" }[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
-    !step && job.state === "ready" && job.deliver !== "pr" && !may("always") && h("p.hint", "Accept it where you started it: ", h("code", `hivemesh job accept ${job.job.slice(0, 12)}`)),
+    !step && job.state === "ready" && job.deliver !== "pr" && !may("always") && explained("Accept it on the machine where you started it.", `hivemesh job accept ${job.job.slice(0, 12)}`),
     acting.busy && !step && job.state === "ready" && job.base.moved && h("p.dim", "The branch has moved, so a merge is checked first."),
     acting.result?.at_next_call === false && step?.stage === "write" && h("p.banner.amber", "Its agent cannot take this now, so the message waits. Cancel stops the step."),
     acting.sent === "accept" ? accepted(job, acting, send) : problem(acting.error),

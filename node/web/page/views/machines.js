@@ -4,6 +4,7 @@ import { h } from "../dom.js";
 import { bytes, counted, duration, isOver, roundTrip } from "../format.js";
 import { machineName, may, state } from "../state.js";
 import { badge, empty, heading, meta, paged, table } from "../widgets.js";
+import { details } from "../wording.js";
 import { map } from "./map.js";
 import { phonesPanel } from "./phones.js";
 
@@ -36,8 +37,8 @@ export function machinesView() {
     heading("Machines", meta(`${all.filter((one) => one.state === "live").length} of ${counted(all.length, "machine")} live`)),
     h("div.panel.atlas",
       state.topology && map(state.topology, innerWidth < 760 ? 340 : 820),
-      all.length > 1 ? h("p.legend", key("direct", "direct"), key("circuit", "relayed"), h("span", "The number counts sessions; an amber dot means that something waits."))
-        : empty("This machine is alone", "To add another one, run ", h("code", "hivemesh invite"), ".")),
+      all.length > 1 ? h("p.legend", key("direct", "direct"), key("circuit", "relayed"), h("span", "The number counts sessions; an amber dot means that something is waiting."))
+        : empty("This machine is alone", "Add another one from its terminal.", details("Run here: hivemesh invite"))),
     paged("machines", all, (shown) => h("div.panel.unbroken", table("Machines", COLUMNS, shown.map(cells)))),
     may("always") && phonesPanel());
 }

@@ -6,6 +6,7 @@ import { age, clock, cut, link, words } from "../format.js";
 import { resource } from "../resource.js";
 import { away, drafts, may, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, field, form, heading, loading, matching, meta, paged, problem, search, table, tabs, unheard } from "../widgets.js";
+import { explained } from "../wording.js";
 
 const AGAIN_MS = 2000;
 const COLOURS = { waiting: "amber", arrived: "violet", shown: "green", taken: "green", done: "blue", expired: "red", refused: "red" };
@@ -74,7 +75,7 @@ function messages(found, id) {
   return [
     unheard(found.unheard, "mail"),
     rows.length ? paged("mail", rows, (shown) => h("ul.panel.list", shown.map((one) => messageRow(one, one.message === id)))) : !found.unheard.length && empty("No mail", "Agents write with their tool publish."),
-    found.more && h("p.hint", "There is more: ", h("code", "hivemesh mail --all")),
+    found.more && explained("Older mail is not shown.", "To list all of it: hivemesh mail --all"),
     !id && writer("message", "Your message"),
   ];
 }

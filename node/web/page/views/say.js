@@ -4,8 +4,9 @@ import { DRAFTS, get, path, post, stored } from "../api.js";
 import { h } from "../dom.js";
 import { isPaused, link } from "../format.js";
 import { resource } from "../resource.js";
-import { drafts, may, redraw } from "../state.js";
+import { drafts, machineName, may, redraw } from "../state.js";
 import { action, button, draft, field, form, openAfter, problem, refusal } from "../widgets.js";
+import { explained, remark } from "../wording.js";
 import { storage } from "./pictures.js";
 
 const AGAIN_MS = 2000;
@@ -23,13 +24,13 @@ export function outcome(sent) {
   if (sent.state === "queued") {
     const url = `${path("messages", sent.message)}?node=${sent.node}`;
     const { error } = resource(url, async () => Object.assign(sent, await get(url)), { maxAgeMs: AGAIN_MS });
-    return error ? `It is not known whether the message still waits: ${error.message}` : `Queued: ${sent.reason?.replace("`hivemesh inbox`", "the inbox") ?? "it waits for the agent"}.`;
+    return error ? `It is not known whether the message still waits: ${error.message}` : `Queued: ${sent.reason ?? "it is waiting for the agent"}.`;
   }
   if (sent.reason?.startsWith("dropped from ")) return "The message was withdrawn.";
   if (sent.state === "dropped") return `The message was dropped: ${sent.reason}.`;
   if (sent.approval_note) return `Sent, but ${sent.approval_note}${sent.reason ? `; ${sent.reason}` : ""}.`;
   if (sent.state in STATES && sent.reason) return `${STATES[sent.state].slice(0, -1)}: ${sent.reason}.`;
-  return STATES[sent.state] ?? "The message no longer waits. The conversation shows whether it has arrived.";
+  return STATES[sent.state] ?? "The message is no longer queued. The conversation shows whether it has arrived.";
 }
 
 /** The agent behind a row of "sessions" or "tasks". `refused` is the reason against a message, "" if there is none, null if it cannot get any. */
@@ -46,7 +47,10 @@ export function recipient(kind, id, /** @type {Session} */ row) {
   const textNote = () => kind === "sessions" && resource(`way ${id}`, () => get(path(kind, id, "say")), { maxAgeMs: WAY_MS }).value?.approval_note;
   // A file goes to the terminals of the session's machine, which may be closed.
   const filesTo = kind === "sessions" && refusal(row, "open") === "" && id;
-  return { name: `${kind} ${id}`, formerName: row?.cleared_from && `${kind} ${row.cleared_from}`, send, textNote, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
+  const refused = may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null;
+  let whyNot = remark(refused);
+  if (refused && kind === "sessions") whyNot = explained(`Write to this session on ${machineName(row)}.`, refused);
+  return { name: `${kind} ${id}`, formerName: row?.cleared_from && `${kind} ${row.cleared_from}`, send, textNote, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused, whyNot };
 }
 
 const filesOf = (to) => attached.get(to.name) ?? [];
@@ -124,7 +128,7 @@ export function sayBox(to, request) {
   if (to.formerName) inheritDraft(to);
   const saying = action(name);
   const said = saying.result && outcome(saying.result);
-  if (to.refused !== "") return [said, to.refused].map((hint) => hint && h("p.hint", hint));
+  if (to.refused !== "") return [remark(said), to.whyNot];
   // Ctrl-Enter can come before the last keys are drawn, so both read the draft anew.
   const isOff = () => saying.blocked || !(draft(name).trim() || filesOf(to).length) || filesOf(to).some((file) => !file.path);
   async function send() {

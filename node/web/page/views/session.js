@@ -2,10 +2,11 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
-import { age, clock, compact, dollars, healthOf, link, sessionLink, sessionTitle, statusOf } from "../format.js";
+import { age, clock, compact, dollars, duration, hasOwnChanges, healthOf, isPaused, link, sessionLink, sessionTitle, statusOf } from "../format.js";
 import { resource } from "../resource.js";
 import { agentName, belongsTo, byUrgency, machineName, may, projectName, redraw, successorOf } from "../state.js";
 import { action, badge, button, changedLines, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
+import { details, explained, remark } from "../wording.js";
 import { applyControls, branchButton } from "./apply.js";
 import { conversation } from "./conversation.js";
 import { listed, request } from "./inbox.js";
@@ -35,19 +36,17 @@ const howToApply = (/** @type {Session} */ row) => row.apply_on && [`On ${row.ap
 
 function figures(/** @type {Session} */ row) {
   const { git, tokens, limit } = row;
-  const marks = git && [["↑", git.ahead], ["↓", git.behind], ["~", git.changed], ["?", git.untracked], ["!", git.conflicts]].filter(([, count]) => count);
+  const marks = git && [[git.ahead, "ahead"], [git.behind, "behind"], [git.changed, "changed"], [git.untracked, "untracked"], [git.conflicts, "in conflict"]].filter(([count]) => count);
   const total = Object.values(tokens ?? {}).reduce((sum, count) => sum + count, 0);
-  const name = git?.branch ?? row.branch;
-  const branch = name && [name, ...(marks ?? []).map((mark) => mark.join(""))].join(" ");
-  const files = git && [[git.changed, "changed"], [git.untracked, "new"], [git.conflicts, "in conflict"]].filter(([count]) => count);
+  const branch = git?.branch ?? row.branch;
   const context = row.context_pct != null && `${Math.round(row.context_pct)}%`;
   return h("details.about",
     h("summary", h("span.line", [machineName(row), projectName(row), branch, row.model, dollars(row.cost_usd), context && `${context} of the context`].filter(Boolean).join(" · "))),
     facts({
       Folder: row.cwd,
       Branch: branch,
-      Files: !name && files?.map((kind) => kind.join(" ")).join(", "),
-      "To take its changes": howToApply(row),
+      Git: marks?.map((mark) => mark.join(" ")).join(", "),
+      "To apply": howToApply(row),
       Model: row.model,
       Role: roleButton(row),
       Cost: [dollars(row.cost_usd), total > 0 && `${compact(total)} tokens`].filter(Boolean).join(" · "),
@@ -87,39 +86,39 @@ export function sessionDetail(listedRow, id, part, searching) {
   const shown = part === "diff" ? part : hasTerminal && (part === "terminal" || !row.session) ? "terminal" : "conversation";
   const tab = (label, name, key) => [label, name === "conversation" ? sessionLink(row) : sessionLink(row, name), shown === name, key];
   const top = [
-    h("div.state", badge(row.status === "unknown" && !row.session ? "open" : statusOf(row)), healthOf(row).map((word) => badge(word, "red")), meta(agentName(row), age(row.since))),
+    h("div.state", !(isPaused(row) && statusOf(row) === "your_turn") && badge(row.status === "unknown" && !row.session ? "open" : statusOf(row)), healthOf(row).map((word) => badge(word, "red")), meta(agentName(row), age(row.since))),
     h("div.tools.controls", stopButtons(row), endButton(row)),
     h("div.tools.sections",
       (hasDiff || (hasTerminal && row.session)) &&
-        tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab(["Diff", row.git?.added + row.git?.removed > 0 && changedLines(row.git)], "diff", "d")),
+        tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab(["Diff", hasOwnChanges(row) && changedLines(row.git)], "diff", "d")),
       figures(row)),
   ];
   // A terminal's own changes are fetched as a result is, which costs too much for every step of its agent.
   const worked = [row.status, row.stale, row.git?.at, refusal(row, "diff") === null && row.last_active].join();
   const started = action("start session").result;
   const requests = listed().filter(({ item }) => belongsTo(item, row));
-  const said = () => (row.task ? [h("p.hint", h("a", { href: link("tasks", row.task) }, "Show the task and its output")), conversation(row, Date.parse(part))]
+  const said = () => (row.task ? [h("p.hint", h("a", { href: link("tasks", row.task) }, "View task")), conversation(row, Date.parse(part))]
     : row.session ? conversation(row, Date.parse(part)) : row.agent !== "shell" && row.status !== "ended" ? empty("No conversation yet", "The agent is starting, or waits for a first prompt in its terminal.")
-    : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
+    : empty("A terminal without an agent", "Open it on your computer.", details(`hivemesh terminal attach ${id.slice(0, 12)}`)));
   const heir = successorOf(row.node, row.session);
   const talk = () => [
     said(),
-    heir && h("div.tools", h("span.hint.grow", "This conversation was cleared."), h("a.button.primary", { href: sessionLink(heir) }, "Open the new session")),
+    heir && h("div.tools", h("span.hint.grow", "This conversation was cleared."), h("a.button.primary", { href: sessionLink(heir) }, "Open new session")),
     !row.stale && docked(requests, to),
     !(row.stale && to.refused) && sayBox(to, requests.filter((place) => place.overAt === undefined).map((place) => place.item).toSorted(byUrgency)[0]),
     row.status === "ended" && row.session && !row.task && !row.shared_by && may("start") && continueBox(row),
   ];
   const changes = () => [
-    row.apply_on && !(may("always") && refusal(row, "diff") === "") && [h("p.hint", "These changes are in a copy. ", howToApply(row)), row.sandboxed && may("start") && branchButton(row)],
+    row.apply_on && !(may("always") && refusal(row, "diff") === "") && [explained(`These changes are in a copy. Apply them on ${row.apply_on}.`, howToApply(row)), row.sandboxed && may("start") && branchButton(row)],
     row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
     diffView(to, path("sessions", id, "diff"), worked, row.stale),
   ];
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top, look: "of-session" },
-    row.stale && h("p.banner.grey", `${row.name} is asleep or out of reach. This is the last that was heard of it.`),
+    row.stale && h("p.banner.grey", `${row.name} was last seen ${duration(row.age_s)} ago. It may be asleep or offline.`),
     !row.stale && (row.findings ?? []).map((finding) => h("p.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text)),
     row.no_hooks === "setup" && !requests.some(({ item }) => item.kind === "problem") && h("p.banner.amber", "Restart this session: it was open during the setup, so it cannot be answered or stopped from here."),
     row.session && backgroundLine(row),
-    started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
+    started?.terminal === id && started.notes.map(remark),
     shown === "conversation" && talk(),
     shown === "terminal" && terminalView(row.terminal, started?.terminal === id && part === "terminal"),
     shown === "diff" && (wide.matches && row.session ? h("div.beside", h("div.pane", talk()), h("div.pane", changes())) : changes()));

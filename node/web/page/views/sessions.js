@@ -3,12 +3,13 @@
 import { get, path } from "../api.js";
 import { briefCall } from "../calls.js";
 import { h } from "../dom.js";
-import { age, dollars, healthOf, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
+import { age, dollars, hasOwnChanges, healthOf, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
 import { resource } from "../resource.js";
 import { agentName, away, belongsTo, byUrgency, machineName, may, projectName, redraw, state, successorOf, waitingCount } from "../state.js";
 import { BOLD } from "../text.js";
 import { isUnread } from "../unread.js";
 import { badge, button, changedLines, dot, draft, empty, heading, lazy, loading, matching, meta, paged, problem, search, unheard } from "../widgets.js";
+import { details } from "../wording.js";
 import { readyRows, waitingRow } from "./ready.js";
 import { stopAllButton } from "./stop.js";
 
@@ -60,7 +61,7 @@ function sessionRow(/** @type {Session & {item?: InboxItem}} */ row, chosen) {
           !chosen && isUnread(row) && h("span.unread", { role: "img", "aria-label": "unread", title: "Unread" }),
           row.stale && badge("machine away"),
           alarms.map((word) => badge(word, "red")),
-          h("span.sums", row.git?.added + row.git?.removed > 0 && changedLines(row.git), h("span.age.dim.number", age(row.since)))),
+          h("span.sums", hasOwnChanges(row) && changedLines(row.git), h("span.age.dim.number", age(row.since)))),
         h("span.second", h("span.says.line", { class: row.item && "toned amber" }, says(row)), meta(row.role, projectName(row), ownBranch(row), machineName(row)))),
       h("span.extra.what.dim", h("span.line", agentName(row)), h("span.line.hint", row.branch)),
       h("span.extra.what", h("span.cost.number", dollars(row.cost_usd)), row.context_pct != null && contextMeter(row.context_pct))));
@@ -123,7 +124,7 @@ export function sessionsView(node, id, part) {
   const chosen = known.find(isChosen);
   const rows = matching("sessions", withEnded ? known : present, texts).toSorted(inOrder);
   const wanted = draft("sessions").trim();
-  const none = !wanted && ((state.connection !== "live" && loading()) || onRelay() || unheard(away(), "sessions") || empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there."));
+  const none = !wanted && ((state.connection !== "live" && loading()) || onRelay() || unheard(away(), "sessions") || empty("No sessions yet", "Start Claude Code or Codex on one of your machines.", details("To answer their prompts here, run there: hivemesh init")));
   const toggle = button("Older", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
   return [
     h("div.pane.master",

@@ -6,6 +6,7 @@ import { link } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, machineName, may, redraw, state } from "../state.js";
 import { action, button, choice, confirmation, detail, draft, empty, field, form, openAfter, problem, refusal } from "../widgets.js";
+import { details } from "../wording.js";
 
 const agents = (ability) => (state.me?.agents ?? []).filter((one) => one[ability]).map((one) => [one.name, one.title]);
 const takesBudget = (agent) => agents("budget").some(([name]) => name === agent);
@@ -112,8 +113,8 @@ function sessionPlaces(offer, host, isShell) {
 
 export function newSession() {
   if (!may("start")) {
-    const hint = state.me?.kind === "device" && ["To let it, run on ", state.status.node.name, ": ", h("code", `hivemesh dashboard phone set ${state.me.id} --start yes`)];
-    return detail({ key: "new", title: "New session", close: "#/sessions" }, empty("This login may not start sessions", hint));
+    const hint = state.me?.kind === "device" && details(`To permit it, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me.id} --start yes`);
+    return detail({ key: "new", title: "New session", close: "#/sessions" }, empty("This login may not start sessions", "Start one on your computer.", hint));
   }
   const host = draft("host");
   const { value: offer, error } = offerOf(host);

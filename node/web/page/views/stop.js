@@ -2,8 +2,10 @@
 
 import { path, post } from "../api.js";
 import { h } from "../dom.js";
+import { isPaused } from "../format.js";
 import { may, redraw, state } from "../state.js";
 import { action, button, icon, problem } from "../widgets.js";
+import { details, explained } from "../wording.js";
 
 const KEYS = { stop: "Z", resume: "C" };
 const NOW = { now: true };
@@ -15,7 +17,7 @@ addEventListener("hashchange", () => action(shown).busy || (shown = null));
 
 function control(label, url, question, props, body, /** @type {Session} */ row) {
   const acting = action(url);
-  if (url.endsWith("/resume") && !mayResume()) return may("answer") && button("How to resume", () => alert(noResume()), { class: "quiet" });
+  if (url.endsWith("/resume") && !mayResume()) return may("answer") && explained("Resume on your computer.", `To resume from this phone, run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`);
   function press() {
     if (question && !confirm(question)) return;
     shown = url;
@@ -30,10 +32,10 @@ function control(label, url, question, props, body, /** @type {Session} */ row) 
 const mayResume = () => may("manage") || may("choose");
 
 // Said before a pause, because its owner may be far from any machine that could end it.
-const noResume = () => mayResume() ? "" : `This phone cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
+const noResume = () => mayResume() ? "" : "This phone cannot resume agents. You can do that on your computer.";
 
 function questionBefore(one, /** @type {Session & Pick<Task, "job">} */ row) {
-  if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? A running command goes on. ${noResume()}`;
+  if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? A running command continues. ${noResume()}`;
   if (one.needs !== "confirm") return null;
   return row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
 }
@@ -75,8 +77,8 @@ export function stopButtons(/** @type {Session} */ row) {
 }
 
 export function stopAllButton() {
-  const tasks = may("manage") ? "are cancelled, also other people's on your machines." : `go on, because this phone may not cancel them. ${noResume()}`;
-  const commands = may("manage") ? "end" : "go on";
+  const tasks = may("manage") ? "are cancelled, also other people's on your machines." : `continue, because this phone may not cancel them. ${noResume()}`;
+  const commands = may("manage") ? "end" : "continue";
   return control("Stop all", path("stop"), `Stop all agents? Sessions pause, their running commands ${commands}, and no task starts. Delegated agents ${tasks}`, { class: "toggle", "data-key": "E" }, NOW);
 }
 
@@ -84,8 +86,17 @@ export const resumeAllButton = () =>
   state.hold?.holds.some((hold) => hold.scope !== "project") &&
   control("Resume all", path("resume"), "Resume all sessions, and let tasks start?", { "data-key": "U" });
 
-// The session's own view has the button "End command…".
-const isNeeded = (line) => !(may("manage") && line.includes(": kill -TERM "));
+function outcomeLine(line) {
+  if (!line.includes(": kill -TERM ")) return h("p.sentence", line);
+  // The session's own view has the button "End command…".
+  return !may("manage") && details(line);
+}
+
+/** Whether a stop has nothing to report but the pause, which the session's own mark shows. */
+function isShownByMark({ lines, warnings }) {
+  const row = state.sessions?.find((one) => shown === path("sessions", one.session, "stop"));
+  return Boolean(row) && isPaused(row) && !row.stale && !row.no_hooks && lines.length === 1 && !warnings.length;
+}
 
 /** What the last stop or resume has done, and what it could not do. */
 export function stopOutcome() {
@@ -94,7 +105,8 @@ export function stopOutcome() {
   if (wasHeld && !isHeld && shown?.endsWith("/stop") && !action(shown).busy) shown = null;
   wasHeld = isHeld;
   const { result, error } = action(shown);
+  if (result && isShownByMark(result)) return null;
   return (result || error) && h("div.banner.with-button.grey", { role: "status" },
-    h("div", problem(error), result?.lines.filter(isNeeded).map((line) => h("p.sentence", line)), result?.warnings.map((line) => h("p.red", h("strong", "Warning"), line))),
+    h("div", problem(error), result?.lines.map(outcomeLine), result?.warnings.map((line) => h("p.red", h("strong", "Warning"), line))),
     button(icon("close"), () => ((shown = null), redraw()), { class: "quiet", "aria-label": "Dismiss" }));
 }

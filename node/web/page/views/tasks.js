@@ -6,6 +6,7 @@ import { counted, cut, dollars, duration, isOver, link, shardOf, taskTitle } fro
 import { resource } from "../resource.js";
 import { agentName, machineName, may, now, projectName, redraw, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
+import { remark } from "../wording.js";
 import { agentOutput } from "./agent_output.js";
 import { applyControls } from "./apply.js";
 import { listed, request } from "./inbox.js";
@@ -51,7 +52,7 @@ function taskDetail(id, shown) {
     task.detail && task.state !== "done" && h("p.banner", { class: tone(task.state) }, task.detail,
       task.detail.includes("--auto-setup") && may("terminal") && h("span.hint", "On this page: New task, Dependencies, Ask again.")),
     !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
-    (action("start task").result?.task === id ? action("start task").result.notes : []).map((note) => h("p.hint", note)),
+    (action("start task").result?.task === id ? action("start task").result.notes : []).map(remark),
     about(task),
     task.artifacts_in && h("details",
       h("summary", counted(task.result.artifacts.length, "artifact")),

@@ -69,7 +69,7 @@ export class TerminalStream {
 
   #lose(why) {
     this.#lostAt = performance.now();
-    this.notice = `Keys were not delivered: ${why}. Pause for a second before you go on.`;
+    this.notice = `Keys were not delivered: ${why}. Pause for a second before you continue.`;
     redraw();
   }
 

@@ -412,13 +412,13 @@ async def test_the_help_fits_80_by_24_and_is_the_same_in_every_view():
 @on_asyncio
 async def test_the_bottom_line_follows_the_chosen_checkout():
     async with screen(sample()) as app:
-        await shows(app, "orders-v2 ↑2 ↓1 ~3 ?1  mini 12 ms", "1 waits")
+        await shows(app, "orders-v2  mini 12 ms", "1 waiting")
         await press(app, B, "5")
         await shows(app, " train   main  gpu unreachable 6m")
         await press(app, B, "2")
-        await shows(app, " api   rate-limit ~2  laptop here")
+        await shows(app, " api   rate-limit 2 changed  laptop here")
         app.client.push("fleet", [row("api", git=git("rate-limit", ahead=1))])
-        await shows(app, "rate-limit ↑1  laptop here")
+        await shows(app, "rate-limit 1 ahead  laptop here")
 
 
 @on_asyncio

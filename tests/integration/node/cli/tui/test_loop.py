@@ -74,7 +74,7 @@ async def test_a_problem_says_what_happened_and_is_only_dismissed():
     what = "claude ran unguarded"
     problem = item(row("a"), "A tool call ran without its hook.", kind="problem", mode="problem", what=what)
     state = state_of(inbox=(problem,))
-    assert [entry.name for entry in entries(state, View(), NOW_S, 300)] == ["Needs you", what]
+    assert [entry.name for entry in entries(state, View(), NOW_S, 300)] == ["Needs you", "Claude Code ran unguarded"]
     app = app_of(state)
     app.client.answers["answer"] = {"note": None}
     async with app.run_test(size=(80, 24)):
@@ -161,7 +161,7 @@ async def test_an_old_result_stays_listed_after_it_was_applied_so_that_it_can_be
         await press(app, "Y", "y")
         await shows(app, "Makefile. Have you checked them")
         await press(app, "y")
-        await shows(app, "applied: 1 file in /shop", "none waits")
+        await shows(app, "applied: 1 file in /shop", "0 waiting")
         await press(app, "u", "y")
         await until("it is undone", lambda: not old["applied_in"])
         await shows(app, "undone: 1 file")
@@ -254,7 +254,7 @@ async def test_an_agent_that_shows_a_dialog_before_its_first_prompt_gets_true_ad
     [
         ([{"state": "delivered", "reason": None}], "delivered: your message to a"),
         ([{"state": "dropped", "reason": "the session ended"}], "dropped: your message to a on laptop: the session"),
-        ([], "your message to a on laptop no longer waits"),
+        ([], "your message to a on laptop is no longer queued"),
     ],
 )
 @on_asyncio

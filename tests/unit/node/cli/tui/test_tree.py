@@ -211,8 +211,9 @@ def test_options_have_the_defaults_of_the_settings_and_a_bad_value_keeps_its_own
 def test_a_plan_is_listed_by_its_goal():
     what = "job fj4yynilnvys: approve the plan (2 steps): Docs: error codes"
     state = state_of(inbox=(item(row("a"), "", kind="gate", session=None, what=what),))
-    _, name, place = listed(state)
-    assert ("◆ Docs: error codes" in name, place) == (True, "to approve · laptop")
+    _, name, rest, place = listed(state)
+    assert name.startswith("◆ Job: approve the plan")
+    assert (rest.endswith("error codes"), place) == (True, "to approve · laptop")
 
 
 def test_a_retried_task_is_listed_with_its_last_attempt() -> None:
