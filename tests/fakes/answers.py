@@ -295,7 +295,7 @@ MANY: dict[str, Any] = {
     },
     "expel": {"name": HOSTILE, "checklist": [HOSTILE]},
     "leave": {"told": 2},
-    "access.revoke": {"grant": "grantid"},
+    "access.revoke": {"grant": "grantid", "project": "shop"},
     "config.set": {"key": "runs", "value": "mine", "applied": True},
     "doctor": [{"check": "sandbox", "state": "warn", "found": HOSTILE, "mend": "nothing to do"}],
 }
