@@ -101,7 +101,7 @@ ROUTES: dict[str, dict[str, object] | Apart] = {
     ),
     **_rows(
         "cancel approve reject changes back rethink say more retry override pause resume refresh finish promote "
-        "accept discard",
+        "accept discard ask",
         "POST /api/jobs/{job}/",
     ),
     "POST /api/tasks": {"node": "mini", "project": "shop", "argv": DENIED_COMMAND.split()},
