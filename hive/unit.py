@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated, Final, Literal
 
 from hive.shell.pattern import PATTERN_BYTES_MAX, is_plain, is_tool_name, kind_of, pattern_problem
 from mesh.base.clock import FUTURE_MS_MAX
-from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted, encode
 from mesh.base.crypto import digest
 from mesh.base.errors import Usage
 from mesh.base.names import base32, project_name
@@ -260,13 +260,11 @@ class Unit:
     last_observed_ms: Annotated[int, Range(0, TIME_MS_MAX)]
     text: Annotated[str, Size(0, TEXT_BYTES_MAX)] = ""
     by_hand: bool = False
-    class_: Annotated[str, Size(1, 32)] = field(default=BEST_PRACTICE, metadata=LATER)
-    files: Annotated[tuple[Annotated[str, Size(1, PATH_BYTES_MAX)], ...], Count(FILES_MAX)] = field(
-        default=(), metadata=LATER
-    )
-    broke: Annotated[int, Range(0, COUNT_MAX)] = field(default=0, metadata=LATER)
-    repository: Annotated[str, Size(0, REPOSITORY_CHARS_MAX)] = field(default="", metadata=LATER)
-    origin: Annotated[int, Range(0, 23)] = field(default=0, metadata=LATER)
+    class_: Annotated[str, Size(1, 32)] = added_later(BEST_PRACTICE)
+    files: Annotated[tuple[Annotated[str, Size(1, PATH_BYTES_MAX)], ...], Count(FILES_MAX)] = added_later(())
+    broke: Annotated[int, Range(0, COUNT_MAX)] = added_later(0)
+    repository: Annotated[str, Size(0, REPOSITORY_CHARS_MAX)] = added_later("")
+    origin: Annotated[int, Range(0, 23)] = added_later(0)
 
     @property
     def is_in_own_words(self) -> bool:

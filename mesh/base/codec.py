@@ -25,8 +25,7 @@ from mesh.base.errors import PeerFault
 DEPTH_MAX = 8
 """Maximum depth of nested lists in a message; a deeper one is malformed, which is found before cbor2 is called."""
 LATER = types.MappingProxyType({"later": True})
-"""Metadata of the last fields of a struct, if they were added after a release: they are not encoded while they have
-their defaults, so that the bytes stay as released."""
+"""Metadata of a field that :func:`added_later` declares."""
 ITEMS_MAX = 20_000
 """Maximum number of items a message may have in total; one with more is malformed, which is
 found before cbor2 is called."""
@@ -45,6 +44,7 @@ class Struct(Protocol):
 
 
 StructT = TypeVar("StructT", bound=Struct)
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +162,14 @@ def _check_of(annotation: Any, owner: str) -> _Check:
         return _bool_check
     assert dataclasses.is_dataclass(annotation), f"{owner}: {annotation} has no bound"
     return _struct_check(annotation)  # type: ignore[arg-type]
+
+
+def added_later(default: T) -> T:
+    """Declare one of the last fields of a struct as added after a release.
+
+    It is not encoded while it has its default, so that the bytes stay as released.
+    """
+    return dataclasses.field(default=default, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

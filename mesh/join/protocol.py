@@ -13,11 +13,11 @@ Both sides are pure. It resembles the handshake of links, with the invite's secr
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import LATER, Count, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Size, added_later, decode_untrusted, encode
 from mesh.base.crypto import (
     Context,
     Entropy,
@@ -98,10 +98,8 @@ class JoinGrant:
     gates: Annotated[tuple[Key32, ...], Count(NETWORK_KEYS_MAX)]
     fleet_key: Key32 | None
     records: Annotated[tuple[Annotated[bytes, Size(1, RECORD_BYTES_MAX)], ...], Count(SNAPSHOT_MAX)]
-    forwarder: Id16 | None = field(default=None, metadata=LATER)
-    ended_rules: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(ENDED_RULES_MAX)] = field(
-        default=(), metadata=LATER
-    )
+    forwarder: Id16 | None = added_later(None)
+    ended_rules: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(ENDED_RULES_MAX)] = added_later(())
 
 
 @dataclass(frozen=True, slots=True)

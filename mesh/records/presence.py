@@ -17,7 +17,7 @@ from functools import lru_cache
 from typing import Annotated
 
 from mesh.base.clock import Now
-from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted
+from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.records.record import Record
@@ -73,10 +73,8 @@ class Presence:
     links: Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(LINKS_MAX)]
     running: Annotated[int, Range(0, 10_000)]
     slots: Annotated[int, Range(0, 10_000)]
-    revision: Annotated[int, Range(0, 65_535)] = field(default=0, metadata=LATER)
-    clusters: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(CLUSTERS_MAX)] = field(
-        default=(), metadata=LATER
-    )
+    revision: Annotated[int, Range(0, 65_535)] = added_later(0)
+    clusters: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(CLUSTERS_MAX)] = added_later(())
 
 
 @dataclass(frozen=True, slots=True)

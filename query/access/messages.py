@@ -8,10 +8,10 @@ its own register, and the host to which that machine has published the project.
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted
+from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 
 GRANTS_MAX = 256
@@ -61,8 +61,8 @@ class GrantBody:
     per_day: Annotated[int, Range(1, PER_DAY_MAX)]
     serve_at: Annotated[bytes, Size(16, 16)]
     label: Annotated[str, Size(0, LABEL_BYTES_MAX)]
-    parent: Annotated[bytes, Size(0, GRANT_ID_BYTES)] = field(default=b"", metadata=LATER)
-    sealed: Annotated[bytes, Size(0, 256)] = field(default=b"", metadata=LATER)
+    parent: Annotated[bytes, Size(0, GRANT_ID_BYTES)] = added_later(b"")
+    sealed: Annotated[bytes, Size(0, 256)] = added_later(b"")
 
 
 @dataclass(frozen=True, slots=True)

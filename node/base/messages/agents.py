@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 
 LOGIN_REVISION = 4
@@ -53,9 +53,9 @@ class AgentSpec:
     budget_cents: Annotated[int, Range(0, BUDGET_CENTS_MAX)] = 0
     rules: Annotated[tuple[Annotated[str, Size(1, 300)], ...], Count(RULES_MAX)] = ()
     continues: Annotated[bytes, Size(16, 16)] | None = None
-    caller: Annotated[str, Size(0, 128)] = field(default="", metadata=LATER)
-    login: LoginName = field(default="", metadata=LATER)
-    lacking: Annotated[str, Size(0, LACKING_BYTES_MAX)] = field(default="", metadata=LATER)
+    caller: Annotated[str, Size(0, 128)] = added_later("")
+    login: LoginName = added_later("")
+    lacking: Annotated[str, Size(0, LACKING_BYTES_MAX)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,5 +77,5 @@ class AgentReport:
     output_tokens: Annotated[int, Range(0, TOKENS_MAX)] = 0
     denials: Annotated[int, Range(0, 1 << 20)] = 0
     session: Annotated[str, Size(0, 64)] = ""
-    outage: Annotated[str, Size(0, OUTAGE_BYTES_MAX)] = field(default="", metadata=LATER)
-    is_refusal: bool = field(default=False, metadata=LATER)
+    outage: Annotated[str, Size(0, OUTAGE_BYTES_MAX)] = added_later("")
+    is_refusal: bool = added_later(False)

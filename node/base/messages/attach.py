@@ -6,10 +6,10 @@ Times are of the steady clock of the terminal's machine, as :mod:`node.base.syst
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Range, Registry, Size
+from mesh.base.codec import Range, Registry, Size, added_later
 from node.base.system.late_keys import KEYS_BYTES_MAX
 
 CELLS_MAX = 1000
@@ -44,7 +44,7 @@ class Enter:
     truecolor: bool
     mark: _Number = 0
     alternate: bool = False
-    clipboard: bool = field(default=False, metadata=LATER)
+    clipboard: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ class Keys:
     drops: _Number
     data: Annotated[bytes, Size(1, KEYS_BYTES_MAX)]
     typed: bool
-    extended: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)
+    extended: Annotated[bytes, Size(0, 16)] = added_later(b"")
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,10 +4,10 @@ toolchains.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Size
+from mesh.base.codec import Count, Size, added_later
 
 AUTO_SETUP_REVISION = 4
 """First presence revision of machines that know automatic setup."""
@@ -56,5 +56,5 @@ class AutoSetup:
     """
 
     installs: Annotated[tuple[Install, ...], Count(INSTALLS_MAX)] = ()
-    python: Annotated[str, Size(0, 8)] = field(default="", metadata=LATER)
-    goes_on: bool = field(default=False, metadata=LATER)
+    python: Annotated[str, Size(0, 8)] = added_later("")
+    goes_on: bool = added_later(False)

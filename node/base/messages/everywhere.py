@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 
 EVERYWHERE_REVISION = 4
 """Revision in the presence of machines that take rules from others."""
@@ -33,9 +33,7 @@ class SharedLine:
 
     salt: Annotated[bytes, Size(4, 4)]
     text: Annotated[str, Size(1, 400)]
-    repositories: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(REPOSITORIES_MAX)] = field(
-        default=(), metadata=LATER
-    )
+    repositories: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(REPOSITORIES_MAX)] = added_later(())
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,4 +81,4 @@ class RulesBody:
     ends: Annotated[tuple[Id, ...], Count(IDS_MAX)] = ()
     refusals: Annotated[tuple[Id, ...], Count(IDS_MAX)] = ()
     allowances: Annotated[tuple[Allowance, ...], Count(16)] = ()
-    report: Enforcement | None = field(default=None, metadata=LATER)
+    report: Enforcement | None = added_later(None)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 from mesh.base.printable import escaped_exactly, first_few
 
 EXTRA_PATHS_MAX = 32
@@ -64,13 +64,13 @@ class ExtraFiles:
     source: Annotated[bytes, Size(16, 16)]
     commit: Annotated[str, Size(0, 40)] = ""
     is_plain_folder: bool = False
-    lasting: Annotated[tuple[Annotated[int, Range(0, EXTRA_PATHS_MAX - 1)], ...], Count(EXTRA_PATHS_MAX)] = field(
-        default=(), metadata=LATER
+    lasting: Annotated[tuple[Annotated[int, Range(0, EXTRA_PATHS_MAX - 1)], ...], Count(EXTRA_PATHS_MAX)] = added_later(
+        ()
     )
-    newer: Annotated[bytes, Size(0, NEWER_BYTES_MAX)] = field(default=b"", metadata=LATER)
-    is_whole: bool = field(default=False, metadata=LATER)
-    has_times: bool = field(default=False, metadata=LATER)
-    changed_times: Annotated[bytes, Size(0, CHANGED_TIMES_BYTES_MAX)] = field(default=b"", metadata=LATER)
+    newer: Annotated[bytes, Size(0, NEWER_BYTES_MAX)] = added_later(b"")
+    is_whole: bool = added_later(False)
+    has_times: bool = added_later(False)
+    changed_times: Annotated[bytes, Size(0, CHANGED_TIMES_BYTES_MAX)] = added_later(b"")
 
     @property
     def names(self) -> list[str]:

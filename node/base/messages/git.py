@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 from mesh.base.printable import one_line
 from node.base import replies
 
@@ -43,8 +43,8 @@ class GitState:
     untracked: Annotated[int, Range(0, COUNT_MAX)]
     conflicts: Annotated[int, Range(0, COUNT_MAX)]
     at_ms: Annotated[int, Range(0, 1 << 47)]
-    added: Annotated[int, Range(0, COUNT_MAX)] | None = field(default=None, metadata=LATER)
-    removed: Annotated[int, Range(0, COUNT_MAX)] | None = field(default=None, metadata=LATER)
+    added: Annotated[int, Range(0, COUNT_MAX)] | None = added_later(None)
+    removed: Annotated[int, Range(0, COUNT_MAX)] | None = added_later(None)
 
 
 @dataclass(frozen=True, slots=True)

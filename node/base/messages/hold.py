@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 from node.base.messages.tasks import WallMs
 
 MESSAGE_BYTES_MAX = 8_192
@@ -53,10 +53,8 @@ class Hold:
     by: Annotated[str, Size(0, 64)]
     since_ms: WallMs
     by_agent: bool = False
-    repositories: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HELD_REPOSITORIES_MAX)] = field(
-        default=(), metadata=LATER
-    )
-    is_stop: bool = field(default=False, metadata=LATER)
+    repositories: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HELD_REPOSITORIES_MAX)] = added_later(())
+    is_stop: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +99,7 @@ class Waiting:
     tasks: Annotated[int, Range(0, 1 << 32)]
     freed: Annotated[int, Range(0, 1 << 32)]
     resumed: bool = False
-    refused: Annotated[str, Size(0, 512)] = field(default="", metadata=LATER)
+    refused: Annotated[str, Size(0, 512)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +113,7 @@ class EndCommands:
 
     target: Annotated[str, Size(1, TARGET_BYTES_MAX)]
     only_list: bool = False
-    background: Pid | None = field(default=None, metadata=LATER)
+    background: Pid | None = added_later(None)
 
     @property
     def ends_nothing(self) -> bool:

@@ -6,10 +6,10 @@ that was not sent leaves the requester.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 from node.base.messages.place import Versions, Zone
 
 GROUPS_MAX = 64
@@ -68,9 +68,9 @@ class IgnoredFiles:
 
     own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
     changed: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
-    elsewhere: Annotated[tuple[IgnoredGroup, ...], Count(ELSEWHERE_MAX)] = field(default=(), metadata=LATER)
-    packages: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)
-    builds: Annotated[tuple[Build, ...], Count(GROUPS_MAX)] = field(default=(), metadata=LATER)
-    zone: Zone = field(default="", metadata=LATER)
-    versions: Versions = field(default=(), metadata=LATER)
-    install_failed: bool = field(default=False, metadata=LATER)
+    elsewhere: Annotated[tuple[IgnoredGroup, ...], Count(ELSEWHERE_MAX)] = added_later(())
+    packages: Annotated[bytes, Size(0, 16)] = added_later(b"")
+    builds: Annotated[tuple[Build, ...], Count(GROUPS_MAX)] = added_later(())
+    zone: Zone = added_later("")
+    versions: Versions = added_later(())
+    install_failed: bool = added_later(False)

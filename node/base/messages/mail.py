@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Malformed, Range, Registry, Size
+from mesh.base.codec import Count, Malformed, Range, Registry, Size, added_later
 
 NO_MAIL = "no mail here"
 """Reason with which a machine that never had mail closes a request, without loading the code for it."""
@@ -49,7 +49,7 @@ class Party:
     task: Name
     role: Name
     project: Name
-    repository: Name = field(default="", metadata=LATER)
+    repository: Name = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class Address:
     project: Name
     session: Name
     node: OptionalId
-    repository: Name = field(default="", metadata=LATER)
+    repository: Name = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

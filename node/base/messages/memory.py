@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 NOTE_BYTES_MAX = 64 << 10
 """Bytes of one note; a larger one stays on its machine."""
@@ -92,7 +92,7 @@ class AskNotes:
     own: Annotated[tuple[Id, ...], Count(REPOSITORIES_MAX)]
     seen: Annotated[tuple[Id, ...], Count(REPOSITORIES_MAX)]
     task: Id | None
-    merges_texts: bool = field(default=False, metadata=LATER)
+    merges_texts: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

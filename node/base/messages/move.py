@@ -7,10 +7,10 @@ source sends ``Offer`` with the files, then ``Marked``. Each request opens a cha
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Registry, Size
+from mesh.base.codec import Count, Registry, Size, added_later
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
 from node.base.messages.transfer import PackChunk, PackEnd
 
@@ -85,7 +85,7 @@ class Release:
     fork: bool = False
     name: Name = ""
     yes: bool = False
-    abandon: bool | None = field(default=None, metadata=LATER)
+    abandon: bool | None = added_later(None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +105,7 @@ class Tree:
     branch: GitName
     folder: PathBytes
     refs: PackEnd
-    identity: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    identity: Annotated[str, Size(0, 64)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class Want:
     """Acceptance of an offer, with commits that need not be sent; ``takes_plan`` covers the to-do list too."""
 
     known: Commits = ()
-    takes_plan: bool = field(default=False, metadata=LATER)
+    takes_plan: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

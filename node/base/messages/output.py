@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 from node.base.messages.transfer import ARTIFACTS_MAX
 
 OUTPUT_REVISION = 5
@@ -66,9 +66,9 @@ class OutputCopy:
     task: _Word
     folder: Annotated[bytes, Size(0, 1_024)]
     paths: LeftPaths
-    replaced_files: _Number = field(default=0, metadata=LATER)
-    older_id: _Word = field(default="", metadata=LATER)
-    until_ms: _Time = field(default=0, metadata=LATER)
+    replaced_files: _Number = added_later(0)
+    older_id: _Word = added_later("")
+    until_ms: _Time = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,10 +97,10 @@ class LeftOutput:
     tree: LeftPaths
     home: LeftPaths
     set_aside: Annotated[tuple[OutputCopy, ...], Count(NAMED_MAX)]
-    early_ms: _Time = field(default=0, metadata=LATER)
-    drops_older: bool = field(default=False, metadata=LATER)
-    deleted: DeletedOutput | None = field(default=None, metadata=LATER)
-    until_ms: _Time = field(default=0, metadata=LATER)
+    early_ms: _Time = added_later(0)
+    drops_older: bool = added_later(False)
+    deleted: DeletedOutput | None = added_later(None)
+    until_ms: _Time = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,8 +114,8 @@ class WantFiles:
     task: Annotated[bytes, Size(16, 16)]
     attempt: Annotated[int, Range(1, 100)]
     patterns: Annotated[tuple[Annotated[bytes, Size(1, PATH_BYTES_MAX)], ...], Count(ARTIFACTS_MAX)]
-    while_running: bool = field(default=False, metadata=LATER)
-    are_written: bool = field(default=False, metadata=LATER)
+    while_running: bool = added_later(False)
+    are_written: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class FileStart:
     size_bytes: _Number
     is_executable: bool
     is_newer: bool
-    age_ms: _Number = field(default=0, metadata=LATER)
+    age_ms: _Number = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,7 @@ class FilesEnd:
 
     left_out: _Number
     fault: Annotated[str, Size(0, 400)] = ""
-    deleted: DeletedOutput | None = field(default=None, metadata=LATER)
+    deleted: DeletedOutput | None = added_later(None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +159,7 @@ class DeletionNotice:
     task: Annotated[bytes, Size(0, 16)]
     attempt: Annotated[int, Range(1, 100)]
     deleted: DeletedOutput
-    is_last: bool = field(default=False, metadata=LATER)
+    is_last: bool = added_later(False)
 
 
 NOTHING_LEFT = LeftOutput(LeftPaths(), LeftPaths(), ())

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Range, Registry, Size
+from mesh.base.codec import Range, Registry, Size, added_later
 
 PHONES, CHALLENGE, PROBE = "phones", "challenge", "probe"
 """Uses of a port. A probe opens none, and only asks whether the relay would forward."""
@@ -29,7 +29,7 @@ class PortState:
 
     port: Annotated[int, Range(0, 65_535)]
     refusal: Annotated[str, Size(0, 16)]
-    outsiders_host: Annotated[str, Size(0, 253)] = field(default="", metadata=LATER)
+    outsiders_host: Annotated[str, Size(0, 253)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

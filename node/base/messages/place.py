@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 
 IN_TOP, NOT_AT_ALL, IN_EMPTY = range(3)
 """Where a command starts if the worker lacks its folder."""
@@ -44,7 +44,7 @@ class Place:
     is_typed: bool = False
     versions: Versions = ()
     term: Annotated[str, Size(0, 64)] = ""
-    is_detached: bool = field(default=False, metadata=LATER)
+    is_detached: bool = added_later(False)
 
 
 NO_PLACE = Place()

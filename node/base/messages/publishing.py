@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass
 from typing import Annotated, cast
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 from node.base import replies
 from query.access.messages import EXPIRES_S_MAX, GRANTS_MAX
@@ -26,9 +26,9 @@ class PublishRequest:
 
     project: Annotated[str, Size(1, PROJECT_BYTES_MAX)]
     action: Annotated[str, Size(1, 16)]
-    host: Annotated[str, Size(0, 256)] = field(default="", metadata=LATER)
-    port: Annotated[int, Range(0, 65_535)] = field(default=0, metadata=LATER)
-    is_ordered: bool = field(default=False, metadata=LATER)
+    host: Annotated[str, Size(0, 256)] = added_later("")
+    port: Annotated[int, Range(0, 65_535)] = added_later(0)
+    is_ordered: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

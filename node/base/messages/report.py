@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 SPANS_MAX = 64
 """Times of presence that a machine keeps; older ones are forgotten."""
@@ -74,8 +74,8 @@ class ReportItem:
     cost_micro: Number | None = None
     of_worker: bool = False
     can_apply: bool = False
-    job: Text = field(default="", metadata=LATER)
-    ran_on: Text = field(default="", metadata=LATER)
+    job: Text = added_later("")
+    ran_on: Text = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 TEXT_BYTES_MAX = 8_000
 """Bytes of a message, and of all that one hook hands over, because agents cut longer output; a longer message is
@@ -36,9 +36,9 @@ class Say:
     agent: Annotated[str, Size(1, 16)]
     session: Annotated[str, Size(1, 64)]
     text: Annotated[str, Size(1, TEXT_BYTES_MAX)]
-    typed: bool = field(default=False, metadata=LATER)
-    phone: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
-    full_control: bool = field(default=False, metadata=LATER)
+    typed: bool = added_later(False)
+    phone: Annotated[str, Size(0, 16)] = added_later("")
+    full_control: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +52,8 @@ class ListQueued:
     """
 
     session: Annotated[str, Size(0, 64)]
-    message: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
-    draft: Say | None = field(default=None, metadata=LATER)
+    message: Annotated[str, Size(0, 16)] = added_later("")
+    draft: Say | None = added_later(None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ class MessageState:
     at_ms: Annotated[int, Range(0, (1 << 47) - 1)]
     state: Annotated[str, Size(1, 16)]
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)]
-    way: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
+    way: Annotated[str, Size(0, 16)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

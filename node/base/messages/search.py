@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 from node.base.messages.sessions import TIME_MS_MAX, KnownSession
 
 QUERY_BYTES_MAX = 1_024
@@ -45,9 +45,9 @@ class AskSearch:
     project: Annotated[str, Size(0, 256)] | None
     since_ms: _Time
     until_ms: _Time
-    terms: Annotated[tuple[Annotated[str, Size(1, 64)], ...], _TERMS] = field(default=(), metadata=LATER)
-    within_ms: _Time = field(default=TIME_MS_MAX, metadata=LATER)
-    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    terms: Annotated[tuple[Annotated[str, Size(1, 64)], ...], _TERMS] = added_later(())
+    within_ms: _Time = added_later(TIME_MS_MAX)
+    repository: Annotated[str, Size(0, 64)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +63,8 @@ class Hit:
     at_ms: _Time
     by_person: bool
     snippet: Annotated[str, Size(0, SNIPPET_BYTES_MAX)]
-    counts: Counts = field(default=Counts(), metadata=LATER)
-    rewound: bool = field(default=False, metadata=LATER)
+    counts: Counts = added_later(Counts())
+    rewound: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class SearchEnd:
     stopped_ms: _Time | None
     unreadable: Annotated[int, Range(0, 1 << 32)]
     loading: bool
-    totals: Counts = field(default=Counts(), metadata=LATER)
+    totals: Counts = added_later(Counts())
 
 
 SEARCH_MESSAGES = Registry({392: AskSearch, 393: Hit, 394: SearchEnd})

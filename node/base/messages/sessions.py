@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 EVENTS_MAX = 20
 """Recent events that ``session show`` lists; older ones are left out."""
@@ -86,7 +86,7 @@ class AskTurns:
     session: Annotated[str, Size(1, 128)]
     subagent: Annotated[str, Size(0, NAME_BYTES_MAX)]
     count: Annotated[int, Range(1, PARTS_MAX)]
-    output_of: Annotated[str, Size(0, NAME_BYTES_MAX)] = field(default="", metadata=LATER)
+    output_of: Annotated[str, Size(0, NAME_BYTES_MAX)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,9 +126,9 @@ class TurnPart:
     result: Annotated[str, Size(0, RESULT_BYTES_MAX)] | None = None
     ok: bool | None = None
     agent: Annotated[str, Size(0, NAME_BYTES_MAX)] | None = None
-    outcome: Annotated[str, Size(1, 16)] | None = field(default=None, metadata=LATER)
-    rewound: bool = field(default=False, metadata=LATER)
-    output_id: Annotated[str, Size(1, NAME_BYTES_MAX)] | None = field(default=None, metadata=LATER)
+    outcome: Annotated[str, Size(1, 16)] | None = added_later(None)
+    rewound: bool = added_later(False)
+    output_id: Annotated[str, Size(1, NAME_BYTES_MAX)] | None = added_later(None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +189,7 @@ class KnownSession:
     project: Annotated[str, Size(0, 64)] | None
     title: Annotated[str, Size(0, 120)] | None
     last_ms: Annotated[int, Range(0, TIME_MS_MAX)]
-    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    repository: Annotated[str, Size(0, 64)] = added_later("")
 
 
 SessionRequest = AskRecent | AskTurns | AskState | AskDiff | AskKnown

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 SHARES_MAX = 128
 """Shares of one person; a further one is refused."""
@@ -56,7 +56,7 @@ class AskIndex:
     project: Annotated[str, Size(1, 64)]
     question: Annotated[str, Size(1, 8_192)]
     limit: Annotated[int, Range(1, 20)]
-    also: Annotated[tuple[Annotated[str, Size(1, 1_024)], ...], Count(3)] = field(default=(), metadata=LATER)
+    also: Annotated[tuple[Annotated[str, Size(1, 1_024)], ...], Count(3)] = added_later(())
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 CHOSEN_MAX = 64
 """Kinds and ids of one ``self disk --free``; more are refused."""
@@ -58,7 +58,7 @@ class DeleteFile:
     project: _Text
     name: Annotated[bytes, Size(1, PATH_BYTES_MAX)]
     is_confirmed: bool
-    identity: _Text = field(default="", metadata=LATER)
+    identity: _Text = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 SPEND_REVISION = 3
 """Revision in the presence of machines that count."""
@@ -43,7 +43,7 @@ class Entry:
     micro: _Amount
     tokens: _Amount
     unpriced: bool
-    high: _Amount = field(default=0, metadata=LATER)
+    high: _Amount = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 from node.base.messages.agents import COST_MICRO_MAX
 from node.base.messages.auto_setup import AutoSetup
 
@@ -77,15 +77,13 @@ class StepSpec:
     tool_calls: Annotated[int, Range(0, 1 << 20)] = 0
     polite_s: Seconds = 0
     stall_s: Seconds = 0
-    second_sandbox: SecondSandbox | None = field(default=None, metadata=LATER)
-    shares_setup: bool = field(default=False, metadata=LATER)
-    without_cache: bool = field(default=False, metadata=LATER)
-    setup_may_fail: bool = field(default=False, metadata=LATER)
-    has_carry: bool = field(default=False, metadata=LATER)
-    names_test: bool = field(default=False, metadata=LATER)
-    setups_of: Annotated[tuple[Annotated[str, Size(40, 64)], ...], Count(SETUPS_MAX)] = field(
-        default=(), metadata=LATER
-    )
+    second_sandbox: SecondSandbox | None = added_later(None)
+    shares_setup: bool = added_later(False)
+    without_cache: bool = added_later(False)
+    setup_may_fail: bool = added_later(False)
+    has_carry: bool = added_later(False)
+    names_test: bool = added_later(False)
+    setups_of: Annotated[tuple[Annotated[str, Size(40, 64)], ...], Count(SETUPS_MAX)] = added_later(())
 
     @property
     def label(self) -> str:
@@ -137,7 +135,7 @@ class WantStepFiles:
         of_agent: The request is for the configuration of any task's agent, which comes first.
     """
 
-    of_agent: bool = field(default=False, metadata=LATER)
+    of_agent: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

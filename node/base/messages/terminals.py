@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 from node.base.messages.agents import LoginName
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.transfer import ResultChunk, ResultTaken
@@ -75,12 +75,10 @@ class TerminalSpec:
     path: PathBytes = b""
     worktree: GitName = ""
     start: GitName = ""
-    login: LoginName = field(default="", metadata=LATER)
-    options: Annotated[tuple[Annotated[str, Size(0, OPTIONS_BYTES_MAX)], ...], Count(OPTIONS_MAX)] = field(
-        default=(), metadata=LATER
-    )
-    no_setup: bool = field(default=False, metadata=LATER)
-    no_guess: bool = field(default=False, metadata=LATER)
+    login: LoginName = added_later("")
+    options: Annotated[tuple[Annotated[str, Size(0, OPTIONS_BYTES_MAX)], ...], Count(OPTIONS_MAX)] = added_later(())
+    no_setup: bool = added_later(False)
+    no_guess: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,8 +111,8 @@ class OrderDone:
     """
 
     kept: Text = ""
-    copy: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
-    files: Annotated[tuple[Text, ...], Count(SET_ASIDE_NAMES_MAX)] = field(default=(), metadata=LATER)
+    copy: Annotated[str, Size(0, 64)] = added_later("")
+    files: Annotated[tuple[Text, ...], Count(SET_ASIDE_NAMES_MAX)] = added_later(())
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +150,7 @@ class TerminalBody:
     exit_code: Annotated[int, Range(0, 255)] | None
     created_ms: _Time
     since_ms: _Time
-    dialog: Annotated[str, Size(0, DIALOG_BYTES_MAX)] = field(default="", metadata=LATER)
+    dialog: Annotated[str, Size(0, DIALOG_BYTES_MAX)] = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 
 PACK_CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a git pack sent in one message."""
@@ -35,10 +35,10 @@ class WantPack:
     """
 
     known: Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(KNOWN_COMMITS_MAX)] = ()
-    understood: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(16)] = field(default=(), metadata=LATER)
-    kept_bytes: Annotated[int, Range(0, PACK_BYTES_MAX)] = field(default=0, metadata=LATER)
-    kept_hash: Annotated[bytes, Size(0, 32)] = field(default=b"", metadata=LATER)
-    of_extra_files: bool = field(default=False, metadata=LATER)
+    understood: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(16)] = added_later(())
+    kept_bytes: Annotated[int, Range(0, PACK_BYTES_MAX)] = added_later(0)
+    kept_hash: Annotated[bytes, Size(0, 32)] = added_later(b"")
+    of_extra_files: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class PackChunk:
     """
 
     data: Annotated[bytes, Size(1, PACK_CHUNK_BYTES_MAX)]
-    resumes: bool = field(default=False, metadata=LATER)
+    resumes: bool = added_later(False)
 
 
 REFS_MAX = 20

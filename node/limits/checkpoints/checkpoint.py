@@ -10,11 +10,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Annotated, Any
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted
+from mesh.base.codec import Count, Range, Size, added_later, decode_untrusted
 from node.base.agents.say_label import DENIED, LABEL, messages_in
 from node.base.agents.transcript import Kind, Row, ToolCall, ToolResult, encodable, mapping, objects, one_line, word
 from node.hooks.protocol import MAIL_SENTENCE
@@ -82,7 +82,7 @@ class Checkpoint:
     prompts: Annotated[tuple[Annotated[str, Size(0, PROMPT_BYTES_MAX)], ...], Count(PROMPTS_MAX)] = ()
     files: Annotated[tuple[_Line, ...], Count(FILES_MAX)] = ()
     points: Annotated[tuple[_Line, ...], Count(POINTS_MAX)] = ()
-    denied: Annotated[tuple[_Line, ...], Count(DENIED_MAX)] = field(default=(), metadata=LATER)
+    denied: Annotated[tuple[_Line, ...], Count(DENIED_MAX)] = added_later(())
 
     @property
     def is_empty(self) -> bool:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Size, added_later, decode_untrusted, encode
 from mesh.base.errors import OurFault
 from node.base.storage.state_file import Json, StateFile
 from node.base.system.processes import boot_id
@@ -32,7 +32,7 @@ class QuotaState:
 
     known: Annotated[tuple[Known, ...], Count(KNOWN_MAX)] = ()
     settled: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(SETTLED_MAX)] = ()
-    waiting: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(SETTLED_MAX)] = field(default=(), metadata=LATER)
+    waiting: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(SETTLED_MAX)] = added_later(())
 
 
 class QuotaFile:

@@ -15,14 +15,14 @@ import math
 import secrets
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 import trio
 
 from hive.sharing.selection import Coverage
 from mesh.base.clock import version_ms
-from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted, encode
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, MeshError, Refused
 from mesh.base.names import OwnerId
@@ -83,7 +83,7 @@ class Share:
     since_ms: Annotated[int, Range(0, (1 << 47) - 1)]
     has_lessons: bool = False
     lesson: Annotated[bytes, Size(0, 16)] = b""
-    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    repository: Annotated[str, Size(0, 64)] = added_later("")
 
     @property
     def target(self) -> tuple[str, bytes]:

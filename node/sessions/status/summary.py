@@ -7,11 +7,11 @@ contain secrets just as commands can.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Annotated, TypedDict
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Range, Size, added_later, decode_untrusted, encode
 from node.base import replies
 from node.base.agents.pricing import Cost, ModelTotal, PriceTable, cost_of
 from node.base.agents.service_errors import cause_of
@@ -164,26 +164,26 @@ class SessionBody:
     health: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HEALTH_MAX)]
     task: Annotated[str, Size(1, 64)] | None
     last_active_ms: Annotated[int, _TIME]
-    source: Annotated[str, Size(1, 16)] | None = field(default=None, metadata=LATER)
-    doing: Annotated[str, Size(0, 120)] | None = field(default=None, metadata=LATER)
-    last_words: Annotated[str, Size(0, 240)] | None = field(default=None, metadata=LATER)
-    subagents: Annotated[tuple[SubagentBody, ...], Count(SUBAGENTS_MAX)] = field(default=(), metadata=LATER)
-    subagents_omitted: Annotated[int, _TOKENS] = field(default=0, metadata=LATER)
-    errors: Annotated[int, _TOKENS] | None = field(default=None, metadata=LATER)
-    typing: bool = field(default=False, metadata=LATER)
-    overdue: bool = field(default=False, metadata=LATER)
-    findings: Annotated[tuple[Finding, ...], Count(FINDINGS_MAX)] = field(default=(), metadata=LATER)
-    role: RoleBody | None = field(default=None, metadata=LATER)
-    claimed: Annotated[tuple[ClaimedBody, ...], Count(CLAIMED_MAX)] = field(default=(), metadata=LATER)
-    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
-    background: bool = field(default=False, metadata=LATER)
-    opened: bool = field(default=False, metadata=LATER)
-    cut_off: bool = field(default=False, metadata=LATER)
-    turn_goes_on: bool = field(default=False, metadata=LATER)
-    guarded_again: bool = field(default=False, metadata=LATER)
-    cut_short: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
-    cleared_from: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
-    no_hooks: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
+    source: Annotated[str, Size(1, 16)] | None = added_later(None)
+    doing: Annotated[str, Size(0, 120)] | None = added_later(None)
+    last_words: Annotated[str, Size(0, 240)] | None = added_later(None)
+    subagents: Annotated[tuple[SubagentBody, ...], Count(SUBAGENTS_MAX)] = added_later(())
+    subagents_omitted: Annotated[int, _TOKENS] = added_later(0)
+    errors: Annotated[int, _TOKENS] | None = added_later(None)
+    typing: bool = added_later(False)
+    overdue: bool = added_later(False)
+    findings: Annotated[tuple[Finding, ...], Count(FINDINGS_MAX)] = added_later(())
+    role: RoleBody | None = added_later(None)
+    claimed: Annotated[tuple[ClaimedBody, ...], Count(CLAIMED_MAX)] = added_later(())
+    repository: Annotated[str, Size(0, 64)] = added_later("")
+    background: bool = added_later(False)
+    opened: bool = added_later(False)
+    cut_off: bool = added_later(False)
+    turn_goes_on: bool = added_later(False)
+    guarded_again: bool = added_later(False)
+    cut_short: Annotated[str, Size(0, 16)] = added_later("")
+    cleared_from: Annotated[str, Size(0, 64)] = added_later("")
+    no_hooks: Annotated[str, Size(0, 16)] = added_later("")
 
     @property
     def is_stopping(self) -> bool:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from hive.observation.command_kinds import checksum
 from hive.observation.tracker import NEW, Checksum, TrackerState
-from mesh.base.codec import LATER, Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 from node.base.agents.formats import sessions_of
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import (
@@ -89,7 +89,7 @@ class PendingCall:
     errors: Checksum = 0
     old: Checksum = 0
     new: Checksum = 0
-    mark: Checksum = field(default=0, metadata=LATER)
+    mark: Checksum = added_later(0)
 
 
 @dataclass(slots=True)
@@ -107,8 +107,8 @@ class FinishedCall:
     at_ms: Annotated[int, TIME]
     ended_ms: Annotated[int, TIME]
     ran: bool
-    succeeded: bool = field(default=False, metadata=LATER)
-    denied: bool = field(default=False, metadata=LATER)
+    succeeded: bool = added_later(False)
+    denied: bool = added_later(False)
 
 
 def quotes_denial(text: str) -> bool:
@@ -222,18 +222,18 @@ class TranscriptState:
     turn_ms: Annotated[int, TIME] | None = None
     named: bool = False
     version: Annotated[int, TOKENS] = 0
-    tracker: TrackerState = field(default=NEW, metadata=LATER)
-    vitals: Activity = field(default=NO_ACTIVITY, metadata=LATER)  # The stored name of the activity.
-    speed: Annotated[str, Size(0, 128)] | None = field(default=None, metadata=LATER)
-    spawned_ms: Annotated[int, TIME] = field(default=0, metadata=LATER)
-    total_tokens: Annotated[int, TOKENS] = field(default=0, metadata=LATER)
-    blurred: bool = field(default=False, metadata=LATER)
-    requested: Annotated[str, Size(0, 800)] | None = field(default=None, metadata=LATER)
-    goal_ms: Annotated[int, TIME] | None = field(default=None, metadata=LATER)
-    failure_status: Annotated[int, TOKENS] | None = field(default=None, metadata=LATER)
-    failure_cause: Annotated[str, Size(0, 16)] | None = field(default=None, metadata=LATER)
-    has_plan: bool = field(default=False, metadata=LATER)
-    in_app: bool = field(default=False, metadata=LATER)
+    tracker: TrackerState = added_later(NEW)
+    vitals: Activity = added_later(NO_ACTIVITY)  # The stored name of the activity.
+    speed: Annotated[str, Size(0, 128)] | None = added_later(None)
+    spawned_ms: Annotated[int, TIME] = added_later(0)
+    total_tokens: Annotated[int, TOKENS] = added_later(0)
+    blurred: bool = added_later(False)
+    requested: Annotated[str, Size(0, 800)] | None = added_later(None)
+    goal_ms: Annotated[int, TIME] | None = added_later(None)
+    failure_status: Annotated[int, TOKENS] | None = added_later(None)
+    failure_cause: Annotated[str, Size(0, 16)] | None = added_later(None)
+    has_plan: bool = added_later(False)
+    in_app: bool = added_later(False)
 
     def without_texts(self) -> TranscriptState:
         """Return it without what was said and run, as a state that is read again if its file comes back."""

@@ -10,11 +10,11 @@ import os
 import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Literal
 
-from mesh.base.codec import LATER, Count, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Size, added_later, decode_untrusted, encode
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
@@ -51,7 +51,7 @@ class CloneOptions:
     as_me: bool = False
     paths: Annotated[tuple[Annotated[bytes, Size(0, ANSWER_PATHS_BYTES_MAX)], ...], Count(ANSWER_PATHS_MAX)] = ()
     ports: Ports = ()
-    auto: bool = field(default=False, metadata=LATER)
+    auto: bool = added_later(False)
 
     def flags(self) -> list[str]:
         """Name the options as they would be typed."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Range, Size
+from mesh.base.codec import Range, Size, added_later
 from mesh.base.errors import PeerFault
 from node.base import replies
 from node.base.messages.transfer import ARTIFACTS_MAX
@@ -47,8 +47,8 @@ class TaskResult:
     deletions: Many = 0
     artifacts: Many = 0
     uncommitted: bool = False
-    is_kept: bool = field(default=False, metadata=LATER)
-    origin_mark: Many = field(default=0, metadata=LATER)
+    is_kept: bool = added_later(False)
+    origin_mark: Many = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,11 +9,11 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, TypeVar
 
-from mesh.base.codec import LATER, decode_untrusted, encode
+from mesh.base.codec import added_later, decode_untrusted, encode
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
@@ -140,15 +140,15 @@ class _Answers:
     """
 
     records: AnswerRecords = ()
-    is_warm: bool = field(default=False, metadata=LATER)
-    left: LeftOutput | None = field(default=None, metadata=LATER)
-    ignored: IgnoredFiles | None = field(default=None, metadata=LATER)
-    keeps_result: bool = field(default=False, metadata=LATER)
-    is_detached: bool = field(default=False, metadata=LATER)
-    has_typed_timeout: bool = field(default=False, metadata=LATER)
-    any_machine: AnyMachine | None = field(default=None, metadata=LATER)
-    is_typed: bool = field(default=False, metadata=LATER)
-    tells_end: bool = field(default=False, metadata=LATER)
+    is_warm: bool = added_later(False)
+    left: LeftOutput | None = added_later(None)
+    ignored: IgnoredFiles | None = added_later(None)
+    keeps_result: bool = added_later(False)
+    is_detached: bool = added_later(False)
+    has_typed_timeout: bool = added_later(False)
+    any_machine: AnyMachine | None = added_later(None)
+    is_typed: bool = added_later(False)
+    tells_end: bool = added_later(False)
 
 
 _COLUMNS = (

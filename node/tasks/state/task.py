@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import LATER, Count, Range, Size, encode
+from mesh.base.codec import Count, Range, Size, added_later, encode
 from mesh.base.crypto import digest
 from mesh.base.errors import EXIT_OF_RUN_FAULT
 from mesh.base.names import NodeId, TaskId, base32
@@ -115,8 +115,8 @@ class TerminalState:
     worktree: PathBytes = b""
     sandboxed: bool = False
     fetched: CommitId = ""
-    branch: GitName = field(default="", metadata=LATER)
-    notes: Text = field(default="", metadata=LATER)
+    branch: GitName = added_later("")
+    notes: Text = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import tracemalloc
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated, Any, NewType
 
 import cbor2
@@ -13,7 +13,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base import codec
-from mesh.base.codec import LATER, Count, Malformed, Range, Registry, Size, decode_untrusted, encode, load_untrusted
+from mesh.base.codec import (
+    Count,
+    Malformed,
+    Range,
+    Registry,
+    Size,
+    added_later,
+    decode_untrusted,
+    encode,
+    load_untrusted,
+)
 
 Name = NewType("Name", bytes)
 
@@ -90,8 +100,8 @@ class Released:
     """``Inner`` with fields that were added after a release."""
 
     number: Annotated[int, Range(-5, 1 << 62)]
-    more: Annotated[int, Range(0, 9)] = field(default=0, metadata=LATER)
-    last: Annotated[bytes, Size(0, 9)] = field(default=b"", metadata=LATER)
+    more: Annotated[int, Range(0, 9)] = added_later(0)
+    last: Annotated[bytes, Size(0, 9)] = added_later(b"")
 
 
 @pytest.mark.parametrize(("value", "length"), [(Released(5), 1), (Released(5, 1), 2), (Released(5, 0, b"x"), 3)])
