@@ -182,7 +182,7 @@ class Curator:
         self.database.read(store.shrink_cache)
         await self.database.write(store.shrink_cache)
         self._take_marks(self.database.read(mark_store.read))
-        self._take_units(*self.database.read(partial(store.changed_units, after=0)))
+        self._take_units(*self.database.read(store.changed_units, after=0))
         await self._reading.attempt()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._keeping.supervise, partial(self._publishing.run, ROUND_PERIOD_S))
@@ -598,11 +598,11 @@ class Curator:
 
     async def decisions(self, project: str | None = None, key: bytes | None = None) -> list[OwnDecision]:
         """Read this machine's stored decisions in a thread, oldest first: all, or those of a project or topic."""
-        return await self.database.write(partial(store.decisions, project=project, key=key))
+        return await self.database.write(store.decisions, project=project, key=key)
 
     async def decided_projects(self, after: int = 0) -> tuple[list[str], int]:
         """List the projects with new or amended decisions; with the number to pass as ``after`` the next time."""
-        return await self.database.write(partial(store.decided_projects, after=after))
+        return await self.database.write(store.decided_projects, after=after)
 
     def own_units(self) -> list[Unit]:
         """List this machine's units that are in use."""
@@ -634,7 +634,7 @@ class Curator:
             Usage: No lesson, or more than one, has such an id.
         """
         if not self.view.starting_with(prefix):
-            archived = self.unused_lessons(self.database.read(partial(store.units_starting_with, prefix=prefix)))
+            archived = self.unused_lessons(self.database.read(store.units_starting_with, prefix=prefix))
             if len(archived) == 1:
                 return archived[0]
         return self.view.resolve(prefix)
@@ -656,8 +656,8 @@ class Curator:
             **lesson.shown(),
             "id": base32(lesson.key),
             "machines": [self.peers.machine(part) for part in published],
-            "examples": self.database.read(partial(store.examples, key=lesson.key)),
-            "source": self.database.read(partial(store.first_source, key=lesson.key)),
+            "examples": self.database.read(store.examples, key=lesson.key),
+            "source": self.database.read(store.first_source, key=lesson.key),
         }
 
     def status(self) -> dict[str, Any]:

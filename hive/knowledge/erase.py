@@ -26,7 +26,7 @@ async def erase_in_copy(path: Path, marks: Sequence[Forgetting]) -> None:
         return
     try:
         with closing(await trio.to_thread.run_sync(Database, copy, store.SCHEMA[:1])) as database:
-            await database.write(lambda connection: mark_store.forget_in_copy(connection, marks))
+            await database.write(mark_store.forget_in_copy, marks)
             await database.erase_deleted()
     except (Damaged, Refused):
         await trio.to_thread.run_sync(_delete, path.parent, f"{copy.name}*")

@@ -72,7 +72,7 @@ class TrustStore:
                     hint="make room: hivemesh lesson mute --undo LESSON",
                 )
             with trio.CancelScope(shield=True):
-                await self._database.write(lambda connection: _put_muted(connection, key, muted))
+                await self._database.write(_put_muted, key, muted)
             self._view.muted = keys
         self._on_change()
 
@@ -98,7 +98,7 @@ class TrustStore:
 
     async def _store(self, changed: dict[OwnerId, Trust]) -> None:
         with trio.CancelScope(shield=True):
-            await self._database.write(lambda connection: _put_trust(connection, changed))
+            await self._database.write(_put_trust, changed)
         self._view.trust = {**self._view.trust, **changed}
         self._on_change()
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 import apsw
 import outcome
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 Connection = apsw.Connection
 SqlError = apsw.Error
 T = TypeVar("T")
+P = ParamSpec("P")
 
 PENDING_MAX = 1024
 """Maximum number of writes that may wait for the writer connection; further callers wait until there is room."""
@@ -432,23 +433,25 @@ class Database:
         self.reader.close()
         self._writer.close()
 
-    def read(self, work: Callable[[Connection], T]) -> T:
-        """Run statements on the reader connection, one thread at a time.
+    def read(self, work: Callable[Concatenate[Connection, P], T], /, *args: P.args, **options: P.kwargs) -> T:
+        """Run statements on the reader connection, one thread at a time; ``work`` gets it and the further arguments.
 
         Raises:
             Damaged, OurFault: The file cannot be read.
         """
         try:
             with self._reading:
-                return work(self.reader)
+                return work(self.reader, *args, **options)
         except apsw.Error as error:
             raise note_fault(error, self.path) from error
 
-    def write_now(self, work: Callable[[Connection], T]) -> T:
+    def write_now(self, work: Callable[Concatenate[Connection, P], T], /, *args: P.args, **options: P.kwargs) -> T:
         """Run one write in its own transaction, blocking. For start-up, short commands and the simulator.
 
         Args:
             work: Runs the SQL. Its return value is returned; its exception rolls the transaction back.
+            *args: Passed to ``work`` after the connection.
+            **options: Passed to ``work``.
 
         Returns:
             The return value of ``work``, after the commit.
@@ -456,16 +459,18 @@ class Database:
         Raises:
             StorageFull, Damaged, OurFault: Nothing was committed.
         """
-        entry = _Pending(work)
+        entry = _Pending(lambda connection: work(connection, *args, **options))
         self._run_batch([entry])
         assert entry.result is not None
         return entry.result.unwrap()  # type: ignore[no-any-return]
 
-    async def write(self, work: Callable[[Connection], T]) -> T:
+    async def write(self, work: Callable[Concatenate[Connection, P], T], /, *args: P.args, **options: P.kwargs) -> T:
         """Run one write in a thread; returns after the commit.
 
         Args:
             work: Runs the SQL on the writer connection, in a thread; must not call trio.
+            *args: Passed to ``work`` after the connection.
+            **options: Passed to ``work``.
 
         Returns:
             The return value of ``work``.
@@ -479,7 +484,7 @@ class Database:
 
         if self._lock is None or self._places is None:
             self._lock, self._places = trio.Lock(), trio.Semaphore(PENDING_MAX)
-        entry = _Pending(work)
+        entry = _Pending(lambda connection: work(connection, *args, **options))
         async with self._places:
             self._pending.append(entry)
             try:

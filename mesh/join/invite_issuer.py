@@ -179,7 +179,7 @@ class InviteIssuer:
             life_s=life_s,
         )
         link = write_link(self._identity.node, body)
-        if not await self._database.write(lambda connection: store.add_invite(connection, body, asks=asks)):
+        if not await self._database.write(store.add_invite, body, asks=asks):
             raise Refused("too many invites are open", reason="limit", hint="wait until some expire")
         return link, body
 
@@ -189,7 +189,7 @@ class InviteIssuer:
         Returns:
             The certificate of the machine that joined with it, if there is one.
         """
-        await self._database.write(lambda connection: store.close_invite(connection, invite))
+        await self._database.write(store.close_invite, invite)
         return next((c for c in self._replica.members_now.certificates.values() if c.invite == invite), None)
 
     def standing(self, *, alone: bool) -> Introduction:

@@ -243,7 +243,7 @@ class DialScheduler:
         self._proved.pop(node, None)
         now_ms = self._read_clock().wall_ms
         try:
-            await self._database.write(lambda connection: store.note_address(connection, node, address, now_ms))
+            await self._database.write(store.note_address, node, address, now_ms)
         except OurFault as fault:
             log.warning("the address of a machine could not be stored: %s", fault.message)
 

@@ -122,7 +122,7 @@ class ForgottenMachines:
         }
         if known != self._at_ms:
             stored = encode(_Stored(tuple(_Machine(*item) for item in known.items())))
-            await self._database.write(lambda connection: store.put_fact(connection, _FACT, stored))
+            await self._database.write(store.put_fact, _FACT, stored)
             self._at_ms = known
 
     async def _renew(self) -> None:

@@ -177,9 +177,9 @@ class GroupKeys:
             else None
         )
         if first is not None:
-            await self.database.write(lambda connection: store.replace_secret(connection, FLEET, 0, first))
+            await self.database.write(store.replace_secret, FLEET, 0, first)
         if gates or fleet or first:
-            await self.database.write(lambda connection: self._put(connection, gates, fleet))
+            await self.database.write(self._put, gates, fleet)
             self._note_gain(gates, fleet)
         return bool(gates or fleet or first)
 

@@ -118,7 +118,7 @@ def decide_move(data_dir: Path, credentials: JoinCredentials, now_ms: int) -> No
         for stem, key in credentials.keys.items():
             write_key(moving / KEYS / f"{stem}.key", key)
         with closing(Database(moving / DATABASE, store.SCHEMA)) as database:
-            database.write_now(lambda connection: _fill(connection, credentials, now_ms))
+            database.write_now(_fill, credentials, now_ms)
         if (moving / f"{DATABASE}-wal").exists():
             # Closing writes the journal into the file. On a full disk that fails, and the file alone is incomplete.
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

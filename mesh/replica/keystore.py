@@ -213,7 +213,7 @@ def forget_root(data_dir: Path, database: Database) -> None:
 
     After a crash in between, the file may still exist; the node starts with it or without it.
     """
-    database.write_now(lambda connection: store.put_fact(connection, "root key", b""))
+    database.write_now(store.put_fact, "root key", b"")
     try:
         (data_dir / KEYS / "root.key").unlink(missing_ok=True)
         sync(data_dir / KEYS)

@@ -153,7 +153,7 @@ class OwnerKeyReceiver:
         key = SigningKey(seed)
         if store.fact(self._database.reader, "owner key") is None:
             await trio.to_thread.run_sync(write_owner_key, self._data_dir, key)
-            await self._database.write(lambda connection: self._record(connection, key))
+            await self._database.write(self._record, key)
         self._identity.owner = key
         log.warning(
             "%s sent the owner's key: this machine can sign for further machines of %s", sender.name, me.owner_name

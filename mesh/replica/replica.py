@@ -15,7 +15,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 
 import trio
 
@@ -500,7 +499,7 @@ class Replica:
             deleted = self._sweep(self.cache.memory, now_ms)
             try:
                 await self.cache.save([kind for kind, sweeps in SAVE_SWEEPS.items() if number % sweeps == 0])
-                deleted += await self._database.write(partial(self._sweep, now_ms=now_ms))
+                deleted += await self._database.write(self._sweep, now_ms=now_ms)
             except OurFault as fault:
                 log.error("expired records were not deleted: %s", fault.message)
             if deleted:

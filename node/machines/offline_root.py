@@ -99,7 +99,7 @@ def learn_untrusted(wires: Sequence[bytes], identity: Identity, database: Databa
             fresh.append(record)
     if fresh:
         now_ms = read_clock().wall_ms
-        replica.stored_nowait(database.write_now(lambda connection: store.put_records(connection, fresh, now_ms)))
+        replica.stored_nowait(database.write_now(store.put_records, fresh, now_ms))
 
 
 async def apply_records(replica: Replica, records: Sequence[Record]) -> dict[str, object]:

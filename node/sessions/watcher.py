@@ -209,7 +209,7 @@ class Watcher:
 
     def has_transcript(self, agent: str, session: str) -> bool:
         """Tell whether a transcript of a session was ever read here, listed or not; raises Damaged or OurFault."""
-        return self.database.read(lambda connection: store.main_position(connection, agent, session)) is not None
+        return self.database.read(store.main_position, agent, session) is not None
 
     def show_sandboxed(self, stored: StoredSession, *, is_current: bool) -> None:
         """Show what a sandbox's transcript says of a session, unless that session is known from elsewhere.
@@ -360,7 +360,7 @@ class Watcher:
         """
         names = [decision.source_id for decision in taken]
         now_ms = self._clock().wall_ms
-        await self.database.write(lambda connection: store.take_decisions(connection, names, now_ms))
+        await self.database.write(store.take_decisions, names, now_ms)
 
     async def erase_deleted(self) -> None:
         """Remove the text of answers that were stored elsewhere, and then forgotten there, from the

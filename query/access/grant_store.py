@@ -265,7 +265,7 @@ class Register:
 
     def copies(self, project: str) -> tuple[GrantCopy, ...]:
         """List a project's grants for its host."""
-        return self._database.read(lambda connection: publications.read_copies(connection, project))
+        return self._database.read(publications.read_copies, project)
 
     def take_copies(self, hosted: Publication, copies: Sequence[GrantCopy], now: Now) -> None:
         """Store the grants of a hosted project and revoke its others, durably; blocks. Nothing that ended revives.
@@ -421,7 +421,7 @@ class Register:
 
         If cancelled: the change is made or not.
         """
-        await self._database.write(lambda connection: tables.store_held(connection, on))
+        await self._database.write(tables.store_held, on)
 
     def unpublished(self) -> tuple[Sequence[GrantRow], Sequence[RevocationBody]]:
         """List the grants and revocations of this machine that are not published in the mesh yet."""
@@ -432,7 +432,7 @@ class Register:
 
         If cancelled: all are marked or none; publishing one twice is harmless.
         """
-        await self._database.write(lambda connection: tables.mark_published(connection, granted, revoked))
+        await self._database.write(tables.mark_published, granted, revoked)
 
     async def authorise_and_charge_untrusted(self, attempt: AccessAttempt, now: Now) -> Permit | Denied:
         """Decide about one question, count it and write the audit row, in one transaction.
@@ -481,9 +481,7 @@ class Register:
         """Tell how a request with a token, or with a grant's current token, would be refused; nothing is charged or
         logged.
         """
-        return self._database.read(
-            lambda connection: self._meter.predict(connection, holder, project, scope, now.wall_ms)
-        )
+        return self._database.read(self._meter.predict, holder, project, scope, now.wall_ms)
 
     def note_answer(self, permit: Permit, commit: str, span_ids: Sequence[str], took_ms: float) -> None:
         """Keep the summary of an answer for the audit log, which gets it within UPKEEP_S."""
@@ -537,7 +535,7 @@ class Register:
 
     def audit_rows(self, limit: int, grant: bytes | None = None) -> Sequence[audit.Row]:
         """List at most ``limit`` requests and changes, of one grant or of all, newest first."""
-        return self._database.read(lambda connection: audit_log.newest_rows(connection, limit, grant))
+        return self._database.read(audit_log.newest_rows, limit, grant)
 
     def audit_json(self, limit: int, grant: bytes | None = None) -> Sequence[dict[str, Any]]:
         """List the rows of :meth:`audit_rows` with their labels and answers, oldest first."""
@@ -571,7 +569,7 @@ class Register:
     def verify_audit(self, now: Now) -> audit.Verdict:
         """Compare the audit log with its anchor file, and check every row."""
         self._write(now, lambda _: None)
-        return self._database.read(lambda connection: audit_log.verify(connection, self._audit_key))
+        return self._database.read(audit_log.verify, self._audit_key)
 
     def accept_cuts(self, now: Now) -> None:
         """Record that the owner knows of the cuts so far, so that they no longer fail a check."""

@@ -142,16 +142,16 @@ class InlineDatabase(Database):
         if now - at >= SYNC_S:
             self._disk.synced[self._name] = (now, bytes(self._disk.connections[self._name].serialize("main")))
 
-    def write_now(self, work: Callable[[Connection], T]) -> T:
+    def write_now(self, work: Callable[..., T], /, *args: object, **options: object) -> T:
         """Run one write in its own transaction."""
-        return self._commit(work)
+        return self._commit(lambda connection: work(connection, *args, **options))
 
-    async def write(self, work: Callable[[Connection], T]) -> T:
+    async def write(self, work: Callable[..., T], /, *args: object, **options: object) -> T:
         """Run one write; others may run before and after it, never in its middle."""
         await trio.lowlevel.checkpoint()
         if self._disk.slow_s:
             await trio.sleep(self._disk.slow_s)
         with trio.CancelScope(shield=True):
-            result = self._commit(work)
+            result = self._commit(lambda connection: work(connection, *args, **options))
             await trio.lowlevel.checkpoint()
         return result

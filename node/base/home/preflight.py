@@ -43,7 +43,7 @@ def emptied(path: Path) -> Damaged | None:
 
 def is_made(mesh_db: Database, path: Path) -> bool:
     """Tell whether ``mesh.db`` records that a database was created."""
-    return mesh_db.read(lambda connection: store.fact(connection, f"made {path.name}")) is not None
+    return mesh_db.read(store.fact, f"made {path.name}") is not None
 
 
 def lost_database(mesh_db: Database, path: Path) -> Damaged | None:

@@ -91,9 +91,7 @@ class Journal:
             if one.event == event and one.at_ms >= since_ms and equal.items() <= one.fields.items()
         ]
         try:
-            written = self._database.read(
-                lambda connection: store.read_latest(connection, event, since_ms, equal, limit)
-            )
+            written = self._database.read(store.read_latest, event, since_ms, equal, limit)
         except (OurFault, Damaged) as error:
             self._unreadable, written = error.message, []
         return [*queued, *(entry for entry in written if replace(entry, number=0) not in queued)][:limit]
@@ -140,7 +138,7 @@ class Journal:
         """
         await self._write()
         numbers = await trio.to_thread.run_sync(find, self.path)
-        await self._database.write(partial(store.rewrite, numbers=numbers, change=change))
+        await self._database.write(store.rewrite, numbers=numbers, change=change)
         await self._database.erase_deleted()  # Also without a row: an earlier attempt may have ended here.
         try:
             for copy in self.path.parent.glob(f"{self.path.name}.version-*"):

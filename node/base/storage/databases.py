@@ -75,7 +75,7 @@ def open_with(opens: Callable[[Path], T], home: Home, name: str, mesh_db: Databa
         anew_mark(path).unlink(missing_ok=True)
         if not is_made(mesh_db, path):
             try:
-                mesh_db.write_now(lambda connection: store.put_fact(connection, f"made {name}", b"1"))
+                mesh_db.write_now(store.put_fact, f"made {name}", b"1")
             except OurFault:
                 opened.close()
                 raise
@@ -139,5 +139,5 @@ def open_hive(home: Home, mesh_db: Database) -> Database:
     for damage in (one for one in damages(path.parent) if one not in before):
         with suppress(MeshError, TypeError, ValueError):  # A damaged row may have anything in it.
             forgettings = read_once(damage.folder / path.name, mark_store.read_forgettings)
-            database.write_now(partial(mark_store.merge, forgettings=forgettings, own=(), tombstones={}))
+            database.write_now(mark_store.merge, forgettings=forgettings, own=(), tombstones={})
     return database

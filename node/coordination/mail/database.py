@@ -55,7 +55,7 @@ class MailDatabase:
 
     def read(self, statement: Callable[Concatenate[Connection, P], T], *args: P.args, **options: P.kwargs) -> T:
         """Run a statement of :mod:`node.coordination.mail.store` that reads."""
-        return self._database.read(lambda connection: statement(connection, *args, **options))
+        return self._database.read(statement, *args, **options)
 
     async def write(self, work: Callable[[Transaction], T]) -> T:
         """Run a transaction in a thread; once begun, it is not cancelled."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 
 import msgspec
 import trio
@@ -59,7 +58,7 @@ class Distiller:
         """Keep the account of a step until its job ends; it replaces an earlier one."""
         if self._is_enabled():
             text = await trio.to_thread.run_sync(summary_text, sections)
-            await self._database.write(partial(store.put_trouble, job=job, step=step, text=text, now_ms=self._now_ms()))
+            await self._database.write(store.put_trouble, job=job, step=step, text=text, now_ms=self._now_ms())
 
     async def add(
         self, origin: Origin, commit: str, sections: Sequence[tuple[str, str]], troubles: Sequence[str]
@@ -70,13 +69,13 @@ class Distiller:
             summary = FailureSummary(msgspec.structs.replace(origin, text=""), commit, "\n".join((head, *troubles)))
             id_, body = f"{origin.job}//lessons/1", msgspec.json.encode(summary)
             await self._database.write(
-                partial(store.put_summary, id_=id_, body=body, now_ms=self._now_ms(), daily_max=DAILY_MAX)
+                store.put_summary, id_=id_, body=body, now_ms=self._now_ms(), daily_max=DAILY_MAX
             )
 
     async def distil_all(self) -> None:
         """Work through the queue."""
         place = 0
-        while found := self._database.read(partial(store.next_summary, after=place)):
+        while found := self._database.read(store.next_summary, after=place):
             place, id_, at_ms, body = found
             try:
                 if (
@@ -87,7 +86,7 @@ class Distiller:
                     continue
             except (Malformed, Refused, Unreachable, Usage, OSError, msgspec.DecodeError) as error:
                 _log.info("%s taught nothing: %s", id_, type(error).__name__)
-            await self._database.write(partial(store.close_summary, id_=id_))
+            await self._database.write(store.close_summary, id_=id_)
 
     async def _distil(self, id_: str, summary: FailureSummary) -> bool:
         """Distil a failure summary; False if it has to wait."""

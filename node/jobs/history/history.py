@@ -75,7 +75,7 @@ class History:
 
     async def _keep_up(self) -> None:
         await self._quarantine.open_proposals()
-        await self._database.write(partial(store.delete_old_details, now_ms=self._now_ms()))
+        await self._database.write(store.delete_old_details, now_ms=self._now_ms())
 
     # Around a job's actions.
 
@@ -120,7 +120,7 @@ class History:
             output: The output of its last failure.
             summary: Its writer's last words, which tell how that was mended.
         """
-        await self._database.write(partial(store.add_row, origin=origin, record=record, now_ms=self._now_ms()))
+        await self._database.write(store.add_row, origin=origin, record=record, now_ms=self._now_ms())
         if record.outcome == "flaky":
             await self._quarantine.review(origin)
             return
@@ -135,7 +135,7 @@ class History:
             await self._lessons.credit_clean_job(job)
         rows, troubles = read(partial(store.rows_of_job, job=job)), read(partial(store.troubles, job=job))
         if state == "discarded":
-            await self._database.write(partial(store.delete_merges, job=job))
+            await self._database.write(store.delete_merges, job=job)
             title, teaches = "The person's reason for discarding its work", bool(reason)
         elif state == "failed":
             title, teaches = "Reason why it failed", bool(troubles or read(partial(store.failures, job=job)))
@@ -144,7 +144,7 @@ class History:
         if teaches and any(agent for *_, agent in rows):  # A job of commands alone never spends money.
             steps = "\n".join(f"{step}: {outcome} in attempt {attempts}" for step, outcome, attempts, _ in rows)
             await self._distiller.add(origin, commit, [(title, reason), ("Steps", steps)], troubles)
-        await self._database.write(partial(store.delete_troubles, job=job))
+        await self._database.write(store.delete_troubles, job=job)
         self.distillation.ask()
 
     # Reading.
@@ -152,8 +152,7 @@ class History:
     def lessons_of(self, job: str) -> dict[str, list[str]]:
         """List the ids of the lessons that each step of a job got."""
         return {
-            step: store.short_ids(keys)
-            for step, keys in self._database.read(partial(store.lessons_by_step, job=job)).items()
+            step: store.short_ids(keys) for step, keys in self._database.read(store.lessons_by_step, job=job).items()
         }
 
     def estimate(self, origin: Origin, steps: Sequence[Remaining], parallel: int) -> Estimate | None:
@@ -163,7 +162,7 @@ class History:
             return [
                 Sample(*row)
                 for row in self._database.read(
-                    partial(store.samples, repository=origin.repository, kind=kind, count=SAMPLES_MAX)
+                    store.samples, repository=origin.repository, kind=kind, count=SAMPLES_MAX
                 )
             ]
 
@@ -173,9 +172,7 @@ class History:
         """Summarize the rows of a repository, or all; ``name_of`` runs in a thread."""
         rows: list[store.Row] = []
         while page := self._database.read(
-            partial(
-                store.rows_before, repository=repository, place=rows[-1].place if rows else sys.maxsize, count=PAGE_ROWS
-            )
+            store.rows_before, repository=repository, place=rows[-1].place if rows else sys.maxsize, count=PAGE_ROWS
         ):
             rows += page
             await trio.lowlevel.checkpoint()

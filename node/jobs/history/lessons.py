@@ -75,7 +75,7 @@ class JobLessons:
         """Fix the lessons that a job's steps can get; a second call changes nothing."""
         keys = await self._teacher.tellable(partial(_work, origin, None), FROZEN_MAX)
         await self._database.write(
-            partial(store.put_lessons, job=origin.job, step=store.FROZEN, keys=keys, now_ms=self._now_ms())
+            store.put_lessons, job=origin.job, step=store.FROZEN, keys=keys, now_ms=self._now_ms()
         )
 
     async def add_to(self, origin: Origin, action: RunAgent, owns: Sequence[str] | None) -> RunAgent:
@@ -89,12 +89,12 @@ class JobLessons:
         found = await self._teacher.curriculum(partial(_work, origin, owns), self._curator.view.me().node, chosen=keys)
         if own is None:
             await self._database.write(
-                partial(store.put_lessons, job=origin.job, step=action.step, keys=found.keys, now_ms=self._now_ms())
+                store.put_lessons, job=origin.job, step=action.step, keys=found.keys, now_ms=self._now_ms()
             )
         return msgspec.structs.replace(action, prompt=(*action.prompt, f"\n\n{found.text}")) if found.text else action
 
     def _keys(self, job: str, step: str) -> list[bytes] | None:
-        return self._database.read(partial(store.lessons, job=job, step=step))
+        return self._database.read(store.lessons, job=job, step=step)
 
     async def count_failure(self, origin: Origin, step: str, diagnosis: Diagnosis) -> None:
         """Count the causes of a failed check, each once in a job; from the second job on it is a known failure."""
@@ -116,9 +116,7 @@ class JobLessons:
         ]
         keys = [piece.topic.key for finding in findings if (piece := finding_untrusted(finding, now_ms))] or [b""]
         await self._database.write(
-            partial(
-                store.put_failures, job=origin.job, step=step, keys=keys, signature=diagnosis.signature, now_ms=now_ms
-            )
+            store.put_failures, job=origin.job, step=step, keys=keys, signature=diagnosis.signature, now_ms=now_ms
         )
         await self._curator.count(findings)
 
@@ -131,22 +129,20 @@ class JobLessons:
         await self._credit(keys, f"{origin.job}/{record.step} {is_merged}", good=is_merged)
         if keys and is_merged and record.commit and record.changed:
             await self._database.write(
-                partial(store.put_merge, origin=origin, step=record.step, merge=record.commit, now_ms=self._now_ms())
+                store.put_merge, origin=origin, step=record.step, merge=record.commit, now_ms=self._now_ms()
             )
 
     async def credit_clean_job(self, job: str) -> None:
         """Count a clean run for each known failure that a finished job was told of and did not meet."""
-        told = {key for keys in self._database.read(partial(store.lessons_by_step, job=job)).values() for key in keys}
+        told = {key for keys in self._database.read(store.lessons_by_step, job=job).values() for key in keys}
         await self._credit(
-            self._of_category(told - self._database.read(partial(store.failures, job=job)), FAILURE),
-            f"{job} clean",
-            good=True,
+            self._of_category(told - self._database.read(store.failures, job=job), FAILURE), f"{job} clean", good=True
         )
 
     async def credit_reverts(self) -> None:
         """Count reverted steps against their lessons; a repository is examined only if its HEAD has moved."""
         heads: dict[str, bytes] = {}
-        for job, step, folder, commit, at_ms in self._database.read(partial(store.merges, count=WATCHED_MAX)):
+        for job, step, folder, commit, at_ms in self._database.read(store.merges, count=WATCHED_MAX):
             is_over = self._now_ms() > at_ms + REVERT_MS
             try:
                 if folder not in heads:
@@ -162,7 +158,7 @@ class JobLessons:
                     self._of_category(self._keys(job, step) or (), LESSON), f"{job}/{step} reverted", good=False
                 )
             if is_undone or is_over:
-                await self._database.write(partial(store.delete_merges, job=job, step=step))
+                await self._database.write(store.delete_merges, job=job, step=step)
         self._heads = heads
 
     def _of_category(self, keys: Iterable[bytes], category: str) -> list[bytes]:

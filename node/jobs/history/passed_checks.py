@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -37,7 +36,7 @@ class Passes:
         if (key := await self._key(origin, action, profile)) is None:
             return None
         found = self._database.read(
-            partial(store.find_pass, key=key, platforms=action.placement.platforms, now_ms=self._now_ms())
+            store.find_pass, key=key, platforms=action.placement.platforms, now_ms=self._now_ms()
         )
         return (
             Ended(id=action.id, outcome="ok", task=found[0], commit=action.commit, tail=found[1], is_cached=True)
@@ -52,7 +51,7 @@ class Passes:
         if not ended.has_carry and (key := await self._key(origin, action, profile)) is not None:
             tail = ended.tail[-TAIL_CHARS_MAX:].encode(errors="replace").decode()
             await self._database.write(
-                partial(store.put_pass, key=key, platform=platform, task=ended.task, tail=tail, now_ms=self._now_ms())
+                store.put_pass, key=key, platform=platform, task=ended.task, tail=tail, now_ms=self._now_ms()
             )
 
     async def _key(self, origin: Origin, action: RunCommand, profile: Profile | None) -> bytes | None:

@@ -43,7 +43,7 @@ class Quarantine:
 
     def covers(self, origin: Origin, tests: Sequence[str]) -> bool:
         """Return whether there are tests, and all are in quarantine."""
-        known = self._database.read(partial(_current, repository=origin.repository, now_ms=self._now_ms()))
+        known = self._database.read(_current, repository=origin.repository, now_ms=self._now_ms())
         return bool(tests) and all(known.get(test) == "quarantined" for test in tests)
 
     async def review(self, origin: Origin) -> None:
@@ -65,7 +65,7 @@ class Quarantine:
         """Put the stored proposals into the inbox."""
         since_ms = self._now_ms() - QUARANTINE_DAYS * DAY_MS
         for repository, test, project in self._database.read(
-            partial(store.proposed_tests, since_ms=since_ms, count=PROPOSED_MAX)
+            store.proposed_tests, since_ms=since_ms, count=PROPOSED_MAX
         ):
             if len(self._open) < PROPOSED_MAX and (repository, test) not in self._open:
                 settle = partial(self._settle, repository, test, project)
@@ -81,9 +81,7 @@ class Quarantine:
     async def _settle(self, repository: str, test: str, project: str, is_allowed: bool) -> str:
         state = "quarantined" if is_allowed else "denied"
         await self._database.write(
-            partial(
-                store.put_test, repository=repository, test=test, project=project, state=state, now_ms=self._now_ms()
-            )
+            store.put_test, repository=repository, test=test, project=project, state=state, now_ms=self._now_ms()
         )
         self._open.discard((repository, test))
         await self.open_proposals()

@@ -212,7 +212,7 @@ class JobStore:
 
     async def put(self, change: Change) -> None:
         """Write a job and the change of its outbox; returns once they are on disk."""
-        await self._database.write(lambda connection: _put(connection, change))
+        await self._database.write(_put, change)
 
     async def abandon(self, id_: str, summary: replies.Job, now_ms: int) -> None:
         """Finish a job without its engine, for good."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from itertools import islice
 
 import trio
@@ -36,7 +35,7 @@ def lessons_for_model(
     def is_finished(one: Lesson) -> bool:
         if curator.accepted_by(one.unit):
             return True
-        sessions = curator.database.read(partial(sessions_for, key=one.key))
+        sessions = curator.database.read(sessions_for, key=one.key)
         return {provider_of(*session) for session in sessions} == {provider} and not is_bare(curator, one)
 
     latest = sorted(known, key=lambda one: (not curator.accepted_by(one.unit), -one.last_observed, one.key))
@@ -46,5 +45,5 @@ def lessons_for_model(
 
 def is_bare(curator: Curator, lesson: Lesson) -> bool:
     """Tell whether a lesson only quotes a correction in a session of this machine, and nobody has judged it."""
-    sessions, example = curator.database.read(partial(evidence_for, key=lesson.key))
+    sessions, example = curator.database.read(evidence_for, key=lesson.key)
     return lesson.state == "suggested" and sessions > 0 and not example and not curator.accepted_by(lesson.unit)

@@ -161,7 +161,7 @@ class HiveHandlers:
 
     def _quotes(self, lesson: Lesson) -> list[str]:
         """Return the newest calls or words of this machine's sessions from which a lesson was learned."""
-        examples = self.curator.database.read(lambda connection: store.examples(connection, lesson.key))
+        examples = self.curator.database.read(store.examples, lesson.key)
         return list(dict.fromkeys(one["subject"] for one in examples if one["subject"] not in ("", lesson.unit.text)))
 
     async def accept(self, call: Call) -> object:

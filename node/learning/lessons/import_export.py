@@ -69,7 +69,7 @@ class LessonFileHandlers:
         async with self._changing:
             units = {key: unit for key, unit in found.units.items() if not self.curator.is_forgotten(key)}
             with trio.CancelScope(shield=True):
-                changed = await self.curator.database.write(lambda connection: imported.put(connection, units))
+                changed = await self.curator.database.write(imported.put, units)
                 self.curator.peers.set_imported(units)
                 self.curator.wake()
         await self.curator.reconcile()
@@ -91,7 +91,7 @@ class LessonFileHandlers:
         """Remove the imported units of some lessons, from the database's free pages too."""
         async with self._changing:
             with trio.CancelScope(shield=True):
-                deleted = await self.curator.database.write(lambda connection: imported.delete(connection, keys))
+                deleted = await self.curator.database.write(imported.delete, keys)
                 self.curator.peers.set_imported(dict.fromkeys(keys))
                 self.curator.wake()
                 if deleted:

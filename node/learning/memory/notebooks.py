@@ -110,10 +110,10 @@ class Notebooks:
 
     def read(self, query: Callable[[Connection, *Ts], T], *args: *Ts) -> T:
         """Run a query of :mod:`store`."""
-        return self._database.read(lambda connection: query(connection, *args))
+        return self._database.read(query, *args)
 
     def _write(self, statement: Callable[[Connection, *Ts], None], *args: *Ts) -> None:
-        self._database.write_now(lambda connection: statement(connection, *args))
+        self._database.write_now(statement, *args)
         self.revision += 1
 
     def repositories(self) -> dict[str, NotedRepository]:

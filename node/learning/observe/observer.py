@@ -121,12 +121,12 @@ class Observer:
 
     async def add(self, rows: Sequence[Stored]) -> None:
         """Store sightings that come from no transcript."""
-        await self._database.write(partial(failures_and_corrections.put_observations, rows=rows))
+        await self._database.write(failures_and_corrections.put_observations, rows=rows)
         self._due.set()
 
     def has(self, source: bytes) -> bool:
         """Return whether a sighting is stored."""
-        return self._database.read(partial(failures_and_corrections.has_observation, source=source))
+        return self._database.read(failures_and_corrections.has_observation, source=source)
 
     async def learn(self, report: Callable[[dict[str, int] | None], Awaitable[None]] | None = None) -> int:
         """Read all that is new in the transcripts and store it in the hive; returns the number of new decisions.
@@ -154,24 +154,21 @@ class Observer:
 
     async def _erase(self, keys: frozenset[bytes]) -> None:
         await self._database.write(
-            partial(
-                failures_and_corrections.erase_topics,
-                topics={key: self._curator.unerased_topics.get(key) for key in keys},
-            )
+            failures_and_corrections.erase_topics, topics={key: self._curator.unerased_topics.get(key) for key in keys}
         )
         await self._watcher.erase_deleted()
 
     async def _transfer(self) -> bool:
         """Transfer all decisions and some of the rest; returns whether there may be more."""
         async with self._transferring:
-            outcomes = self._database.read(partial(failures_and_corrections.outcomes_waiting, limit=DECISIONS_AT_ONCE))
+            outcomes = self._database.read(failures_and_corrections.outcomes_waiting, limit=DECISIONS_AT_ONCE)
             self._queued.extend((answer, "") for one in outcomes.values() if (answer := self._dialogs.answer(one)))
             await self._transfer_decisions()
             for one in outcomes.values():
                 await self._pass_on(one.agent, one.session, one.call_id, one.outcome)
             await self._transfer_undone()
             if outcomes:
-                await self._database.write(partial(failures_and_corrections.take_outcomes, last=max(outcomes)))
+                await self._database.write(failures_and_corrections.take_outcomes, last=max(outcomes))
             # A scan reads the newest transcripts first, and sightings must be counted in the order of time.
             if settling := self._watcher.progress is None and self._database.read(failures_and_corrections.has_new):
                 await self._transfer_observations()
@@ -180,7 +177,7 @@ class Observer:
     async def _pass_on(self, agent: str, session: str, call_id: str, outcome: Outcome) -> None:
         if outcome:
             source = store.source_id(agent, call_id)
-            if self._database.read(partial(store.has_decision, source=source)):
+            if self._database.read(store.has_decision, source=source):
                 await self._curator.amend(source, outcome)
             for listener in self._on_outcome:
                 listener(agent, session, call_id, outcome)
@@ -199,7 +196,7 @@ class Observer:
                 await self._database.write(partial(_put_answer, *await trio.to_thread.run_sync(_prepared, *first)))
                 if self._queued[0] is first:
                     self._queued.popleft()
-            if not (waiting := self._database.read(partial(store.decisions_waiting, limit=DECISIONS_AT_ONCE))):
+            if not (waiting := self._database.read(store.decisions_waiting, limit=DECISIONS_AT_ONCE)):
                 return
             observations = await trio.to_thread.run_sync(_observations, waiting, self._clock().wall_ms)
             await trio.to_thread.run_sync(self.note_clones, [(one.repository, one.project) for one in observations])
@@ -211,7 +208,7 @@ class Observer:
 
     async def _transfer_observations(self) -> None:
         # For the writer's thread.
-        settled = await self._database.write(partial(failures_and_corrections.settle, limit=OBSERVATIONS_AT_ONCE))
+        settled = await self._database.write(failures_and_corrections.settle, limit=OBSERVATIONS_AT_ONCE)
         if settled.findings:
             await self._curator.count(await self._with_repositories(settled.findings))
         clean = []
@@ -232,11 +229,11 @@ class Observer:
                 )
         if clean:
             await self._curator.count(clean)
-        await self._database.write(partial(failures_and_corrections.confirm, settled=settled))
+        await self._database.write(failures_and_corrections.confirm, settled=settled)
         self.observed.set()
 
     async def _with_repositories(self, findings: list[Finding]) -> list[Finding]:
-        folders = self._database.read(partial(first_folders, sessions={(one.agent, one.session) for one in findings}))
+        folders = self._database.read(first_folders, sessions={(one.agent, one.session) for one in findings})
         of_tasks = {one.session: self.task_repository(one.session) for one in findings if one.agent == "task"}
 
         def find() -> list[Finding]:

@@ -102,10 +102,10 @@ class Checkpoints:
         if self.of_agent(key[1]):
             return None
         async with self._writing:
-            position = self.watcher.database.read(lambda connection: main_position(connection, *key))
+            position = self.watcher.database.read(main_position, *key)
             if position is None:
                 await self.watcher.scan_once()
-                position = self.watcher.database.read(lambda connection: main_position(connection, *key))
+                position = self.watcher.database.read(main_position, *key)
             path = "" if position is None or position.helper else position.path
             if hands_over and not path:
                 path = self._sandbox_path(key)

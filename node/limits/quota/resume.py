@@ -136,7 +136,7 @@ async def continues_alone(watcher: Watcher, body: SessionBody) -> bool:
 
 def _transcript(watcher: Watcher, body: SessionBody) -> str:
     try:
-        return watcher.database.read(lambda connection: main_path(connection, body.agent, body.session)) or ""
+        return watcher.database.read(main_path, body.agent, body.session) or ""
     except MeshError:
         return ""
 

@@ -165,7 +165,7 @@ class SessionMeter:
                     _log.info("the quota of a session cannot be read: %s", type(error).__name__)
 
     async def _read(self, key: SessionKey) -> None:
-        agent, position = key[0], self._watcher.database.read(lambda connection: main_position(connection, *key))
+        agent, position = key[0], self._watcher.database.read(main_position, *key)
         if position is None:
             return
         reports = await trio.to_thread.run_sync(_file_reports, agent, position.path)

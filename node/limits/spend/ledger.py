@@ -91,7 +91,7 @@ class FleetLedger:
         self._booking = trio.Lock()
         self._repriced = True  # This release may know a price that the last one lacked.
         self._pruned_s = clock().steady_s - PRUNE_S + 600
-        self._is_new = not database.read(partial(store.serial_of, node=store.HERE))
+        self._is_new = not database.read(store.serial_of, node=store.HERE)
         self.check_prices()
 
     def changed(self) -> trio.Event:
@@ -116,9 +116,7 @@ class FleetLedger:
     def session(self, agent: str, session: str) -> Used:
         """Return the use of a session."""
         try:
-            shrunk, missing = self._watcher.database.read(
-                lambda connection: token_usage.doubts(connection, agent, session)
-            )
+            shrunk, missing = self._watcher.database.read(token_usage.doubts, agent, session)
         except MeshError as error:
             return Used(trouble=error.message)
         used = self._used(lambda connection: [store.of_sessions(connection, agent, name_of(session), name_of(session))])
@@ -277,7 +275,7 @@ class FleetLedger:
                 while accounts := self._watcher.database.read(changed):
                     await self.database.write(partial(self._put_accounts, accounts))
                     self.note_change()
-                    await self._watcher.database.write(partial(token_usage.taken, accounts=accounts))
+                    await self._watcher.database.write(token_usage.taken, accounts=accounts)
                     if len(accounts) < BATCH:
                         break
                 await self._book_unrecorded()
@@ -305,14 +303,14 @@ class FleetLedger:
         """Follow a change of the time zone or of the prices, and keep the file within its bound."""
         time.tzset()
         self.check_prices()
-        if not self.database.read(partial(store.has_zone, calendar=self.calendar)):
-            await self.database.write(partial(store.sum_all_days, calendar=self.calendar))
+        if not self.database.read(store.has_zone, calendar=self.calendar):
+            await self.database.write(store.sum_all_days, calendar=self.calendar)
         if self._is_new or self._repriced:
             table, sessions = self.prices.table, None if self._is_new else self.database.read(store.unpriced_here)
-            await self._watcher.database.write(partial(token_usage.offer_again, sessions=sessions))
+            await self._watcher.database.write(token_usage.offer_again, sessions=sessions)
             self._is_new, self._repriced = False, table is not self.prices.table
         if (steady_s := self.clock().steady_s) - self._pruned_s >= PRUNE_S:
-            await self.database.write(partial(store.prune, calendar=self.calendar))
+            await self.database.write(store.prune, calendar=self.calendar)
             self._pruned_s = steady_s
 
     def _put_accounts(self, accounts: Sequence[Account], connection: Connection) -> None:

@@ -135,7 +135,7 @@ class Exchange:
             changed, me = self._ledger.changed(), self._replica.me
             try:
                 state = (
-                    self._ledger.database.read(partial(store.serial_of, node=store.HERE)),
+                    self._ledger.database.read(store.serial_of, node=store.HERE),
                     me.node,
                     me.roles,
                     len(self._replica.members_now.certificates),
@@ -156,7 +156,7 @@ class Exchange:
         fresh = {
             key: body for key, body, at_ms in self._bodies(self._replica.me.node) if abs(now_ms - at_ms) < RENEW_MS
         }
-        for key, whole in reversed(self._ledger.database.read(partial(own_bodies, now_slot=now_ms // SLOT_MS)).items()):
+        for key, whole in reversed(self._ledger.database.read(own_bodies, now_slot=now_ms // SLOT_MS).items()):
             # Other workers can open the records of a mere worker, so those only say that there is something to fetch.
             body = whole if self._replica.me.is_reader else replace(whole, projects=())
             if fresh.get(key) != body:
@@ -255,7 +255,7 @@ class Exchange:
 
     async def _fetch(self, node: NodeId) -> None:
         database, lineage = self._ledger.database, self._lineage(node)
-        after = database.read(partial(store.serial_of, node=lineage))
+        after = database.read(store.serial_of, node=lineage)
         if after == max(body.serial for body in self._announced[node]):
             return
         request = SPEND_MESSAGES.encode(AskEntries(after))
@@ -267,9 +267,7 @@ class Exchange:
                         page = page_untrusted(await channel.receive() or b"")
                     if not page.entries:
                         return
-                    await database.write(
-                        partial(store.put_heard, calendar=self._ledger.calendar, node=lineage, page=page)
-                    )
+                    await database.write(store.put_heard, calendar=self._ledger.calendar, node=lineage, page=page)
 
     async def serve(self, incoming: Incoming) -> None:
         """Send another machine the entries that it lacks."""

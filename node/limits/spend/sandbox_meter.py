@@ -126,7 +126,7 @@ class SandboxMeter:
         tree = f"{INSIDE_TREE}/{project_folder(self._terminals.task(terminal.id))}"
         for own, positions in self._sessions(terminal):
             key, seen = (own.agent, own.session), _shown_part(own.state, tree)
-            totals = self._database.read(partial(token_usage.charged, agent=own.agent, session=own.session))
+            totals = self._database.read(token_usage.charged, agent=own.agent, session=own.session)
             bad = sum(one.bad + one.oversized for one in positions)
             stored = StoredSession(*key, seen, tuple(totals), self._last_ms(positions), 0, bad, False, sandboxed=True)
             self._watcher.show_sandboxed(stored, is_current=own.session == terminal.session)

@@ -194,9 +194,7 @@ class TaskMeter:
         """Return whether the ledger has all that the report of an ended task says, with a price."""
         if not task.final or task.agent is None:
             return False
-        booked = self._ledger.database.read(
-            lambda connection: store.booked(connection, TASK, f"{task.text_id} {task.key.attempt}")
-        ).values()
+        booked = self._ledger.database.read(store.booked, TASK, f"{task.text_id} {task.key.attempt}").values()
         is_paid = sum(one.micro for one in booked) >= (task.agent.cost_micro or 1) and not any(
             one.unpriced for one in booked
         )

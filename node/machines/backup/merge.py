@@ -157,7 +157,7 @@ def merge_history(new: Path, now: Path, tasks_dir: Path, clock: Now, *, same: bo
     if same and (now / "hive.db").exists():
         with opened(new, "hive.db") as database, opened(now, "hive.db") as later:
             forgettings = later.read(mark_store.read).forgettings.values()
-            database.write_now(lambda connection: mark_store.merge(connection, forgettings, (), {}))
+            database.write_now(mark_store.merge, forgettings, (), {})
     if paused := read_object(str(now / "gate/pauses.json")):
         write_object(str(new / "gate/pauses.json"), (read_object(str(new / "gate/pauses.json")) or {}) | paused)
     with opened(new, "tasks.db") as database:

@@ -6,7 +6,6 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -82,9 +81,7 @@ def not_restored(home: Home, new: Path, now_ms: int) -> list[str]:
     """Name what the databases in the folder ``new`` point to, and this machine does not have."""
     with opened(new, "tasks.db") as database, opened(new, "grants.db") as grants:
         jobs = trio.run(_without_work, database.read(_jobs_with_work))
-        tasks = [
-            task for task in database.read(partial(task_store.recent_tasks, since_ms=0)) if task.key.side == REQUESTED
-        ]
+        tasks = [task for task in database.read(task_store.recent_tasks, since_ms=0) if task.key.side == REQUESTED]
         projects = {row.project for row in grants.read(grant_tables.all_grants) if row.state(now_ms) == "active"}
     found = [
         f"the work of {named}: it was in {top}; bring back that folder as it was, or run it again"

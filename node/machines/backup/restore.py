@@ -246,7 +246,7 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
         clock.wall_ms, "backup.restored", {"made_at": rfc3339(manifest.created_ms), "lost_tasks": lost}
     )
     with opened(new, "journal.db") as database:
-        database.write_now(lambda connection: journal_store.append(connection, [entry]))
+        database.write_now(journal_store.append, [entry])
     return Plan(same, changes(before, after), lost, is_alone, warnings, held, missing)
 
 

@@ -91,4 +91,4 @@ class LastLook:
     async def _store(self, at_ms: int) -> None:
         value = at_ms.to_bytes(_TIME_BYTES)
         if value != store.fact(self._database.reader, _FACT):
-            await self._database.write(lambda connection: store.put_fact(connection, _FACT, value))
+            await self._database.write(store.put_fact, _FACT, value)

@@ -337,7 +337,7 @@ class ShareTable:
         if stored != self._stored:
             data = encode(stored)
             with trio.CancelScope(shield=True):
-                await self._database.write(lambda connection: store.put_fact(connection, _FACT, data))
+                await self._database.write(store.put_fact, _FACT, data)
                 self._stored = stored
             self._replica.wake({GRANT})
 

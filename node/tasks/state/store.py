@@ -455,7 +455,7 @@ class TaskStore:
         Raises:
             StorageFull, OurFault: Nothing was written.
         """
-        self._announce(tasks, await self._database.write(lambda connection: put_tasks(connection, tasks)))
+        self._announce(tasks, await self._database.write(put_tasks, tasks))
 
     async def put_starting(self, task: Task) -> Hold | None:
         """Write a task that moves to ``starting``, unless the same transaction finds a hold, which is returned.
@@ -466,7 +466,7 @@ class TaskStore:
         self.note_project(task)
         names = self.names_of(task.spec.project)
         try:
-            found = await self._database.write(lambda connection: put_starting(connection, task, names))
+            found = await self._database.write(put_starting, task, names)
         except Damaged as damage:
             self.damage = damage
             raise
@@ -497,7 +497,7 @@ class TaskStore:
 
     async def put_holds(self, new: Sequence[Hold], ends: Sequence[HoldEnd], now_ms: int, *, own: bool = False) -> None:
         """Write holds and ends of holds in one transaction; returns once they are on disk."""
-        await self._database.write(lambda connection: put_holds(connection, new, ends, now_ms, own=own))
+        await self._database.write(put_holds, new, ends, now_ms, own=own)
 
     def _announce(self, tasks: Sequence[Task], entered: list[tuple[Task, str]]) -> None:
         for task, state in entered:
@@ -512,9 +512,7 @@ class TaskStore:
 
     async def put_early_cancel(self, task: Task, *, before_ms: int, count_max: int) -> bool:
         """Record a task that was cancelled before its offer arrived; returns whether there was room for the record."""
-        return await self._database.write(
-            lambda connection: put_early_cancel(connection, task, before_ms=before_ms, count_max=count_max)
-        )
+        return await self._database.write(put_early_cancel, task, before_ms=before_ms, count_max=count_max)
 
     async def agree_setup(self, setup: bytes) -> None:
         """Record that the user agreed to the content of a setup script; returns once it is on disk."""
@@ -544,16 +542,16 @@ class TaskStore:
     async def forget(self, keys: list[Key]) -> None:
         """Delete tasks that have ended."""
         async with self._database.upkeep:
-            await self._database.write(lambda connection: forget_tasks(connection, keys))
+            await self._database.write(forget_tasks, keys)
 
     def _select(self, clauses: str, *values: bytes | int | str) -> list[Task]:
-        return self._database.read(lambda connection: _select(connection, clauses, *values))
+        return self._database.read(_select, clauses, *values)
 
     def get(self, key: Key) -> Task | None:
         """Read a task. Its followers ask for each piece of output, so the last answer is reused until a commit."""
         asked = key, self._database.read(lambda connection: connection.execute("PRAGMA data_version").get)
         if self._last_read is None or self._last_read[0] != asked:
-            self._last_read = asked, self._database.read(lambda connection: read_task(connection, key))
+            self._last_read = asked, self._database.read(read_task, key)
         return self._last_read[1]
 
     def attempts(self, key: Key) -> list[Task]:
@@ -564,11 +562,7 @@ class TaskStore:
     def find(self, text: str) -> list[Task]:
         """Read the tasks whose id starts with the given text; case and dashes are ignored."""
         prefix = text.lower().replace("-", "").replace(" ", "")
-        return (
-            self._database.read(lambda connection: find_tasks(connection, prefix))
-            if prefix and _BASE32.issuperset(prefix)
-            else []
-        )
+        return self._database.read(find_tasks, prefix) if prefix and _BASE32.issuperset(prefix) else []
 
     def in_folder(self, name: str) -> list[Task]:
         """Read the tasks whose directory has a name."""
@@ -576,7 +570,7 @@ class TaskStore:
 
     def recorded_folders(self, names: Sequence[str]) -> set[str]:
         """Return those names of directories that belong to a stored task."""
-        return self._database.read(lambda connection: recorded_folders(connection, names))
+        return self._database.read(recorded_folders, names)
 
     def by_request(self, request: bytes) -> Task | None:
         """Read the task with an approval request."""
@@ -588,15 +582,15 @@ class TaskStore:
 
     def live(self, side: str) -> list[Task]:
         """Read the unfinished tasks of one side, oldest first, without open terminals."""
-        return self._database.read(lambda connection: live_tasks(connection, side))
+        return self._database.read(live_tasks, side)
 
     def terminals(self, side: str) -> list[Task]:
         """Read the terminals of one side that were opened and not removed, oldest first."""
-        return self._database.read(lambda connection: terminal_tasks(connection, side))
+        return self._database.read(terminal_tasks, side)
 
     def recent(self, since_ms: int) -> list[Task]:
         """Read the newest tasks of both sides."""
-        return self._database.read(lambda connection: recent_tasks(connection, since_ms))
+        return self._database.read(recent_tasks, since_ms)
 
     def with_kept_result(self) -> list[Task]:
         """Read the tasks whose changes are only in their directory, oldest first."""
@@ -620,7 +614,7 @@ class TaskStore:
 
     async def mark_fetched(self, key: Key, now_ms: int) -> None:
         """Record that the requester has stored the result of a task."""
-        await self._database.write(lambda connection: mark_fetched(connection, key, now_ms))
+        await self._database.write(mark_fetched, key, now_ms)
 
     def expired(self, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
         """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first; those of unfinished jobs stay.
@@ -641,11 +635,11 @@ class TaskStore:
 
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
-        return self._database.read(lambda connection: count_unfinished(connection, requester))
+        return self._database.read(count_unfinished, requester)
 
     def count(self, side: str, requester: NodeId, *, with_expired: bool = True) -> int:
         """Count every recorded task of one side and one requester."""
-        return self._database.read(lambda connection: count_tasks(connection, side, requester, with_expired))
+        return self._database.read(count_tasks, side, requester, with_expired)
 
     def count_jobs(self, before_ms: int = -1) -> int:
         """Count the jobs that are unfinished or watched, and those that finished before a time."""
@@ -658,7 +652,7 @@ class TaskStore:
 
     def stored_bytes(self, requester: NodeId) -> int:
         """Return the size of all output and results that this worker stores for a requester."""
-        return self._database.read(lambda connection: count_stored_bytes(connection, requester))
+        return self._database.read(count_stored_bytes, requester)
 
 
 _BASE32 = frozenset("abcdefghijklmnopqrstuvwxyz234567")

@@ -101,7 +101,7 @@ class MetricHandlers:
     def _limits(self, values: Values) -> None:
         ledger, quota = self.node.get(SPEND).ledger, self.node.get(QUOTA)
         for where in ("here", "elsewhere"):
-            micro, tokens = ledger.database.read(partial(spend_store.totals, here=where == "here"))
+            micro, tokens = ledger.database.read(spend_store.totals, here=where == "here")
             add(values, "hivemesh_cost_usd_total", where, amount=micro / 1_000_000)
             add(values, "hivemesh_tokens_total", where, amount=tokens)
         add(values, "hivemesh_cost_incomplete", amount=1 if ledger.period("week").unpriced else 0)

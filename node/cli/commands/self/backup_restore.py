@@ -154,11 +154,7 @@ def _record(console: Console, is_running: bool, count: int, *, owner_key: bool, 
             call(console.home, "backup", fields, timeout_s=NODE_S)
         elif lock_holder(console.home) is None:
             with closing(Database(console.home.journal_db, store.SCHEMA)) as database:
-                database.write_now(
-                    lambda connection: store.append(
-                        connection, [store.Entry(time.time_ns() // 1_000_000, "backup.made", fields)]
-                    )
-                )
+                database.write_now(store.append, [store.Entry(time.time_ns() // 1_000_000, "backup.made", fields)])
 
 
 def _described(manifest: Manifest, entries: list[Entry]) -> dict[str, Any]:

@@ -72,6 +72,6 @@ def write_journal(console: Console, events: Sequence[tuple[str, str]], **fields:
         if damage := emptied(console.home.journal_db):  # Opening it would hide that from the node.
             raise damage
         with closing(Database(console.home.journal_db, store.SCHEMA)) as database:
-            database.write_now(lambda connection: store.append(connection, entries))
+            database.write_now(store.append, entries)
     except MeshError as error:
         console.warn(f"warning: the change is missing from the journal: {shown(error.message)}")

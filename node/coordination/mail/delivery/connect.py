@@ -74,7 +74,7 @@ class _Sessions:
         return self.roles.party(agent, session)
 
     def transcript(self, key: Key) -> str:
-        position = self.watcher.database.read(lambda connection: main_position(connection, *key))
+        position = self.watcher.database.read(main_position, *key)
         return "" if position is None or position.helper else position.path
 
     def is_alive(self, process: ProcessKey) -> bool:

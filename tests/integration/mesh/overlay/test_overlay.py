@@ -191,7 +191,7 @@ async def test_a_full_disk_stops_neither_links_nor_the_node(tmp_path: Path, monk
     async with open_two(tmp_path) as (one, two):
         real = one.database.write
 
-        async def full(work):
+        async def full(*args, **options):
             raise OurFault("the disk is full")
 
         monkeypatch.setattr(one.database, "write", full)

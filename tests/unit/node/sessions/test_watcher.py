@@ -256,7 +256,7 @@ async def test_a_pass_that_could_not_be_stored_is_repeated(world, monkeypatch):
     world.now = Now(world.now.wall_ms, 10.0)
     real = Database.write
 
-    async def full(self, work):
+    async def full(*args, **options):
         raise StorageFull("the disk is full")
 
     monkeypatch.setattr(Database, "write", full)
@@ -269,7 +269,7 @@ async def test_a_pass_that_could_not_be_stored_is_repeated(world, monkeypatch):
 
 
 async def test_a_full_disk_does_not_end_the_watch(world, monkeypatch, autojump_clock):
-    async def full(self, work):
+    async def full(*args, **options):
         raise StorageFull("the disk is full")
 
     with monkeypatch.context() as patch:

@@ -229,7 +229,7 @@ async def test_the_loss_of_either_database_changes_no_count(here, lost):
 
 
 async def test_a_full_disk_is_named_and_loses_nothing(here, monkeypatch):
-    async def full(work):
+    async def full(*args, **options):
         raise StorageFull("the disk is full")
 
     with monkeypatch.context() as patch:
