@@ -30,6 +30,11 @@ class Now:
     wall_ms: int
     steady_s: float
 
+    @property
+    def wall_s(self) -> int:
+        """The wall clock in whole seconds."""
+        return self.wall_ms // 1000
+
 
 def read_clock() -> Now:
     """Read this machine's wall clock and steady clock.

@@ -38,6 +38,18 @@ class MeshError(Exception):
         self.message = message
         self.hint = hint
 
+    @property
+    def message_and_hint(self) -> str:
+        """Both in one line, for a place that shows only one text."""
+        return "; ".join(filter(None, (self.message, self.hint)))
+
+    @property
+    def cause(self) -> str:
+        """One word for a reply or a record: the reason of a refusal, and the kind of any other error."""
+        if isinstance(self, Refused):
+            return self.reason
+        return self.kind
+
 
 class OurFault(MeshError):
     """This machine cannot do what was asked: the disk, a system limit or a broken installation prevents it."""

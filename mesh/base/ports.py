@@ -101,6 +101,11 @@ class Member:
         return self.state != "expelled" and not self.left
 
     @property
+    def is_in_fleet(self) -> bool:
+        """True for a machine of this owner that still belongs to the mesh."""
+        return self.mine and self.is_in
+
+    @property
     def is_reader(self) -> bool:
         """True for a machine of this owner with one of READING_ROLES."""
         return self.mine and not self.roles.isdisjoint(READING_ROLES)

@@ -68,7 +68,7 @@ async def join_over(
     joiner = Joiner(invite, key, owner, name, entropy=entropy)
     await pipe.send(joiner.hello)
     await pipe.send(joiner.request_untrusted(await _answer(pipe)))
-    confirmation, issuer = joiner.confirm_untrusted(await next_message(pipe), now_s=read_clock().wall_ms // 1000)
+    confirmation, issuer = joiner.confirm_untrusted(await next_message(pipe), now_s=read_clock().wall_s)
     try:
         await pipe.send(confirmation)
         grant = await _answer(pipe, None if on_wait is None else partial(on_wait, fingerprint_text(key.public)))

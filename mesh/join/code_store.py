@@ -95,7 +95,7 @@ class CodeStore:
         """Failed attempts that have ended, by invite, for the codes that were tried since the start."""
 
     def _now_s(self) -> int:
-        return self._read_clock().wall_ms // 1000
+        return self._read_clock().wall_s
 
     async def mint(self, link: str, invite: bytes, address: tuple[str, int] | None) -> IssuedCode:
         """Create a short code for an invite link with one use.

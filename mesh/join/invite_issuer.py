@@ -172,7 +172,7 @@ class InviteIssuer:
             seed=self._entropy(16),
             roles=int(roles),
             uses=uses,
-            expires_s=self._read_clock().wall_ms // 1000 + ttl_s,
+            expires_s=self._read_clock().wall_s + ttl_s,
             mine=for_person is None,
             owner_name=for_person or self._replica.me.owner_name,
             addresses=tuple(addresses[:ADDRESSES_MAX]),
@@ -375,7 +375,7 @@ class InviteIssuer:
                 await pipe.send(word)
 
     def _now_s(self) -> int:
-        return self._read_clock().wall_ms // 1000
+        return self._read_clock().wall_s
 
     def _gates(self) -> tuple[bytes, ...]:
         return tuple(gate.key for gate in self._keyring.ring())[:NETWORK_KEYS_MAX]

@@ -233,7 +233,7 @@ class PairSessions:
 
         Times far from now were stored under a wrong clock and are ignored.
         """
-        now_s = self._read_clock().wall_ms // 1000
+        now_s = self._read_clock().wall_s
         try:
             held = decode_untrusted(_Tries, store.fact(connection, _TRIES) or encode(_Tries(())), bytes_max=64)
         except Malformed:
@@ -245,7 +245,7 @@ class PairSessions:
             tries = self._tries(connection)
             if len(tries) >= TRIES_MAX:
                 return False
-            store.put_fact(connection, _TRIES, encode(_Tries((*tries, self._read_clock().wall_ms // 1000))))
+            store.put_fact(connection, _TRIES, encode(_Tries((*tries, self._read_clock().wall_s))))
             return True
 
         assert not self.revealed, "a run reveals one key"

@@ -499,7 +499,7 @@ class Overlay:
             return "" if member is None else f"the certificate of {member.name} has expired"
         shown = certificate_body_untrusted(link.session.peer_certificate)
         end_s = None if shown is None else shown.not_after_s
-        return "" if end_s is None or self._read_clock().wall_ms // 1000 <= end_s else "its certificate has expired"
+        return "" if end_s is None or self._read_clock().wall_s <= end_s else "its certificate has expired"
 
     def _unwanted(self, peer: NodeId) -> str | None:
         """Return the reason why there may be no link to a machine, as far as known now; None if there may."""

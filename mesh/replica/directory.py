@@ -119,11 +119,7 @@ class MemberDirectory:
         """
         members, own = self._current_members(), self._own()
         certified = own if node == own.node else members.certificates.get(node)
-        if (
-            certified is None
-            or certified.not_after_s is None
-            or self._read_clock().wall_ms // 1000 <= certified.not_after_s
-        ):
+        if certified is None or certified.not_after_s is None or self._read_clock().wall_s <= certified.not_after_s:
             return False
         return not members.is_out(certified) and node not in members.left
 
@@ -133,14 +129,14 @@ class MemberDirectory:
         states = self._states(now)
         unseen = self._current_members().hidden | {self._own().node}
         others = (c for n, c in self._current_members().certificates.items() if n not in unseen)
-        there = (c for c in others if not is_over(c, now.wall_ms // 1000))
+        there = (c for c in others if not is_over(c, now.wall_s))
         return sorted((self._member(c, states.get(c.node, "gone"), now) for c in there), key=lambda m: (m.name, m.node))
 
     def member_ids(self) -> Sequence[NodeId]:
         """List the ids of the other machines that still belong to the mesh, ascending; the same object until they
         change.
         """
-        members, now_s = self._current_members(), self._read_clock().wall_ms // 1000
+        members, now_s = self._current_members(), self._read_clock().wall_s
         known_for, ephemeral, (over, ids) = self._ids
         if known_for is not members or over != sum(is_over(c, now_s) for c in ephemeral):
             unseen = members.hidden | members.left | {self._own().node}
@@ -192,17 +188,13 @@ class MemberDirectory:
         linked, members = node in self._linked(), self._current_members()
         if linked:
             state = "live"
-        elif (
-            state == "gone"
-            and node not in self._seen_ms
-            and now.wall_ms // 1000 - certified.not_before_s < JUST_JOINED_S
-        ):
+        elif state == "gone" and node not in self._seen_ms and now.wall_s - certified.not_before_s < JUST_JOINED_S:
             state = "stale"  # It joined moments ago, and its first presence has not arrived yet.
         if members.is_out(certified):
             state = "expelled"
         elif node in members.left:
             state = "gone"
-        elif certified.not_after_s is not None and now.wall_ms // 1000 > certified.not_after_s:
+        elif certified.not_after_s is not None and now.wall_s > certified.not_after_s:
             state = "expired"
         owner = self._owner_of(certified)
         name = _name_of(certified, heard)

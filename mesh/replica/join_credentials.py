@@ -70,13 +70,7 @@ def founding(*, name: str, owner_name: str, entropy: Entropy, now: Now) -> JoinC
     """
     root, owner, node = (SigningKey(entropy(KEY_BYTES)) for _ in range(3))
     genesis, certificate = found(
-        root=root,
-        owner=owner,
-        node=node,
-        name=name,
-        owner_name=owner_name,
-        now_s=now.wall_ms // 1000,
-        nonce=entropy(24),
+        root=root, owner=owner, node=node, name=name, owner_name=owner_name, now_s=now.wall_s, nonce=entropy(24)
     )
     mesh, gate = mesh_id(genesis), entropy(KEY_BYTES)
     commitment = network_key_commitment(gate)

@@ -124,7 +124,7 @@ class KeyRotation:
         mine = self._replica.members_now.certificates[self._identity.node_id]
         if found is None or found.lineage != mine.lineage or self._replica.members_now.is_out(found):
             return None
-        over = found.not_after_s is not None and found.not_after_s < self._read_clock().wall_ms // 1000
+        over = found.not_after_s is not None and found.not_after_s < self._read_clock().wall_s
         return None if over else found
 
     async def acknowledged_by(self, new: SigningKey, channels: Channels, node: NodeId) -> bool:
@@ -202,7 +202,7 @@ class KeyRotation:
 
     def asking(self, node: NodeId) -> list[PendingRotation]:
         """List the requested new keys of a machine that were not approved yet, or whose certificate has expired."""
-        members, now_s = self._replica.members_now, self._read_clock().wall_ms // 1000
+        members, now_s = self._replica.members_now, self._read_clock().wall_s
         found: list[PendingRotation] = []
         for asked in members.asking(node):
             certified = members.certificates.get(asked.new) if asked.new in members.let_in(node) else None
@@ -242,7 +242,7 @@ class KeyRotation:
         if when_ms is not None:
             raise too_soon(old.name, when_ms)
         end_s = old.not_after_s
-        if end_s is not None and end_s < now.wall_ms // 1000 and end_s - old.not_before_s < LIFE_S:
+        if end_s is not None and end_s < now.wall_s and end_s - old.not_before_s < LIFE_S:
             raise Refused(
                 f"the time for which {old.name} was invited is over",
                 reason="expired",

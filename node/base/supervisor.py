@@ -84,7 +84,7 @@ def collect_failures() -> Iterator[RecentFailures]:
 
 def _warn(what: str, error: MeshError) -> int:
     recent = _recent.get()
-    return 1 if recent is None else recent.note(what, "; ".join(filter(None, (error.message, error.hint))))
+    return 1 if recent is None else recent.note(what, error.message_and_hint)
 
 
 def require_own_files() -> None:

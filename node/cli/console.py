@@ -317,6 +317,10 @@ class Console:
             self._is_typed = is_typed()
         return self._is_typed
 
+    def may_ask_person(self) -> bool:
+        """Return True if a question can be asked, and stops no script."""
+        return self.may_ask() and self.is_typed()
+
     def ask(self, question: str, *, default: bool = False) -> bool:
         """Ask a yes-or-no question; ``--yes`` answers it without asking.
 

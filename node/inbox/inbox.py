@@ -292,7 +292,7 @@ class Inbox:
         try:
             return await self.take(body, member)
         except (Refused, Usage, Damaged, OurFault) as fault:
-            return Answered(False, fault.reason if isinstance(fault, Refused) else fault.kind, fault.message)
+            return Answered(False, fault.cause, fault.message)
 
     async def take(self, answer: AnswerBody, answerer: Member) -> Answered:
         """Have an answer checked and applied by the source of its request; of two answers only the first is taken.

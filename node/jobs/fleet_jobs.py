@@ -115,7 +115,7 @@ class FleetJobs:
 
     def _member(self, node: str) -> Member:
         member = next(
-            (one for one in self._node.replica.members() if base32(one.node) == node and one.mine and one.is_in), None
+            (one for one in self._node.replica.members() if base32(one.node) == node and one.is_in_fleet), None
         )
         if member is None:
             raise Unreachable(
@@ -141,7 +141,7 @@ class FleetJobs:
             return [row | {"node": base32(member.node), "name": member.name} for row in rows]
 
         answers = await ask_all(
-            (one for one in self._node.replica.members() if one.mine and one.is_in),
+            (one for one in self._node.replica.members() if one.is_in_fleet),
             ask_one,
             wait_s=REACH_S if operation == FIND else ANSWER_S,
             is_enough=lambda rows: operation == FIND and bool(rows) and len(str(args["job"])) >= UNIQUE_CHARS,

@@ -113,7 +113,7 @@ class IdleWork:
     async def _look(self) -> None:
         node = self._node
         if self._file.state.is_on:
-            others = [one for one in node.replica.members() if one.mine and one.is_in]
+            others = [one for one in node.replica.members() if one.is_in_fleet]
             answers = await ask_all(others, partial(ask_machine, node.channels, ReportRequest(None)), wait_s=ANSWER_S)
             heard = absence.joined(
                 (one for _, answer in answers.got for one in answer if isinstance(one, Attendance)),
@@ -152,9 +152,7 @@ class IdleWork:
                 )
             )
         except MeshError as error:
-            await self._file.save(
-                replace(self._file.state, trouble="; ".join(filter(None, (error.message, error.hint))))
-            )
+            await self._file.save(replace(self._file.state, trouble=error.message_and_hint))
             self._node.journal.record(
                 "job.stopped",
                 job=None,

@@ -60,7 +60,7 @@ class HandshakeFactory:
         return any(tag == base32(discovery_tag(key, hour)) for hour in hours for key in self.network_keys())
 
     def _check(self, chain: tuple[bytes, ...]) -> Certified:
-        now_s = read_clock().wall_ms // 1000
+        now_s = read_clock().wall_s
         return self._replica.members_now.check_untrusted(
             chain, now_s=now_s, me=self._identity.node_id, expired_too=True
         )

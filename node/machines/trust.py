@@ -340,7 +340,7 @@ def own_admins(replica: Replica) -> list[NodeId]:
     certificates = replica.members_now.certificates
     admins = (replica.member(node) for node, certified in certificates.items() if certified.roles & Role.ADMIN)
     me = replica.me.node
-    return [admin.node for admin in admins if admin is not None and admin.mine and admin.is_in and admin.node != me]
+    return [admin.node for admin in admins if admin is not None and admin.is_in_fleet and admin.node != me]
 
 
 def _entry(machine: Member) -> str:

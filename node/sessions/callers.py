@@ -108,14 +108,14 @@ class Callers:
                 bodies = (
                     state.body for state in self.watcher.listed() if state.alive and state.body.project != NO_PROJECT
                 )
-                self._first_projects = {(body.agent, body.session): self._first_project(body) for body in bodies}
+                self._first_projects = {body.key: self._first_project(body) for body in bodies}
 
     def first_project(self, key: Key) -> str | None:
         """Return the project in which a running session was first seen."""
         return self._first_projects.get(key)
 
     def _first_project(self, body: SessionBody) -> str:
-        return self._first_projects.get((body.agent, body.session), body.project)
+        return self._first_projects.get(body.key, body.project)
 
     def _processes(self) -> list[ProcessKey]:
         return [process.key for pid in self.watcher.pids() for process in read_chain(pid, depth_max=1)]

@@ -205,7 +205,7 @@ class Conversations:
             source = await self.with_lineage(source)
         subagents = source.subagents or store.subagents_of(self.database.reader, agent, session, SUBAGENTS_MAX)
         listed = (*self.watcher.listed(), *self.watcher.of_tasks())
-        status = next((s.body.status for s in listed if (s.body.agent, s.body.session) == (agent, session)), "ended")
+        status = next((s.body.status for s in listed if s.body.key == (agent, session)), "ended")
         paths = _subagent_paths(subagents, subagent) if subagent else source.paths
         if output_of:
             events = chain.from_iterable(each_row(agent, path) for path in paths) if subagent else source.rows()

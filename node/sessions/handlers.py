@@ -234,7 +234,7 @@ class SessionHandlers:
                     return row_for(call, row, self.fleet.repositories(call))
                 last = row or last
                 if obstacle and obstacle != told:
-                    await call.event({"kind": "note", "text": f"{obstacle}; still waiting"})
+                    await call.note(f"{obstacle}; still waiting")
                 told = obstacle
                 await trio.sleep(WATCH_S_MIN)
                 with trio.move_on_after(WATCH_S_MAX):
@@ -311,7 +311,7 @@ class SessionHandlers:
         machines = [
             one
             for one in self.fleet.replica.members()
-            if text and one.mine and one.is_in and (one.revision or 0) >= KNOWN_REVISION
+            if text and one.is_in_fleet and (one.revision or 0) >= KNOWN_REVISION
         ]
         here = [(one.known, self.fleet.replica.me) for one in self.conversations.sandboxed(text)] if text else []
         answers = await ask_all(
@@ -382,7 +382,7 @@ class SessionHandlers:
                     )
                 )
             ]
-        bodies = [state.body for state in self.fleet.listed_here() if (state.body.agent, state.body.session) == key]
+        bodies = [state.body for state in self.fleet.listed_here() if state.body.key == key]
         return [PresentState(encode_body(body), self._has_message(body)) for body in bodies]
 
     def _has_message(self, body: SessionBody) -> bool:

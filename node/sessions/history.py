@@ -65,7 +65,7 @@ class SessionHistory:
 
     def record(self, listed: Iterable[SessionState], now_ms: int) -> None:
         """Write a row for each session that has changed since the last call."""
-        before, self._states = self._states, {(state.body.agent, state.body.session): state for state in listed}
+        before, self._states = self._states, {state.body.key: state for state in listed}
         for key, state in self._states.items():
             if before.get(key) is not state:
                 self._record(key, state, before.get(key))

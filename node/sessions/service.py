@@ -54,9 +54,7 @@ async def _run_facts(watcher: Watcher, gate_dir: str) -> None:
     written = None
     with watcher.changes() as changes:
         async for _ in changes:
-            while (
-                facts := {(s.body.agent, s.body.session): _facts(s) for s in published(watcher.listed())}
-            ) != written:
+            while (facts := {s.body.key: _facts(s) for s in published(watcher.listed())}) != written:
                 try:
                     await trio.to_thread.run_sync(write_session_facts, gate_dir, facts)
                     written = facts

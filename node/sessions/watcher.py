@@ -141,13 +141,11 @@ class Watcher:
         """Return the sessions as of the last pass: running ones, and those active in the last ``listed_h`` hours."""
         listed = self._listing.listed()
         if self._shared is not None and (elsewhere := self._shared.elsewhere):
-            listed = [state for state in listed if (state.body.agent, state.body.session) not in elsewhere]
+            listed = [state for state in listed if state.body.key not in elsewhere]
         for extend in self.extensions:
             listed = list(map(extend, listed))
         return (
-            [state for state in listed if state.alive or (state.body.agent, state.body.session) not in self._moved]
-            if self._moved
-            else listed
+            [state for state in listed if state.alive or state.body.key not in self._moved] if self._moved else listed
         )
 
     def repositories(self) -> dict[str, str]:
@@ -243,7 +241,7 @@ class Watcher:
 
     def state_of(self, key: Key) -> SessionState | None:
         """Return a listed session."""
-        return next((state for state in self.listed() if (state.body.agent, state.body.session) == key), None)
+        return next((state for state in self.listed() if state.body.key == key), None)
 
     def changes(self) -> trio.MemoryReceiveChannel[None]:
         """Subscribe to changes of the sessions, until the channel is closed; at most one notification waits."""
@@ -417,7 +415,7 @@ class Watcher:
             oldest_ms = self._listing.oldest_ms(now.wall_ms)
             touched = {key for key, last_ms in read.touched.items() if last_ms >= oldest_ms or self._listing.knows(key)}
             if read.deleted:
-                touched |= {(state.body.agent, state.body.session) for state in self.listed()}
+                touched |= {state.body.key for state in self.listed()}
             new = not all(map(self._listing.knows, touched))
             for key in touched:
                 self._load_session(key)

@@ -47,9 +47,7 @@ class ClusterHandlers:
         )
         try:
             cluster = await probe_cluster(
-                context,
-                Cluster(name, "slurm", str(folder), partition, account, options),
-                lambda text: call.event({"kind": "note", "text": text}),
+                context, Cluster(name, "slurm", str(folder), partition, account, options), call.note
             )
         except OSError as error:
             raise OurFault(
@@ -69,7 +67,7 @@ class ClusterHandlers:
         for member in (self._replica.me, *self._replica.members()):
             if member.is_in and name_key(member.name) == name:
                 raise Usage(f"a machine is called {name}", hint="give the cluster another name")
-            if member.is_in and member.mine and member.node != self._context.me and name in member.clusters:
+            if member.is_in_fleet and member.node != self._context.me and name in member.clusters:
                 raise Usage(f"{member.label} has a cluster called {name}", hint="give this one another name")
         if name not in self._context.clusters.named and len(self._context.clusters.named) >= CLUSTERS_MAX:
             raise Refused(
@@ -101,7 +99,7 @@ class ClusterHandlers:
         unknown = dict.fromkeys(
             ("engine", "partition", "account", "options", "folder", "sandbox", "sandbox_reason", "tasks")
         )
-        gateways = [member for member in self._replica.members() if member.mine and member.is_in]
+        gateways = [member for member in self._replica.members() if member.is_in_fleet]
         others = [
             {"name": name, "gateway": member.name, "state": member.state, **unknown}
             for member in gateways

@@ -124,7 +124,7 @@ class TaskHandlers:
 
     async def machines(self, call: Call) -> object:
         """List the names of the owner's other machines that can run tasks."""
-        return sorted(one.name for one in self.replica.members() if one.mine and one.is_in and not one.is_mere_relay)
+        return sorted(one.name for one in self.replica.members() if one.is_in_fleet and not one.is_mere_relay)
 
     async def offers(self, call: Call) -> object:
         """List the files and ports that the question for a clone names."""
@@ -213,7 +213,7 @@ class TaskHandlers:
         )
         task = await self.tasks.say(self._task(call), follow_up)
         for note in notes:
-            await call.event({"kind": "note", "text": note})
+            await call.note(note)
         await self._tell_task(call, task)
         return self.tasks.json(task) if call.flag("detach") else await self.follow(call, task.key, 0)
 
@@ -261,7 +261,7 @@ class TaskHandlers:
         if begun.declined:
             notes.append(f"not sent, as you answered: {some_paths(begun.declined)}; --ask-setup asks again")
         for note in (*notes, *await self.notes(call).of_variables(begun.task)):
-            await call.event({"kind": "note", "text": note})
+            await call.note(note)
 
     async def _tell_task(self, call: Call, task: Task) -> None:
         await call.event({"kind": "task", "task": self.tasks.json(task), "top": os.fsdecode(task.origin)})
@@ -290,7 +290,7 @@ class TaskHandlers:
         if is_counted:
             self.tasks.placement.chosen[id(call)] = choice.node
         others = f"; not {', '.join(choice.others)}" if choice.others else ""
-        await call.event({"kind": "note", "text": f"chose {choice.why}{others}"})
+        await call.note(f"chose {choice.why}{others}")
         member = self.replica.member(choice.node)
         assert member is not None, "only members are chosen"
         return member, ""
@@ -351,7 +351,7 @@ class TaskHandlers:
     async def _tell_move(self, call: Call, moved: Task) -> None:
         if (task := self.tasks.context.store.get(moved.key.next_attempt)) is not None:
             before, now = self.tasks.machine_name(moved.worker), self.tasks.machine_name(task.worker)
-            await call.event({"kind": "note", "text": f"moved to {now} from {before} ({why_moved(moved.reason)})"})
+            await call.note(f"moved to {now} from {before} ({why_moved(moved.reason)})")
             await self._tell_task(call, task)
 
     async def _follow_attempt(self, call: Call, key: Key, offset: int, *, output: bool) -> Task:
@@ -461,7 +461,7 @@ class TaskHandlers:
                 if task.state == "running" and call.operation == "run.watch" and not has_run:
                     has_run = True
                     for note in await self.notes(call).while_running(task):
-                        await call.event({"kind": "note", "text": note})
+                        await call.note(note)
                 member = self.replica.member(task.worker)
                 linked = member is not None and member.linked
                 shown = self.tasks.json(task)

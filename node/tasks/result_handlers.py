@@ -276,7 +276,7 @@ async def _write_received(
         received.files = {path: file for path, file in received.files.items() if path not in received.newer}
     elif later:
         text = f"written there after this task, so it may be another run's version: {first_few(later, 1)}"
-        await call.event({"kind": "warning", "text": text})
+        await call.warn(text)
     known = []
     if repository:
         known = [

@@ -67,7 +67,7 @@ class ReadyHandlers:
         return {"task": task.text_id}
 
     async def _jobs(self) -> list[replies.Job]:
-        if self.node.find(JOBS) is None and not any(one.mine and one.is_in for one in self.node.replica.members()):
+        if self.node.find(JOBS) is None and not any(one.is_in_fleet for one in self.node.replica.members()):
             return []  # There are none, so their code is not loaded.
         found = await self.node.handler(replies.JOB_LIST)(Call("job.list", {"state": "ready"}))
         # A push that waits for a yes is an item of the inbox, and the job cannot go on without it: it is one wait.

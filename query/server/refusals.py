@@ -54,7 +54,7 @@ class RefusalLog:
 
     def add_fault(self, fault: MeshError) -> None:
         """Count a request that failed because of this server, such as its full disk."""
-        self._count(f"fault {fault.kind}", "; ".join(filter(None, (fault.message, fault.hint))))
+        self._count(f"fault {fault.kind}", fault.message_and_hint)
 
     def _count(self, reason: str, text: str) -> None:
         self._counts[reason] += 1

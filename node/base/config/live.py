@@ -248,7 +248,7 @@ class LiveSettings:
         if not self.is_managed() and (self._settings.answer_from or not self._settings.must_ask_approvals):
             return self.named_answerers()
         noes = self.must_ask()
-        own = self.named_answerers() or [member.node for member in self.members() if member.mine and member.is_in]
+        own = self.named_answerers() or [member.node for member in self.members() if member.is_in_fleet]
         if self.is_managed():  # Only admins and named machines; a list that HiveMesh filled names none.
             own = sorted(self.approvers().intersection(own))
         nobody = (NodeId(bytes(16)),)

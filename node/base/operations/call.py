@@ -266,6 +266,10 @@ class Call:
         """Send a line for the user."""
         await self.event({"kind": "note", "text": text})
 
+    async def warn(self, text: str) -> None:
+        """Send a warning for the user."""
+        await self.event({"kind": "warning", "text": text})
+
     async def output(self, stream: str, offset: int, data: bytes) -> None:
         """Send part of a task's output.
 

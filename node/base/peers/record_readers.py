@@ -58,7 +58,7 @@ def is_cut_off(keyring: GroupKeys, replica: Replica, node: NodeId) -> bool:
 def warnings(keyring: GroupKeys, replica: Replica) -> list[str]:
     """Name the machines that have the group key without a role for it, and the older versions that still serve them."""
     me = replica.me
-    own = [one for one in replica.members() if one.mine and one.is_in]
+    own = [one for one in replica.members() if one.is_in_fleet]
     if not me.is_reader:
         return (
             [_has_key(me, "this machine", "on an admin machine")]

@@ -5,12 +5,14 @@ itself, with a symbolic link, a pipe or another directory. Everything below ``ta
 the descriptor of a directory, without following links and without blocking. A file of another kind than expected raises
 OSError.
 
-The executor imports this module when it starts, so it imports only fast modules: ``errno``, ``os`` and ``stat``.
+The executor imports this module when it starts, so it imports only fast modules: ``errno``, ``io``, ``os`` and
+``stat``.
 """
 
 from __future__ import annotations
 
 import errno
+import io
 import os
 import stat
 
@@ -71,6 +73,16 @@ def open_file(at: int, name: str, flags: int = os.O_RDONLY) -> int:
         OSError: The file cannot be opened, or is not a regular file.
     """
     return _of_kind(os.open(name, flags | _QUIET, 0o600, dir_fd=at), stat.S_IFREG, name)
+
+
+def create_file(at: int, name: str) -> io.BufferedWriter:
+    """Open a new file for writing, as :func:`open_file` does; raises FileExistsError if the name is taken."""
+    return open(open_file(at, name, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb")
+
+
+def overwrite_file(at: int, name: str) -> io.BufferedWriter:
+    """Open a file for writing, as :func:`open_file` does; it is created or emptied."""
+    return open(open_file(at, name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb")
 
 
 def open_fifo(at: int, name: str, flags: int) -> int:

@@ -78,7 +78,7 @@ def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
     busy = [session for session in stopped if session.running]
     if not busy:
         return
-    if console.yes or not (console.may_ask() and console.is_typed()):
+    if console.yes or not console.may_ask_person():
         console.note(f"  to end what still runs: hivemesh stop --now {shown(names)}")
         return
     if not console.ask("End what still runs now?", default=True):

@@ -147,7 +147,7 @@ def _prefers_part(entry: Entry, later: Sequence[str], console: Console) -> bool:
     console.warn(f"the whole copy {'replaces' if entry.changed is not None else 'may replace'} later work in:")
     for line in _lines(later, console):
         console.warn(line)
-    if console.as_json or console.yes or not (console.may_ask() and console.is_typed()):
+    if console.as_json or console.yes or not console.may_ask_person():
         return False
     option = _option_for(entry)
     return console.ask(f"Restore only what the call {option.removeprefix('--')}, as {option} does?", default=True)

@@ -107,7 +107,9 @@ def session_named(console: Console, text: str, *, or_terminal: bool = False) -> 
     sessions = [one for one in _listed_matches(console, text, machines=False)[1] if one.session]
     if all(str(one.session).startswith(text) and not one.has_name(text) for one in sessions):
         return text
-    if any(row.get("role") == text for row in _rows(console) or ()) or (len(sessions) > 1 and not _can_choose(console)):
+    if any(row.get("role") == text for row in _rows(console) or ()) or (
+        len(sessions) > 1 and not console.may_ask_person()
+    ):
         return text
     target = sessions[0] if len(sessions) == 1 else _choose(console, text, sessions)
     return target.id if or_terminal and target.kind == "terminal" else str(target.session)
@@ -258,10 +260,6 @@ def _titled_sessions(console: Console, text: str) -> list[Target]:
     return [one for one in running if text and one.row.get("title") == text]
 
 
-def _can_choose(console: Console) -> bool:
-    return console.may_ask() and console.is_typed()
-
-
 def _choose(console: Console, text: str, found: Sequence[Target]) -> Target:
     """Have a person choose one of several things.
 
@@ -272,7 +270,7 @@ def _choose(console: Console, text: str, found: Sequence[Target]) -> Target:
     kinds = {one.kind for one in found}
     problem = f"{text[:40]!r} matches several {f'{kinds.pop()}s' if len(kinds) == 1 else 'things'}"
     offered = found[:CANDIDATES_MAX]
-    if not _can_choose(console):
+    if not console.may_ask_person():
         names = ", ".join(f"{_unique_name(one)} ({one.kind} on {one.machine})" for one in offered)
         raise Usage(problem, reason=AMBIGUOUS, hint=f"use one of: {names}{', ...' * (len(found) > len(offered))}")
     console.warn(f"{shown(problem)}:")

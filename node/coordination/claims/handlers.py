@@ -163,7 +163,7 @@ class ClaimHandlers:
         except Refused as refused:
             if not wait_s or refused.reason not in ("claimed", "new_keeper"):
                 raise
-            await call.event({"kind": "note", "text": f"waiting: {refused.message}"})
+            await call.note(f"waiting: {refused.message}")
         try:
             return await self.claims.take(who, replace(wish, wait_s=wait_s))
         except Refused as refused:

@@ -30,6 +30,6 @@ def _idle_since_ms(watcher: Watcher, agent: str, session: str) -> int:
         return hooks.last_stop.at_ms
     # An interruption fires no hook, and a node that has restarted has heard none.
     for body in (state.body for state in watcher.listed()):
-        if (body.agent, body.session) == (agent, session) and body.turn_status in ("your_turn", "limited"):
+        if body.key == (agent, session) and body.turn_status in ("your_turn", "limited"):
             return body.since_ms or 0
     return 0

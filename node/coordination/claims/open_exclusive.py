@@ -40,9 +40,7 @@ def _voters(replica: Replica) -> frozenset[NodeId]:
         return (heard := replica.heard.get(node)) is not None and heard.presence.revision < KEEPER_REVISION
 
     others = (
-        one.node
-        for one in replica.members()
-        if one.mine and one.is_in and "member" in one.roles and not is_too_old(one.node)
+        one.node for one in replica.members() if one.is_in_fleet and "member" in one.roles and not is_too_old(one.node)
     )
     return frozenset({replica.me.node, *others})
 

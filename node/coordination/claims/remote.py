@@ -138,7 +138,7 @@ class Elsewhere:
         return {
             one.node: one
             for one in self._replica.members()
-            if one.mine and one.is_in and one.state == "live" and one.node != self._replica.me.node
+            if one.is_in_fleet and one.state == "live" and one.node != self._replica.me.node
         }
 
     def _records(self) -> list[tuple[Member, SessionBody]]:
@@ -225,7 +225,7 @@ class Elsewhere:
         may_claim = {
             one.node: one
             for one in self._replica.members()
-            if one.mine and one.is_in and "member" in one.roles & self._replica.me.roles
+            if one.is_in_fleet and "member" in one.roles & self._replica.me.roles
         }
         answers = await ask_all(self._members().values(), self.ask, first=with_claims)
         unheard = [one.member for one in answers.missing if one.member.node in with_claims]

@@ -397,7 +397,7 @@ class Claims:
         self.settle()
 
     def _with_claims(self, state: SessionState) -> SessionState:
-        bodies = self._bodies.get((state.body.agent, state.body.session))
+        bodies = self._bodies.get(state.body.key)
         return replace(state, body=replace(state.body, claimed=bodies)) if bodies else state
 
     async def _save(self, *, durable: bool) -> None:

@@ -47,7 +47,7 @@ class MailDirectory:
 
     def others(self) -> dict[str, Member]:
         """Return the owner's other machines; of two keys of one machine, the one that was heard last."""
-        members = (one for one in self.replica.members() if one.mine and one.is_in)
+        members = (one for one in self.replica.members() if one.is_in_fleet)
         found = {
             self.machine_of(one.node): one
             for one in sorted(members, key=lambda one: (one.linked, one.last_seen_ms or 0))

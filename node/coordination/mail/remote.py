@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 import trio
 
 from mesh.base.codec import Malformed
-from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
+from mesh.base.errors import MeshError, PeerFault, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Channels, Incoming, Member
 from node.base.agents.transcript import fit
@@ -181,14 +181,7 @@ class Transport:
                 MAIL_MESSAGES.encode(wire.End()),
             ]
         except MeshError as error:
-            replies = [
-                MAIL_MESSAGES.encode(
-                    wire.Failed(
-                        error.reason if isinstance(error, Refused) else error.kind,
-                        fit(error.message, wire.REASON_BYTES_MAX),
-                    )
-                )
-            ]
+            replies = [MAIL_MESSAGES.encode(wire.Failed(error.cause, fit(error.message, wire.REASON_BYTES_MAX)))]
         for data in replies:
             await channel.send(data)
 

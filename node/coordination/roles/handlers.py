@@ -93,9 +93,7 @@ class RoleHandlers:
         details = {
             (row["node"], row["session"]): row for row in self.node.get(FLEET).rows() if call.may_read(row["project"])
         }
-        away = sorted(
-            one.name for one in self.node.replica.members() if one.mine and one.is_in and not is_reachable(one)
-        )
+        away = sorted(one.name for one in self.node.replica.members() if one.is_in_fleet and not is_reachable(one))
         rows = [_agent_row(one, details.get((one.node, one.session), {}), party) for one in found[:AGENTS_MAX]]
         return {"agents": rows, "more": len(found) - len(rows), "unheard": away}
 
@@ -285,7 +283,7 @@ class RoleHandlers:
         """
         replica = self.node.replica
         with_sessions = {one.node for one in self.roles.sessions()}
-        others = [one for one in replica.members() if one.mine and one.is_in]
+        others = [one for one in replica.members() if one.is_in_fleet]
         found = [(replica.me, one) for one in await self._ask(replica.me, AskBindings())]
         answers = await ask_all(
             others,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from mesh.base.errors import MeshError, PeerFault, Refused
+from mesh.base.errors import MeshError, PeerFault
 from mesh.base.ports import Channels, Incoming, Member
 from mesh.base.printable import one_line
 from node.base.agents.transcript import encodable, fit
@@ -58,7 +58,7 @@ async def answer_request(incoming: Incoming, answer: Callable[[RoleRequest], Awa
     try:
         replies: Sequence[BindingRow | RoleRefusal] = [_row(one) for one in await answer(request)]
     except MeshError as fault:
-        reason = fault.reason if isinstance(fault, Refused) else fault.kind
+        reason = fault.cause
         replies = [RoleRefusal(reason, fit(encodable(fault.message), 600))]
     await Conversation(incoming.channel, ROLE_MESSAGES).send(*replies)
 

@@ -322,11 +322,7 @@ class Roles:
         """Remember the new id of each cleared session."""
         running = {one.key[1] for one in local}
         by_pid = {one.pid: one.key[1] for one in self._watcher.running() if not shares_process(one.key[0])}
-        ended = (
-            (state.body.agent, state.body.session)
-            for state in self._watcher.listed()
-            if state.body.session not in running
-        )
+        ended = (state.body.key for state in self._watcher.listed() if state.body.session not in running)
         cleared = {
             key[1]: heir
             for key in ended
@@ -361,7 +357,7 @@ class Roles:
         )
 
     def _with_role(self, state: SessionState) -> SessionState:
-        binding = self._held.get((state.body.agent, state.body.session))
+        binding = self._held.get(state.body.key)
         return (
             state
             if binding is None
@@ -373,8 +369,7 @@ class Roles:
     def _here(self) -> list[Holder]:
         me, local = self._replica.me, {one.key: one for one in self._local}
         found = {
-            (s.body.agent, s.body.session): _holder(s.body, self.node, me.name)
-            for s in (*self._watcher.listed(), *self._sources.at_work())
+            s.body.key: _holder(s.body, self.node, me.name) for s in (*self._watcher.listed(), *self._sources.at_work())
         }
         for key, session in local.items():
             holder = found.get(key) or Holder(self.node, me.name, *key)
@@ -403,7 +398,7 @@ class Roles:
         return [
             _holder(body, base32(node), member.name, stale=member.state != "live")
             for node, body, _ in self._remote
-            if (member := members[node]) is not None and member.is_in and member.mine
+            if (member := members[node]) is not None and member.is_in_fleet
         ]
 
 

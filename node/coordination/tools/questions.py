@@ -98,7 +98,7 @@ class Questions:
             raise Usage("the question is empty")
         also = call.texts("also", count_max=3, bytes_max=3 * 1_024)
         others, _ = whom_to_ask(
-            member for member in node.replica.members() if member.mine and member.is_in and is_reachable(member)
+            member for member in node.replica.members() if member.is_in_fleet and is_reachable(member)
         )
         here, problems = [node.replica.me] * (node.home.index_dir / f"{project}.db").exists(), []
         # A worker or relay can have a published index, but learns the question only if no other machine answers.

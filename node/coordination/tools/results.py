@@ -14,7 +14,7 @@ from node.base.agents.catalog import GATE
 from node.base.features import Node
 from node.base.operations.call import Call, OnEvent
 from node.base.replies import Name, Reply
-from node.base.system.open_at import open_file, open_inner
+from node.base.system.open_at import open_inner, overwrite_file
 from node.coordination.tools.run_command import command_outcome
 from node.coordination.tools.submissions import Submission
 from node.hooks.protocol import CALLER_SANDBOX
@@ -163,7 +163,7 @@ class Results:
             with self.node.get(TASKS).context.opened(task) as at, ExitStack() as stack:
                 for folder in ("home", GATE):
                     stack.callback(os.close, at := open_inner(at, folder))
-                with os.fdopen(open_file(at, name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
+                with overwrite_file(at, name) as file:
                     file.write(patch)
         except OSError as error:
             raise OurFault(f"the changes cannot be written: {error.strerror}", hint="check the disk") from None

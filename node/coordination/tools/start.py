@@ -91,9 +91,7 @@ class Starter:
         """
         replica, member, notes = self.node.replica, self.machine(order), list[str]()
         is_here = (
-            member.node == replica.me.node
-            if member
-            else not any(other.mine and other.is_in for other in replica.members())
+            member.node == replica.me.node if member else not any(other.is_in_fleet for other in replica.members())
         )
         if order.agent and not keeps_budget(order.agent) and self._has_limit(one):
             raise Refused(

@@ -174,7 +174,7 @@ class RuleHandlers:
             self._by = "person"
         await self._journal.flush()
         if fault:
-            await call.event({"kind": "warning", "text": f"saved, but not in force: {fault}"})
+            await call.warn(f"saved, but not in force: {fault}")
         return {"applied": not fault}
 
     def _follow_rules(self) -> None:

@@ -57,7 +57,7 @@ class ServedPrompts:
                         for body in (state.body for state in self.watcher.listed())
                         if body.agent in agents
                         and body.status not in ("your_turn", "limited", "ended")
-                        and self.items.is_served((body.agent, body.session))
+                        and self.items.is_served(body.key)
                     }
                     for agent in followed.keys() - busy:
                         followed.pop(agent).cancel()
@@ -90,7 +90,7 @@ class ServedPrompts:
         body = state.body
         for server in self._servers:
             for one, headline in server.open.values():
-                is_own = one.session == (body.agent, body.session) and not one.closed.is_set()
+                is_own = one.session == body.key and not one.closed.is_set()
                 if is_own and body.status not in ("needs_you", "ended"):
                     body = replace(body, status="needs_you", waiting_for=headline, since_ms=one.item.body.since_ms)
                     return replace(state, body=body)

@@ -258,7 +258,7 @@ class _Reader:
             try:
                 override(Profile(), {key: value})
             except Usage as error:
-                fields.report(key, one_line("; ".join(filter(None, (error.message, error.hint))), 300))
+                fields.report(key, one_line(error.message_and_hint, 300))
             else:
                 found[key] = value
         self._close(fields, _UNUSED_OF_PROFILE)

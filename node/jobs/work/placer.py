@@ -221,7 +221,7 @@ class Placer:
 
     def _members(self) -> list[Member]:
         directory = self._context.directory
-        others = (member for member in directory.members() if member.mine and member.is_in)
+        others = (member for member in directory.members() if member.is_in_fleet)
         return [
             directory.me,
             *sorted(

@@ -171,9 +171,7 @@ class Work:
         empty.
         """
         alone_s = self._settings().alone_s
-        others = (
-            [member for member in self._context.directory.members() if member.mine and member.is_in] if alone_s else []
-        )
+        others = [member for member in self._context.directory.members() if member.is_in_fleet] if alone_s else []
         if not others or any(
             member.linked or self._context.now_ms() - (member.last_seen_ms or 0) < alone_s * 1000 for member in others
         ):

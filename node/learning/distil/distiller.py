@@ -242,7 +242,7 @@ class SessionDistiller:
             try:
                 lessons = lessons_in(await self.run(agent, project, prompt, provider), excerpts)
             except (Refused, Unreachable) as error:
-                self.troubles[provider] = self._now_ms(), "; ".join(filter(None, (error.message, error.hint)))
+                self.troubles[provider] = self._now_ms(), error.message_and_hint
                 return
             except Malformed:
                 _log.info("the answer of %s about sessions was no report", agent)

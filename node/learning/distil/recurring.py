@@ -137,7 +137,7 @@ class RecurringLessons:
                 done.unread["lines_of_instruction_files"] = len(lines)
             await self._ask(readable, reading.messages, new, instructions)
         except (Refused, Unreachable) as error:
-            trouble, pause_ms = "; ".join(filter(None, (error.message, error.hint))), PAUSE_MS
+            trouble, pause_ms = error.message_and_hint, PAUSE_MS
         except Malformed:
             trouble = f"the answer of {title_of(readable.login.agent)} could not be read; no message is used up"
             pause_ms = DAY_MS

@@ -111,9 +111,7 @@ class HiveHandlers:
             nonlocal noted_s
             if progress and trio.current_time() - noted_s >= PROGRESS_S:
                 noted_s = trio.current_time()
-                await call.event(
-                    {"kind": "note", "text": f"reading transcripts: {progress['read']} of {progress['total']}"}
-                )
+                await call.note(f"reading transcripts: {progress['read']} of {progress['total']}")
 
         return {"learned": await self.observer.learn(report), **_counts(self.curator.status())}
 
@@ -135,7 +133,7 @@ class HiveHandlers:
         await trio.to_thread.run_sync(note_clones, self.gate_dir, [(repository, project)])
         if not repository and len(read_clones(self.gate_dir).repositories(project)) > 1:
             text = f"several repositories are named {project}; to give the lesson to one, repeat this in its folder"
-            await call.event({"kind": "warning", "text": text})
+            await call.warn(text)
         return repository
 
     async def distill(self, call: Call) -> object:

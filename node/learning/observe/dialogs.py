@@ -56,7 +56,7 @@ class Dialogs:
             source, event.agent, event.session, "", event.cwd, event.tool, subject, verdict, event.at_ms, event.call_id
         )
         for state in self._listed():
-            if (state.body.agent, state.body.session) == (event.agent, event.session):
+            if state.body.key == (event.agent, event.session):
                 return replace(found, cost_micro=state.body.cost_micro, errors=state.recent_errors)
         return found
 

@@ -111,7 +111,7 @@ class SkillHandlers:
         return shown | {"installed": True}
 
     def _others(self, named: str | None) -> list[Member]:
-        mine = [one for one in self.replica.members() if one.is_in and one.mine and one.node != self.replica.me.node]
+        mine = [one for one in self.replica.members() if one.is_in_fleet and one.node != self.replica.me.node]
         return mine if named is None else [find_machine(named, mine)]
 
     async def _lists(self, members: Sequence[Member]) -> tuple[list[tuple[Member, SkillEntry]], list[dict[str, str]]]:

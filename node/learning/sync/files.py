@@ -16,7 +16,7 @@ from mesh.base.crypto import digest
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.agents.extras import LIBRARY
-from node.base.system.open_at import open_file
+from node.base.system.open_at import create_file, open_file
 
 FILE_BYTES_MAX = 1 << 20
 """Bytes of a file of Claude Code; a larger one is neither read nor written."""
@@ -105,7 +105,7 @@ def write(path: Path, data: bytes | None, *, checked: Change | None = None) -> N
                 raise unusable(path, "is read-only")
             try:
                 if data is not None:
-                    with open(open_file(at, temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+                    with create_file(at, temporary) as file:
                         file.write(data)
                         file.flush()
                         with suppress(OSError):

@@ -135,9 +135,9 @@ class SyncHandlers:
         left = set(self._exports.copies())
         for path, copy in before:
             if (path, copy) not in left:
-                await call.event({"kind": "note", "text": f"removed lesson {copy.lesson} from {path}"})
+                await call.note(f"removed lesson {copy.lesson} from {path}")
             elif self._has_ended(copy):
-                await call.event({"kind": "warning", "text": _still_in(path, copy)})
+                await call.warn(_still_in(path, copy))
         return result
 
     async def _export(self, call: Call) -> object:

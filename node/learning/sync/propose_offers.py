@@ -65,7 +65,7 @@ class OfferProposer:
         return differs
 
     def _senders(self) -> dict[str, str]:
-        return {member.node.hex(): member.name for member in self._directory.members() if member.mine and member.is_in}
+        return {member.node.hex(): member.name for member in self._directory.members() if member.is_in_fleet}
 
     async def _show(self) -> None:
         wanted = await trio.to_thread.run_sync(self._proposals, self._senders())

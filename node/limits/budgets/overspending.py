@@ -53,7 +53,7 @@ class Overspending:
 
     async def update(self, halted: Iterable[SessionBody]) -> None:
         """Take the running sessions that are paused or over a limit now."""
-        bodies = {(body.agent, body.session): body for body in halted}
+        bodies = {body.key: body for body in halted}
         for key in self._watched.keys() - bodies.keys():
             del self._watched[key]
             self._questions.withdraw(_item_key(*key))

@@ -247,7 +247,7 @@ class Budgets:
         """List the sessions that made a call, the latest first, and those that run, each with its lines and
         its doubt.
         """
-        listed = {(state.body.agent, state.body.session): state for state in self.watcher.listed()}
+        listed = {state.body.key: state for state in self.watcher.listed()}
         callers = [one for key, one in reversed(self._callers.items()) if key in listed or one.doubt]
         found: list[tuple[Subject, Sequence[Line], str | None]]
         found = [
@@ -352,7 +352,7 @@ class Budgets:
         self.acts.turns.take_limited(self._halted)
         halted = self.acts.turns.halted()
         running = [state.body for state in self.watcher.listed() if state.alive] if halted else []
-        await self.overspending.update(body for body in running if (body.agent, body.session) in halted)
+        await self.overspending.update(body for body in running if body.key in halted)
 
     def _task_lines(self, task: Task) -> list[Line]:
         return [*self._own, *filter(None, map(limit_line, self.sandboxes.tree_limits(task)[:REPOSITORY_LINES_MAX]))]
@@ -453,7 +453,7 @@ class Budgets:
 
     def with_halt(self, state: SessionState) -> SessionState:
         """Mark a session whose turn a limit has cut short, and a running one whose calls it denies."""
-        key = state.body.agent, state.body.session
+        key = state.body.key
         if state.body.turn_status in ("your_turn", "ended") and self.stopped.of(key):
             state = replace(state, body=replace(state.body, cut_short=state.body.cut_short or "limit"))
         word = self._halted.get(key)

@@ -209,7 +209,7 @@ class Checkpoints:
             async for _ in changes:
                 bodies = (state.body for state in self.watcher.listed() if state.alive) if self.is_on() else ()
                 full = {
-                    (body.agent, body.session)
+                    body.key
                     for body in bodies
                     if (body.context_pct or 0) >= FULL_PCT and body.agent in names_with("hook")
                 }

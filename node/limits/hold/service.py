@@ -316,9 +316,7 @@ class Holds:
     def others(self) -> list[Member]:
         """List the owner's other machines that obey holds; a mere relay starts nothing, and cannot read them."""
         return [
-            one
-            for one in self.context.directory.members()
-            if one.mine and one.is_in and (one.is_reader or one.is_mere_worker)
+            one for one in self.context.directory.members() if one.is_in_fleet and (one.is_reader or one.is_mere_worker)
         ]
 
     async def resume(self, target: str, asker: Member | None) -> tuple[bool, str]:

@@ -146,7 +146,7 @@ class Outages:
         say = self.node.get(SAY).delivery
         is_free = not is_held(self.node, body) and not say.pending(body.agent, body.session)
         with suppress(MeshError):  # On a full disk it gets its item.
-            stop = await self.node.get(BUDGETS).stopped.take_yes((body.agent, body.session))
+            stop = await self.node.get(BUDGETS).stopped.take_yes(body.key)
             written_ms = say.delivered_ms(body.agent, body.session) or 0
             if stop and is_free and not body.opened and written_ms <= stop.at_ms:
                 await self._retry(turn, self.node.replica.me)
@@ -190,7 +190,7 @@ class Outages:
         is_early = answer.tries > 0 and now_ms < (body.since_ms or answer.tried_ms) + pause_s(answer.tries) * 1000
         if is_early or self._is_halted(body):
             return True
-        if not say.can_reach((body.agent, body.session)):
+        if not say.can_reach(body.key):
             return False
         try:
             await self._store(turn.key, replace(answer, turn_ms=turn.at_ms, tries=answer.tries + 1, tried_ms=now_ms))
@@ -204,7 +204,7 @@ class Outages:
 
     def _terminal(self, body: SessionBody) -> Terminal | None:
         terminals = self.node.get(TERMINALS).local()
-        own = [terminal for terminal in terminals if (terminal.agent, terminal.session) == (body.agent, body.session)]
+        own = [terminal for terminal in terminals if (terminal.agent, terminal.session) == body.key]
         return max(own, key=lambda terminal: terminal.alive, default=None)
 
     def _question(self, turn: BrokenTurn) -> Question:
@@ -245,7 +245,7 @@ class Outages:
     async def _retry(self, turn: BrokenTurn, answerer: Member) -> str:
         body = turn.body
         is_halted = self._is_halted(body)
-        if not is_halted and not self.node.get(SAY).delivery.can_reach((body.agent, body.session)):
+        if not is_halted and not self.node.get(SAY).delivery.can_reach(body.key):
             machine = self.node.replica.me.name
             raise Refused(f"no hook can wake this session; type a prompt into it on {machine}", reason="no_hooks")
         until_ms = read_clock().wall_ms + (WAKE_MS if turn.cause == "limit" else RETRIES_MS)

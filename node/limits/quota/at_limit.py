@@ -172,7 +172,7 @@ class LimitQuestions:
         self.on_answer()
 
     async def _fail(self, window: bytes, stopped: _Stopped, successor: Successor, fault: MeshError) -> None:
-        cause = "; ".join(filter(None, (fault.message, fault.hint)))
+        cause = fault.message_and_hint
         stopped.failure = f"{title_of(successor.agent)} did not start on {successor.machine}: {cause}"
         state = self.file.state
         self.file.state = replace(state, settled=tuple(digest for digest in state.settled if digest != window))

@@ -50,7 +50,7 @@ class HandOver:
     def machines(self) -> list[Member]:
         """List the owner's other machines that could take a terminal now."""
         members = self.node.replica.members()
-        return [one for one in members if one.mine and one.is_in and "worker" in one.roles and is_reachable(one)]
+        return [one for one in members if one.is_in_fleet and "worker" in one.roles and is_reachable(one)]
 
     async def successors(self, state: SessionState) -> tuple[list[Successor], str]:
         """List the agents that could take over, this machine's first; if there are none, also the reason."""
@@ -138,7 +138,7 @@ class HandOver:
         return os.fsdecode(os.path.join(task.origin, task.spec.folder)), task.result.tip if task.result else ""
 
     async def _checkpoint(self, state: SessionState) -> Checkpoint:
-        key = state.body.agent, state.body.session
+        key = state.body.key
         if not self.checkpoints.is_on():
             raise Refused("checkpoints are switched off on this machine", reason="off")
         if self.checkpoints.of_agent(key[1]):

@@ -75,7 +75,7 @@ class Resumer:
             if stop in stored.settled or window in stored.settled:
                 continue
             if body.status == "limited" or self.tracker.clock().wall_ms < (body.limit.resets_at_ms or 0):
-                at_limit.add((body.agent, body.session))
+                at_limit.add(body.key)
                 if window not in stored.waiting:
                     limited[window] = state
                 continue
@@ -121,7 +121,7 @@ class Resumer:
         if allowed and stop not in file.state.settled:
             await self.say.queue(body.agent, body.session, GO_ON)
             try:  # At a limit Codex offers a cheaper model, and takes no prompt until that is answered.
-                await self.dialogs.leave_dialog((body.agent, body.session))
+                await self.dialogs.leave_dialog(body.key)
             except MeshError as error:
                 _log.info("the dialog of a session at its limit stays: %s", error.message)
         file.state = replace(file.state, settled=(*file.state.settled, stop)[-SETTLED_MAX:])

@@ -151,9 +151,7 @@ class SessionMeter:
     async def read(self) -> None:
         """Take the new reports of all sessions."""
         bodies = {
-            (body.agent, body.session): body
-            for state in self._watcher.listed()
-            if (body := state.body).limit and body.agent in QUOTAS
+            body.key: body for state in self._watcher.listed() if (body := state.body).limit and body.agent in QUOTAS
         }
         before, self._looked = self._looked, {key: (body.limit, body.last_active_ms) for key, body in bodies.items()}
         self._taken_ms = {key: at_ms for key, at_ms in self._taken_ms.items() if key in bodies}

@@ -72,7 +72,7 @@ class ReportHandler:
             call.optional_integer("since_ms", low=0, high=NUMBER_MAX),
             call.flag("on_return"),
         )
-        others, now_ms = [one for one in node.replica.members() if one.mine and one.is_in], node.replica.now_ms()
+        others, now_ms = [one for one in node.replica.members() if one.is_in_fleet], node.replica.now_ms()
         known = self.attendance.known
         if since_ms is None:
             if not on_return or absence.unreported_since_ms(known, now_ms) is not None:

@@ -87,7 +87,7 @@ class Exchange:
 
     def _others(self) -> list[Member]:
         """List the machines whose use counts here: the members, and the workers that have announced any."""
-        own = [one for one in self._replica.members() if one.mine and one.is_in] if self._replica.me.is_reader else []
+        own = [one for one in self._replica.members() if one.is_in_fleet] if self._replica.me.is_reader else []
         return [
             one
             for one in own

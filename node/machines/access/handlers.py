@@ -122,7 +122,7 @@ class AccessHandlers:
 
     async def _warn_of_clock(self, call: Call, now: Now) -> None:
         if warning := self.register.clock_warning(now):
-            await call.event({"kind": "warning", "text": warning})
+            await call.warn(warning)
 
     async def _check_index(self, call: Call, project: str, now: Now) -> None:
         """Refuse a grant for another repository than the caller's own of that name, and warn of a project without an
@@ -145,7 +145,7 @@ class AccessHandlers:
             if close
             else f"; create it: hivemesh share index build PATH --project {project}"
         )
-        await call.event({"kind": "warning", "text": f"questions get status 404 for now, because {message}"})
+        await call.warn(f"questions get status 404 for now, because {message}")
 
     async def rotate(self, call: Call) -> object:
         """Give a grant of this machine a new token; returns what ``grant`` does."""
@@ -226,7 +226,7 @@ class AccessHandlers:
         now = read_clock()
         await self._warn_of_clock(call, now)
         for warning in self._index_warnings():
-            await call.event({"kind": "warning", "text": warning})
+            await call.warn(warning)
         is_source = any(one.state != "hosted" for one in self.register.publications().values())
         if source := await self.load_source() if is_source and self.load_source else None:
             await source.refresh()

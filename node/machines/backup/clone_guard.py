@@ -54,10 +54,7 @@ async def find_original(folder: Path) -> str | None:
             address for record, _ in records if (presence := read_untrusted(record)) for address in presence.addresses
         ]
         check = partial(
-            members.check_untrusted,
-            now_s=now.wall_ms // 1000,
-            me=NodeId(bytes(len(identity.node_id))),
-            expired_too=True,
+            members.check_untrusted, now_s=now.wall_s, me=NodeId(bytes(len(identity.node_id))), expired_too=True
         )
         credentials = Credentials(identity.node, identity.mesh, members.chain_of(identity.node_id), bytes(8), 0, check)
         lineage = members.certificates[identity.node_id].lineage

@@ -115,7 +115,7 @@ class DoctorHandler:
         )
         checks += judge_versions(named, name_of(replica.me), self.software)
         if (own := replica.members_now.certificates.get(replica.me.node)) is not None and replica.me.is_in:
-            checks += judge_certificate(own, name_of(replica.me), machines.read_clock().wall_ms // 1000)
+            checks += judge_certificate(own, name_of(replica.me), machines.read_clock().wall_s)
         return checks
 
     def _sessions(self) -> Check:

@@ -132,7 +132,7 @@ class Forwarders:
 
     async def _tell(self, member: Member) -> None:
         boot, invites = self._state(member)
-        now_s = self._read_clock().wall_ms // 1000
+        now_s = self._read_clock().wall_s
         for_s = max([0, *(one.expires_s - now_s for one in self._invites(member))])
         request = FORWARD_MESSAGES.encode(ForwardInvites(invites, min(for_s, TTL_S_MAX)))
         async with open_channel(self._channels, member.node, PURPOSE_INVITES, request) as channel:

@@ -180,7 +180,7 @@ class InviteHandlers:
                 "an invite can leak, so the machine joins without the role admin; once it has joined: "
                 "hivemesh machine key promote MACHINE"
             )
-            await call.event({"kind": "warning", "text": text})
+            await call.warn(text)
         name = invite.owner_name
         known = next(
             (
@@ -200,7 +200,7 @@ class InviteHandlers:
                 f"this invite makes a second person called {name}, who has none of the rights and sessions of the "
                 f"first; {instead}"
             )
-            await call.event({"kind": "warning", "text": text})
+            await call.warn(text)
 
     def _code_address(self) -> tuple[str, int] | None:
         """Return the IPv4 address that a code must contain; None if the joining machine can find this one on the LAN.
@@ -228,7 +228,7 @@ class InviteHandlers:
             raise Usage("this machine has created no such invite", hint="create one: hivemesh invite")
         code = self.pairing.codes.state(invite.body.invite)
         asked = self.pairing.assent.asked(invite.body.invite)
-        expired = self.read_clock().wall_ms // 1000 > invite.body.expires_s
+        expired = self.read_clock().wall_s > invite.body.expires_s
         word = "used" if invite.uses_left < 1 else "expired" if expired else "open"
         return {
             "id": wanted,
@@ -346,7 +346,7 @@ class InviteHandlers:
         """Move this machine into the mesh of an invite."""
         invite = read_link_untrusted(call.text("invite", bytes_max=65_536))
         self.check_may_leave(invite.mesh, leave=call.flag("leave_current"))
-        now_s = self.read_clock().wall_ms // 1000
+        now_s = self.read_clock().wall_s
         if now_s > invite.expires_s + CLOCK_TOLERANCE_S:
             at = rfc3339(invite.expires_s * 1000)
             await call.note(f"by this machine's clock the invite expired at {at}; trying it anyway")

@@ -281,7 +281,7 @@ class MemberHandlers:
 
     def _current_certificates(self) -> dict[bytes, Certified]:
         """Return the certificates of the memberships that have not ended, by their bytes."""
-        members, now_s = self.replica.members_now, self.read_clock().wall_ms // 1000
+        members, now_s = self.replica.members_now, self.read_clock().wall_s
         # A replaced key counts as having left, but the records that it signed still need its certificate.
         left = members.left - members.retired.keys()
         return {

@@ -231,7 +231,7 @@ class PairHandlers:
         return await trio.sleep_forever()
 
     def _is_new(self, mine: Introduction) -> bool:
-        return abs(self.letting_in.read_clock().wall_ms // 1000 - mine.founded_s) < NEW_S
+        return abs(self.letting_in.read_clock().wall_s - mine.founded_s) < NEW_S
 
     @property
     def _meeting(self) -> PairSessions:

@@ -34,7 +34,7 @@ from node.base.peers.channels import expected
 from node.base.peers.purposes import PURPOSE_UNCLAIMED
 from node.base.supervisor import Supervisor
 from node.base.system.files import inner_place, opened_folder
-from node.base.system.open_at import open_file
+from node.base.system.open_at import create_file, open_file
 from node.tasks.feature import TASKS
 from node.tasks.space.survey import find_task
 from node.tasks.state.result import HEAD_BYTES_MAX, read_result_head_untrusted
@@ -71,7 +71,7 @@ class UnclaimedWork:
                 self._node.channels, worker.node, PURPOSE_UNCLAIMED, UNCLAIMED_MESSAGES, request, UnclaimedList
             )
 
-        workers = [member for member in replica.members() if member.mine and member.is_in and "worker" in member.roles]
+        workers = [member for member in replica.members() if member.is_in_fleet and "worker" in member.roles]
         answers = await ask_all(workers, ask_one, wait_s=PURPOSE_UNCLAIMED.serve_s)
         lists = [(replica.me, await self._here(request.going)), *answers.got]
         me = replica.me.node
@@ -210,7 +210,7 @@ class UnclaimedWork:
                     open(open_file(at, os.fsdecode(last)), "rb") as source,
                     opened_folder(target) as new_top,
                     inner_place(new_top, raw, make=True) as (new_at, _),
-                    open(open_file(new_at, os.fsdecode(last), os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as copy,
+                    create_file(new_at, os.fsdecode(last)) as copy,
                 ):
                     shutil.copyfileobj(source, copy)
                     os.fchmod(copy.fileno(), status.st_mode & 0o755)

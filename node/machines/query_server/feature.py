@@ -95,7 +95,7 @@ async def _set_and_wait(
         await change(Call("config.set", {"key": "query.host", "value": "", "how": "set"}, agent=call.agent))
         await call.note(f"emptied query.host: {old.query_host} is no longer this machine")
     if server.options() not in (before, []) and (failure := await server.wait_started()):
-        await call.event({"kind": "warning", "text": failure})
+        await call.warn(failure)
     return found
 
 

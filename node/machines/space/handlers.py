@@ -121,7 +121,7 @@ class SpaceHandlers:
         if member := self._named(call):
             return [(member, await self._ask(call, member, request))], []
         own = await self._ask(call, replica.me, request)
-        others = [member for member in replica.members() if member.mine and member.is_in]
+        others = [member for member in replica.members() if member.is_in_fleet]
         answers = await ask_all(others, lambda member: self._ask(call, member, request))
         unheard = [{"name": lack.member.name, "why": lack.sentence(lack.member.label)} for lack in answers.missing]
         return [(replica.me, own), *answers.got], list(unheard)

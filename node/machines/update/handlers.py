@@ -56,7 +56,7 @@ class UpdateHandler:
             await call.event({"kind": "machine", **rows[-1], **names})
         if left_out:
             labels = ", ".join(f"{member.unique_name} ({member.state})" for member in left_out)
-            await call.event({"kind": "warning", "text": f"left out: {labels}"})
+            await call.warn(f"left out: {labels}")
         absent = [{"node": base32(member.node), "name": member.name} for member in left_out]
         return {"version": package.label, "sha256": package.digest, "machines": rows, "left_out": absent}
 

@@ -62,7 +62,7 @@ async def answer_request(
 
     async def reply_to() -> UpdateReply:
         sender = directory.member(incoming.channel.peer)
-        if sender is None or not (sender.mine and sender.is_in):
+        if sender is None or not sender.is_in_fleet:
             return UpdateReply("refused", "updates are only for machines of the same owner")
         request = UPDATE_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         if isinstance(request, UpdateReport):

@@ -95,16 +95,14 @@ class FleetHandlers:
 
         if self.warnings is not None and call.flag("warnings"):
             for text in await self.warnings():
-                await call.event({"kind": "warning", "text": text})
+                await call.warn(text)
         if call.flag("watch"):
             await self._watch(call, wanted, is_asked)
         if self.on_look is not None and not call.flag("without_git"):
             await self.on_look(False)
         shared, silent = await self.shared.sessions(is_asked)
         if silent:
-            await call.event(
-                {"kind": "note", "text": unheard_note([machine.label for machine in silent], "shared sessions")}
-            )
+            await call.note(unheard_note([machine.label for machine in silent], "shared sessions"))
         return self._select(call, wanted, shared)
 
     async def _watch(self, call: Call, wanted: FleetFilter, is_asked: Callable[[Member], bool]) -> None:

@@ -131,7 +131,7 @@ class SayHandlers:
         )[0]
 
     def _machines(self) -> list[Member]:
-        return [self.directory.me, *(member for member in self.directory.members() if member.mine and member.is_in)]
+        return [self.directory.me, *(member for member in self.directory.members() if member.is_in_fleet)]
 
     async def _gather(self, call: Call, session: str) -> tuple[list[dict[str, Any]], list[str]]:
         """Collect the waiting messages of the call's ``node`` or of all own machines, and the names of silent ones."""
@@ -240,9 +240,7 @@ class SayHandlers:
         try:
             return await self._carry_out(sender, request)
         except MeshError as error:
-            return wire.SayRefused(
-                error.reason if isinstance(error, Refused) else error.kind, fit(error.message, wire.REASON_BYTES_MAX)
-            )
+            return wire.SayRefused(error.cause, fit(error.message, wire.REASON_BYTES_MAX))
 
 
 def _row(message: wire.MessageState, member: Member) -> dict[str, Any]:

@@ -113,7 +113,7 @@ class SearchHandlers:
         }
 
     def _machines(self, call: Call) -> list[Member]:
-        own = [self.replica.me, *(one for one in self.replica.members() if one.mine and one.is_in)]
+        own = [self.replica.me, *(one for one in self.replica.members() if one.is_in_fleet)]
         named = call.optional_text("machine", bytes_max=256)
         if named is not None:
             return [find_machine(named, own)]

@@ -172,7 +172,7 @@ class Scanner:
     def _sessions(self, request: AskSearch) -> Iterator[_Session]:
         """List the stored sessions, those of sandboxes and those that only hooks report, the last active first."""
         conversations = self.conversations
-        listed = {(state.body.agent, state.body.session): state.body for state in conversations.watcher.listed()}
+        listed = {state.body.key: state.body for state in conversations.watcher.listed()}
         kept = {(one.known.agent, one.known.session): one for one in conversations.sandboxed("")}
         others = [store.SessionRow(*key, session.known.last_ms, 0, 0) for key, session in kept.items()]
         for key, body in listed.items():

@@ -92,7 +92,7 @@ class ShareHandlers:
             await self.record("share.added", [new])
         await self.projects.look()
         for warning in self.projects.warnings(project):
-            await call.event({"kind": "warning", "text": warning})
+            await call.warn(warning)
         return _share_json(new) | {
             "machines": await self.confirm([new], old, theirs),
             "their_machines": [{"node": base32(one.node), "name": one.name} for one in theirs],
@@ -192,7 +192,7 @@ class ShareHandlers:
         """Wait until the next request to any machine meets the change, and return the state of each of the user's
         machines.
         """
-        me, own = self.replica.me, [member for member in self.replica.members() if member.mine and member.is_in]
+        me, own = self.replica.me, [member for member in self.replica.members() if member.is_in_fleet]
         change = AwaitShares(tuple(share.key for share in begun), tuple(share.key for share in ended[:SHARES_MAX]))
         states = await self.client.confirm([*whom_to_ask(own)[0], *(one for one in theirs if one.linked)], change) | {
             me.node: "confirmed"

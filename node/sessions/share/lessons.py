@@ -78,9 +78,7 @@ class LessonSharing:
 
     def has_old_machine(self) -> bool | None:
         """Return whether a machine of the user cannot read pages; None if the version of one is unknown."""
-        heard = [
-            self._replica.heard.get(member.node) for member in self._replica.members() if member.mine and member.is_in
-        ]
+        heard = [self._replica.heard.get(member.node) for member in self._replica.members() if member.is_in_fleet]
         if any(one and one.presence.revision < PAGES_REVISION for one in heard):
             return True
         return False if all(heard) else None

@@ -199,6 +199,11 @@ class SessionBody:
         """The status without regard to commands in the background, for those who ask whether it takes a prompt."""
         return "your_turn" if self.background else self.status
 
+    @property
+    def key(self) -> tuple[str, str]:
+        """The agent and its id of the session, which identify the session on its machine."""
+        return self.agent, self.session
+
 
 @dataclass(frozen=True, slots=True)
 class SessionState:

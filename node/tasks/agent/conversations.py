@@ -25,7 +25,7 @@ from node.base.agents.registry import get_agent
 from node.base.agents.session_files import PLANS, SUBAGENTS, TODOS, TOOL_RESULTS, Place, place_of
 from node.base.messages.agents import AgentReport
 from node.base.system.files import inner_place, opened_folder, opened_inner
-from node.base.system.open_at import open_file, open_inner, read_file
+from node.base.system.open_at import open_file, open_inner, overwrite_file, read_file
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.state.terminal_spec import agent_of
@@ -66,7 +66,7 @@ def _save_file(context: TaskContext, task: Task, session: str, ending: str) -> b
     with os.fdopen(found, "rb") as source, context.opened(task) as at:
         if os.fstat(found).st_size > CONVERSATION_BYTES_MAX:
             return False
-        with os.fdopen(open_file(at, CONVERSATION_FILE + ending, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy:
+        with overwrite_file(at, CONVERSATION_FILE + ending) as copy:
             copy.write(source.read(CONVERSATION_BYTES_MAX))
     return True
 
@@ -100,7 +100,7 @@ def _copy_session_files(agent: str, source: Path, target: Path, places: Containe
                     with (
                         opened_folder(target) as there,
                         inner_place(there, os.fsencode(path), make=True) as (inside, _),
-                        open(open_file(inside, name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy,
+                        overwrite_file(inside, name) as copy,
                     ):
                         copy.write(read_file(at, name, found.st_size))
     except FileNotFoundError:

@@ -26,7 +26,7 @@ from node.base.journal.journal import Journal
 from node.base.messages.inbox import ItemAdvice, Picks
 from node.base.messages.tasks import RECORD_BYTES_MAX, AnswerBody, Answered, AnswerRecord, WaitingBody
 from node.base.system.files import opened_inner
-from node.base.system.open_at import open_file, read_file
+from node.base.system.open_at import create_file, read_file
 from node.hooks.decisions import record_decision
 from node.hooks.event import parse_report_untrusted
 from node.hooks.protocol import DECIDED
@@ -220,7 +220,7 @@ class AgentPrompts:
     def _write(self, task: Task, name: str, answer: bytes) -> None:
         """Write an answer atomically. If the task replaced the directory, no answer is written."""
         with suppress(OSError), self._folder(task) as at:
-            with os.fdopen(open_file(at, f"{name}.new", os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+            with create_file(at, f"{name}.new") as file:
                 file.write(answer)
             os.rename(f"{name}.new", f"{name}{ANSWERED}", src_dir_fd=at, dst_dir_fd=at)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from node.base.system.open_at import open_file, open_inner, read_file
+from node.base.system.open_at import open_inner, overwrite_file, read_file
 from node.tasks.executor.command_input import READ_BYTES, CommandInput
 from node.tasks.executor.output_log import segment_name, segment_starts
 
@@ -36,7 +36,7 @@ def add_piece(at: int, offset: int, data: bytes) -> None:
     """Store the piece that follows the last one durably; raises OSError."""
     spool = open_inner(at, SPOOL)
     try:
-        with os.fdopen(open_file(spool, "new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
+        with overwrite_file(spool, "new") as file:
             file.write(data)
             file.flush()
             os.fsync(file.fileno())

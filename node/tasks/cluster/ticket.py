@@ -19,7 +19,7 @@ from itertools import islice
 from pathlib import Path
 
 from node.base.system.files import opened_inner
-from node.base.system.open_at import open_file
+from node.base.system.open_at import create_file, open_file
 from node.tasks.cluster.engine import JobKey
 from node.tasks.launcher.bundle import IMPORTER, collect
 
@@ -81,7 +81,7 @@ def _file(key: JobKey) -> str:
 
 def write_ticket(at: int, order: Mapping[str, object]) -> None:
     """Write a ticket that no job can take yet; raises OSError."""
-    with os.fdopen(open_file(at, UNFINISHED, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+    with create_file(at, UNFINISHED) as file:
         file.write(marshal.dumps((_MODULES, dict(order))))
         file.flush()
         os.fsync(file.fileno())

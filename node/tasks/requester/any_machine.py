@@ -30,7 +30,7 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
         terms = replace(terms, platform=context.platforms.get(task.worker, ""))
     if not request.yes and await _has_secrets_of_siblings(context, task):
         return replace(task, any_machine=replace(terms, only=(task.worker,)))
-    own = [member.node for member in context.directory.members() if member.mine and member.is_in]
+    own = [member.node for member in context.directory.members() if member.is_in_fleet]
     covered = [node for node in own if await _is_covered(context, draft, snapshot, node)]
     # A machine that joins later has got no yes either.
     if draft.whole or draft.builds.files or not (request.yes or await _needs_no_yes(snapshot, None)):

@@ -312,7 +312,7 @@ class _Dispatcher:
                 continue
             due = {}
             for member in self._commands.replica.members():
-                if member.node in settled or not (member.mine and member.is_in and "worker" in member.roles):
+                if member.node in settled or not (member.is_in_fleet and "worker" in member.roles):
                     continue
                 if not member.linked:
                     self._context.channels.look_for(member.node)

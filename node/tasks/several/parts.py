@@ -91,7 +91,7 @@ class PartsFollower:
             if task := self._commands.tasks.context.store.get(key):
                 tasks[f"{number + 1}/{self._count}"] = task
         if note := self._commands.notes(self._call).of_parts(tasks):
-            await self._call.event({"kind": "note", "text": note})
+            await self._call.note(note)
 
     def tasks_json(self) -> list[object]:
         """Return the task of each part as it is now, or None."""

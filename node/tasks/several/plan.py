@@ -83,7 +83,7 @@ async def _all_workers(commands: TaskHandlers, call: Call) -> tuple[list[tuple[M
         left_out += [one for one in chosen if one.why_waits]
         chosen = [one for one in chosen if not one.why_waits]
     for one in left_out:
-        await call.event({"kind": "note", "text": f"not on {one.name}: {one.why_not or one.why_waits}"})
+        await call.note(f"not on {one.name}: {one.why_not or one.why_waits}")
     return [(members[one.node], "") for one in chosen], missing
 
 

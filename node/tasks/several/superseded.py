@@ -62,7 +62,7 @@ class SupersededRuns:
                 elif task.result and task.result.is_kept:
                     self._with_own_files.append(task.key)
             except (MeshError, OSError) as error:
-                await self._call.event({"kind": "note", "text": f"an earlier run was not deleted: {error}"})
+                await self._call.note(f"an earlier run was not deleted: {error}")
 
     async def _is_replaced(self, task: Task) -> bool:
         """Check that the last run on a task's machine has changed each file of its kept result again, as at home."""
@@ -87,7 +87,7 @@ class SupersededRuns:
             await git.run(save, cwd=top)
             await git.run(["update-ref", "--no-deref", "-d", result.ref, result.tip], cwd=top)
             note = f"the files that earlier runs changed are in: git reflog {SUPERSEDED_REF}"
-            await self._call.event({"kind": "note", "text": note})
+            await self._call.note(note)
         if task.state != "refused":
             with trio.move_on_after(CANCEL_WAIT_S), suppress(MeshError):
                 await self._tasks.tracker.send_cancel(task, forget=True)

@@ -105,11 +105,7 @@ def _losses_by(deletion: Deletion, tasks: dict[str, list[Task]], now_ms: int) ->
 async def announce(context: TaskContext, losses: Losses) -> None:
     """Record losses for their tasks and requesters. Without a task, all of the owner's machines are told."""
     me = context.directory.me.node
-    own = [
-        member.node
-        for member in context.directory.members()
-        if member.mine and member.is_in and "member" in member.roles
-    ]
+    own = [member.node for member in context.directory.members() if member.is_in_fleet and "member" in member.roles]
     for key, deleted, is_last in losses:
         notice = DeletionNotice(b"", 1, deleted, is_last)
         receivers = {me, *own}

@@ -126,7 +126,7 @@ class ClusterTable:
         Raises:
             Usage: Several other machines have a cluster of that name.
         """
-        mine = [member for member in directory.members() if member.mine and member.is_in]
+        mine = [member for member in directory.members() if member.is_in_fleet]
         found = [directory.me] if name in self.named else [member for member in mine if name in member.clusters]
         if not found or any(name_key(member.name) == name for member in (directory.me, *mine)):
             return None

@@ -29,7 +29,7 @@ from node.base.messages.steps import (
 from node.base.messages.tasks import TASK_MESSAGES, TaskSpec, has_setup
 from node.base.peers.channels import receive_message
 from node.base.system.files import inner_place
-from node.base.system.open_at import open_file, read_file
+from node.base.system.open_at import open_file, overwrite_file, read_file
 from node.tasks.agent.config import CONFIG
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -96,10 +96,7 @@ async def store(context: TaskContext, task: Task, name: str, data: bytes) -> Non
     """
 
     def write() -> None:
-        with (
-            context.opened(task) as at,
-            os.fdopen(open_file(at, name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file,
-        ):
+        with context.opened(task) as at, overwrite_file(at, name) as file:
             file.write(data)
             file.flush()
             sync_to_disk(file.fileno())

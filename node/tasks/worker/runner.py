@@ -235,7 +235,7 @@ class TaskRunner:
             record_notice_end(folder, len(job.notice))
             executor = await self._launch(task, job)
         except (Refused, OurFault) as fault:
-            reason = fault.reason if isinstance(fault, Refused) else fault.kind
+            reason = fault.cause
             if reason == "checkout" and (mirror := context.mirror_of(task)) is not None:
                 mirror.mark_damaged()
             if reason == NO_FOLDER:

@@ -253,7 +253,7 @@ class TaskServer:
             await self._receive_tree(channel, fresh)
         except (Refused, PeerFault, OurFault) as fault:
             await self._queue.discard(key)
-            reason = fault.reason if isinstance(fault, Refused) else fault.kind
+            reason = fault.cause
             return _refusal(fresh, context.now_ms(), "refused", reason, fault.message)
         except BaseException:
             with trio.CancelScope(shield=True):

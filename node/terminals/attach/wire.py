@@ -67,7 +67,7 @@ def words(text: str) -> str:
 
 def closed_by(error: MeshError) -> Closed:
     """Return the message that reports an error."""
-    return Closed(error.reason if isinstance(error, Refused) else error.kind, words(error.message), words(error.hint))
+    return Closed(error.cause, words(error.message), words(error.hint))
 
 
 def error_of(closed: Closed) -> MeshError:

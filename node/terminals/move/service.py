@@ -119,11 +119,7 @@ class Moves:
         if any(one.sandboxed and one.session == prefix for one in context.terminals.local()):
             raise sandboxed()
         keys = [one.key for one in context.records.all() if one.session.startswith(prefix)]
-        keys += [
-            (one.body.agent, one.body.session)
-            for one in context.watcher.listed()
-            if one.body.session.startswith(prefix)
-        ]
+        keys += [one.body.key for one in context.watcher.listed() if one.body.session.startswith(prefix)]
         row = pick(context.watcher.database.reader, prefix, [session for _, session in keys])
         key = (row.agent, row.session) if row else next(iter(keys), None)
         if key is None:

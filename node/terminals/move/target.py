@@ -242,7 +242,7 @@ class Target:
                     try:
                         await self._open(record)
                     except MeshError as error:
-                        problem = "; ".join(filter(None, (error.message, error.hint)))
+                        problem = error.message_and_hint
                     await context.records.advance(record, state.opened)
                     context.journal.record(
                         "session.arrived",

@@ -131,7 +131,7 @@ class Remote:
             raise Refused(_ONLY_RELAY, reason="only_relay", hint=self._elsewhere(command))
 
     def _elsewhere(self, command: str) -> str:
-        members = [one for one in self._directory.members() if one.mine and one.is_in and "member" in one.roles]
+        members = [one for one in self._directory.members() if one.is_in_fleet and "member" in one.roles]
         members.sort(key=lambda one: (one.state != "live", one.name))
         names = " or ".join(one.name for one in members[:3]) or "one of your other machines"
         return f"go to {names}, and run there: hivemesh {command}"
@@ -208,7 +208,7 @@ class Remote:
             await self._save("phone.port", str(self._live.current.phone_port + 1))
         place = await self.listener.open()
         if not self.listener.is_trusted():
-            await call.event({"kind": "warning", "text": UNTRUSTED})
+            await call.warn(UNTRUSTED)
         return place
 
     async def _save(self, key: str, value: str) -> None:
@@ -234,7 +234,7 @@ class Remote:
     async def warn(self, call: Call) -> None:
         """Send the listener's warnings to a caller."""
         for text in self.warnings():
-            await call.event({"kind": "warning", "text": text})
+            await call.warn(text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,7 @@ class Setup:
 
     async def _offer_without_vpn(self, call: Call) -> dict[str, Any]:
         before, notes = self.tunnel.saved.state, []
-        relays = [one for one in self.node.replica.members() if one.mine and one.is_in and "relay" in one.roles]
+        relays = [one for one in self.node.replica.members() if one.is_in_fleet and "relay" in one.roles]
         relays.sort(key=lambda one: (not before or base32(one.node) != before.relay, not one.is_mere_relay))
         for relay in relays[:RELAYS_TRIED]:
             try:

@@ -53,5 +53,5 @@ def _answer(indexes: Callable[[], Indexes], project: str, line: bytes) -> Reply:
             project, request.tool.operation, request.arguments, Caller(OPERATION_BYTES_MAX)
         )
     except MeshError as fault:
-        return request.reply(failure("; ".join(filter(None, (fault.message, fault.hint)))))
+        return request.reply(failure(fault.message_and_hint))
     return request.reply(request.tool.success(result))

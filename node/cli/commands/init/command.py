@@ -241,7 +241,7 @@ def _set_status_line(console: Console, plugins: list[Plugin], plan: Plan, *, wan
 
 def _confirm_hooks(console: Console, plan: Plan, *, is_agreed: bool) -> bool:
     plugins = [plugin for plugin, changes in plan.items() if changes]
-    if console.may_ask() and console.is_typed() and not console.verbose:
+    if console.may_ask_person() and not console.verbose:
         console.text(f"HiveMesh will {summarise_hooks(plugins)}", indent=0)
         console.flush()
     else:
@@ -264,7 +264,7 @@ def summarise_hooks(plugins: list[Plugin]) -> str:
 def allow_replies(console: Console, plugins: list[Plugin]) -> None:
     """Let the mod submit replies, if a person has agreed to :func:`summarise_hooks` and has not decided otherwise."""
     has_mod = any(sessions_of(plugin.agent).has_mod for plugin in plugins)
-    if has_mod and console.may_ask() and console.is_typed() and REPLY_AS_USER not in _settings(console).stated:
+    if has_mod and console.may_ask_person() and REPLY_AS_USER not in _settings(console).stated:
         _set(console, REPLY_AS_USER, "on", is_shown=False)
 
 

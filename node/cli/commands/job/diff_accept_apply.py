@@ -119,7 +119,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
 
 def _earlier_update(arguments: argparse.Namespace, console: Console) -> replies.Job | None:
     """Return a job whose update still runs, for ``--update``; show a person the change of one that has finished."""
-    is_watched = not console.yes and console.may_ask() and console.is_typed()
+    is_watched = not console.yes and console.may_ask_person()
     if not (arguments.update or is_watched):
         return None
     job = call(console.home, replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)

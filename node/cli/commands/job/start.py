@@ -125,7 +125,7 @@ def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Name
     }
     folder = str(args["cwd"])
     # The profile is that of the machine that manages the job, and --yes is no consent to a repository's commands.
-    is_guided = arguments.on is None and not console.yes and console.may_ask() and console.is_typed()
+    is_guided = arguments.on is None and not console.yes and console.may_ask_person()
     if is_guided and has_goal:
         offer_last_passed(console, folder)
     ask_profile = partial(offer_proposal, console, folder) if is_guided else None

@@ -283,7 +283,7 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
 
 def _ask_for_project(console: Console) -> str:
     """Return the project around this folder if a person wants the lesson only for it; a script teaches all projects."""
-    if console.yes or not (console.may_ask() and console.is_typed()):
+    if console.yes or not console.may_ask_person():
         return ""
     tree = TreeFinder().nearest(working_folder() or "/")
     project = tree.project() if tree.git_dir else None

@@ -189,7 +189,7 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
 
 def offer_to_leave(console: Console) -> bool:
     """Ask a person whether a removed machine leaves its old fleet; returns whether it has left."""
-    if console.yes or not console.may_ask() or not console.is_typed():
+    if console.yes or not console.may_ask_person():
         return False
     mesh: Any = call(console.home, "mesh.show")
     if mesh["members"][0]["state"] != "expelled":

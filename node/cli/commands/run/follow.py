@@ -343,7 +343,7 @@ def _read(
 
 def _prompts_in_place(conversation: Conversation, console: Console, stack: ExitStack) -> PromptsInPlace | None:
     """Let a person who typed this command answer the agent's prompts on its terminal."""
-    if not (console.may_ask() and console.is_typed()):
+    if not console.may_ask_person():
         return None
     from node.cli.commands.run.answer_in_place import PromptsInPlace
 

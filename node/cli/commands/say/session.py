@@ -63,7 +63,7 @@ def _agrees_to_resume(console: Console, target: Target) -> bool:
     """Ask a person whether the message ends the pause of a Stop; that of a script stays queued."""
     if {"paused", "stopped"}.isdisjoint(target.row["health"]):
         return False
-    if console.yes or not (console.may_ask() and console.is_typed()):
+    if console.yes or not console.may_ask_person():
         return False
     if any(action["do"] == "say" and action["refused"] for action in target.row.get("actions", ())):
         return False

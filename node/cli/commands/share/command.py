@@ -191,7 +191,7 @@ def _offer_end(console: Console, links: ProjectLinks, person: str | None) -> boo
     links.warn()
     if console.yes:  # That flag has never ended a link here, and an ended one cannot come back.
         return False
-    return person is None and console.may_ask() and console.is_typed() and links.offer_end()
+    return person is None and console.may_ask_person() and links.offer_end()
 
 
 def _print_unshared(console: Console, found: Any, pending: str, arguments: argparse.Namespace) -> None:

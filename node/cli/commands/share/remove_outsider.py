@@ -147,7 +147,7 @@ def _remove_if_agreed(console: Console, leftover: Leftover) -> bool:
 def _revoke_project(console: Console, links: ProjectLinks) -> None:
     if not console.yes:
         links.warn()
-        if not (console.may_ask() and console.is_typed()):
+        if not console.may_ask_person():
             raise Usage("ending all links to a project needs a confirmation", hint=links.hint())
     if not links.offer_end():
         raise Refused("no link was ended", reason="declined")

@@ -60,7 +60,7 @@ class _Sessions:
         return self._running
 
     def _read_running(self) -> dict[Key, Running]:
-        bodies = {(state.body.agent, state.body.session): state.body for state in self.watcher.listed()}
+        bodies = {state.body.key: state.body for state in self.watcher.listed()}
         found = {}
         for one in self.watcher.running():
             if one.key[0] in names_with("hook"):

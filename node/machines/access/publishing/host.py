@@ -52,7 +52,7 @@ _log = logging.getLogger(__name__)
 
 def agrees_unasked(me: Member, source: Member, phone_forward: str) -> bool:
     """Decide whether a machine may have a project served here, with a port and a certificate, unasked."""
-    is_admin = source.mine and source.is_in and source.state != "expired" and "admin" in source.roles
+    is_admin = source.is_in_fleet and source.state != "expired" and "admin" in source.roles
     return is_admin and me.is_mere_relay and phone_forward != "off"
 
 

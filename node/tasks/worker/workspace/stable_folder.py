@@ -13,7 +13,7 @@ from pathlib import Path
 
 from mesh.base.names import base32
 from node.base.system.files import opened_folder
-from node.base.system.open_at import open_file
+from node.base.system.open_at import create_file
 from node.tasks.launcher.executor_handle import has_executor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, Key, folder_name
@@ -67,7 +67,7 @@ def _rename(folder: Path, name: str) -> None:
     moved = folder.rename(folder.with_name(name))
     with suppress(OSError), opened_folder(moved / "tree") as tree:
         os.unlink(".git", dir_fd=tree)
-        with open(open_file(tree, ".git", os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+        with create_file(tree, ".git") as file:
             file.write(os.fsencode(f"gitdir: {moved}/repo\n"))
 
 

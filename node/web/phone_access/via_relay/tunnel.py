@@ -121,7 +121,7 @@ class Tunnel:
                     raise
                 certificates.fault = error
         if certificates.current is not None and not certificates.current.is_trusted:
-            await call.event({"kind": "warning", "text": UNTRUSTED})
+            await call.warn(UNTRUSTED)
 
     def _open_challenge_port(self, way: RelayWay, answer: Answer) -> AbstractAsyncContextManager[object]:
         return self._ports.open(self._relay(way), OpenPort(CHALLENGE, 0), answer)
@@ -204,4 +204,4 @@ async def _warn_of_firewall(place: Place, call: Call) -> None:
         await (await trio.open_tcp_stream(place.host, place.port)).aclose()
         return
     text = f"this machine cannot connect to {place.authority}; open TCP port {place.port} in the relay's firewall"
-    await call.event({"kind": "warning", "text": text})
+    await call.warn(text)

@@ -197,7 +197,7 @@ def _replaced_branch(console: Console, project: str, git: Path, new: str | None)
 def _confirm_branch(console: Console, project: str, old: str, new: str | None, verb: str) -> None:
     name = branch_name(new or "a detached HEAD")
     console.warn(f"warning: whoever may ask about {project} will read {name}, not {branch_name(old)}")
-    if console.may_ask() and console.is_typed() and not console.ask(f"{verb} {name}?"):
+    if console.may_ask_person() and not console.ask(f"{verb} {name}?"):
         raise Refused(f"the index stays at {branch_name(old)}", reason="declined")
 
 
