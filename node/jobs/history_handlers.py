@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Awaitable, Callable
 
 import msgspec
@@ -41,8 +40,6 @@ HELPER_USD_MAX = 0.5
 HELPER_USD_MIN = 0.05
 """Rest of a job's budget below which nothing is distilled."""
 _OPTIONS = ("quarantine", "decline")
-
-_log = logging.getLogger(__name__)
 
 
 class JobHistory:

@@ -15,7 +15,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from functools import cache
 from itertools import islice
 
-from node.base.projects.work_tree import WorkTree, is_within, resolved
+from node.base.projects.work_tree import WorkTree, is_real_folder, is_within, resolved
 from node.undo.build_output import is_output_file, is_output_folder, is_tool_folder
 from node.undo.databases import is_database_folder
 from node.undo.folders import is_work_tree
@@ -240,7 +240,7 @@ class _Search:
         trees: dict[str, list[str]] = {}
         own = tree_around(resolved(self.loss.work_tree)) if self.loss.work_tree else None
         for path in sorted(self.paths):
-            tree = tree_around(path if os.path.isdir(path) and not os.path.islink(path) else os.path.dirname(path))
+            tree = tree_around(path if is_real_folder(path) else os.path.dirname(path))
             if not is_work_tree(tree.top):
                 found.add(self.plain(path, in_repository=False) if UNTRACKED in self.loss.kinds else OnlyCopies())
             elif is_within(path, f"{tree.top}/.git"):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from node.base.projects.work_tree import WorkTree, is_within
+from node.base.projects.work_tree import WorkTree, is_real_folder, is_within
 from node.base.storage.checksummed import read_object, store_object
 from node.base.system.file_writers import Writer
 from node.undo.history import Entry
@@ -184,7 +184,7 @@ class Reversal:
         obstacle = first_obstacle(path)
         if is_back(path, *source) if source else obstacle != path:
             return
-        if obstacle and (obstacle != path or _is_folder(path)) and not self._is_of_the_call(obstacle):
+        if obstacle and (obstacle != path or is_real_folder(path)) and not self._is_of_the_call(obstacle):
             objection = CHANGED_SINCE
         if objection and not self._overwrites:
             if path not in self._done:
@@ -266,7 +266,7 @@ class Reversal:
         """Return whether all that is at a path is as the call has made it."""
         if first_obstacle(path) != path:
             return not first_obstacle(path) or self._is_of_the_call(first_obstacle(path))
-        if _is_folder(path):
+        if is_real_folder(path):
             return all(self._is_of_the_call(f"{path}/{name}") for name in os.listdir(path))
         for record in self._entry.records:
             name = path.removeprefix(f"{record.top}/")
@@ -276,7 +276,7 @@ class Reversal:
 
     def _is_now(self, record: Record, name: str, version: Version | None) -> bool:
         path = f"{record.top}/{name}"
-        is_missing = first_obstacle(path) != path or _is_folder(path)
+        is_missing = first_obstacle(path) != path or is_real_folder(path)
         if version is None or is_missing:
             return version is None and is_missing
         if not is_kept(version):
@@ -378,7 +378,3 @@ class Reversal:
                             self.left[path] = STAGED_SINCE
         intended = [name for name in part["intended"] if name in staged]
         self.plan.repositories.append(part | {"staged": staged, "intended": intended})
-
-
-def _is_folder(path: str) -> bool:
-    return os.path.isdir(path) and not os.path.islink(path)

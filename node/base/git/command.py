@@ -302,3 +302,8 @@ async def _end(process: trio.Process) -> None:
             await process.wait()
         if process.stdin is not None:
             await process.stdin.aclose()
+
+
+def split_paths(listed: bytes) -> list[str]:
+    """Split a list in which a NUL ends each entry, as git prints it with ``-z``."""
+    return os.fsdecode(listed).split("\0")[:-1]

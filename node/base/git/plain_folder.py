@@ -9,7 +9,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from node.base.git.bare import make_bare, set_work_tree
-from node.base.git.command import Git
+from node.base.git.command import Git, split_paths
 from node.base.git.repository import Repository
 from node.base.messages.extra_files import MACHINE_BOUND
 
@@ -34,7 +34,7 @@ async def list_unignored(git: Git, top: Path, git_dir: Path) -> list[str]:
     """List the files of a folder that no ``.gitignore`` in it names; ``git`` is from :meth:`Git.for_folder`."""
     env = {"GIT_INDEX_FILE": str(git_dir / "no-index")}
     listed = await git.run(["ls-files", "-z", "--others", "--exclude-standard"], cwd=top, env=env)
-    return os.fsdecode(listed).split("\0")[:-1]
+    return split_paths(listed)
 
 
 async def commit_folder(git: Git, repository: Repository, paths: Collection[str]) -> str:

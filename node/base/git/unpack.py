@@ -21,7 +21,7 @@ import trio
 
 from mesh.base.errors import Refused
 from node.base.git.bare import cut_history, make_bare, set_work_tree
-from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.command import Git, GitFailed, last_line, split_paths
 from node.base.git.compression import NO_COMPRESSION
 from node.base.git.mirror import Mirror
 from node.base.git.parallel import run_both
@@ -335,7 +335,7 @@ async def list_tree(git: Git, repo: Path, commit: str, below: Collection[str]) -
     listed = await git.run(
         ["ls-tree", "-r", "-z", commit, "--", *below], git_dir=repo, env={"GIT_LITERAL_PATHSPECS": "1"}
     )
-    entries = (entry.partition("\t") for entry in os.fsdecode(listed).split("\0")[:-1])
+    entries = (entry.partition("\t") for entry in split_paths(listed))
     return {path: head.replace(" blob ", " ") for head, _, path in entries}
 
 

@@ -212,6 +212,11 @@ def working_folder() -> str | None:
         return None
 
 
+def is_real_folder(path: str) -> bool:
+    """Return whether a path is a folder, and not a link to one."""
+    return os.path.isdir(path) and not os.path.islink(path)
+
+
 def is_within(path: str, folder: str) -> bool:
     """Return whether a path is a folder or lies below it."""
     return path == folder or path.startswith(folder.rstrip("/") + "/")

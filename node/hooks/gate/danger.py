@@ -355,22 +355,23 @@ def may_waive(row: str, part: Invocation | Access, places: Places, protected: li
     return not (isinstance(part, Access) and _touches_own_keys(part, places, protected))
 
 
+def _hivemesh_operands(command: Invocation) -> list[str]:
+    """List the operands of a ``hivemesh`` command without the value of ``--home``; none for another program."""
+    if command.program != "hivemesh":
+        return []
+    given = command.arguments
+    return [word for position, word in enumerate(given.operands) if given.doubtful.get(position) != "--home"]
+
+
 def restores_a_copy(command: Invocation) -> bool:
     """Check for ``hivemesh undo ID``, which is refused to agents whatever a person answers."""
-    if command.program != "hivemesh":
-        return False
-    given = command.arguments
-    operands = [word for position, word in enumerate(given.operands) if given.doubtful.get(position) != "--home"]
-    return operands[:1] == ["undo"] and len(operands) > 1 and not given.has("--help", "-h")
+    operands = _hivemesh_operands(command)
+    return operands[:1] == ["undo"] and len(operands) > 1 and not command.arguments.has("--help", "-h")
 
 
 def deletes_copies(command: Invocation) -> bool:
     """Check for the options of ``hivemesh self disk`` that delete, which are refused to agents in the same way."""
-    if command.program != "hivemesh":
-        return False
-    given = command.arguments
-    operands = [word for position, word in enumerate(given.operands) if given.doubtful.get(position) != "--home"]
-    return operands[:2] == ["self", "disk"] and given.has("--free", "--delete-file")
+    return _hivemesh_operands(command)[:2] == ["self", "disk"] and command.arguments.has("--free", "--delete-file")
 
 
 def statements(command: Invocation) -> list[list[str]]:

@@ -14,7 +14,7 @@ from hive.shell.file_arguments import WRITES, file_uses
 from hive.shell.invocation import Invocation, joined
 from hive.shell.placeholders import RESERVED, is_glob, is_unknown
 from hive.shell.wrappers import found_paths
-from node.base.projects.work_tree import FILE_BYTES_MAX, WorkTree, is_within, resolved
+from node.base.projects.work_tree import FILE_BYTES_MAX, WorkTree, is_real_folder, is_within, resolved
 from node.base.system.disk import read_start
 from node.hooks.gate.call import DISCARDERS, EDITORS, Call
 from node.hooks.undo.git_calls import STASH, TOP, GitEffect, git_effect, is_known
@@ -58,7 +58,7 @@ class Discards:
         paths = [path for _, loss in self.revisions for path in loss.paths]
         for loss in self.losses:
             is_whole = loss.kinds >= DELETED
-            paths += [path for path in loss.paths if is_whole or not _is_folder(path)]
+            paths += [path for path in loss.paths if is_whole or not is_real_folder(path)]
         return paths
 
     @property
@@ -149,7 +149,7 @@ class _Reader:
             paths = self._globs.expand(pattern)
             self._add(
                 what,
-                [path for path in paths if with_folders or path.endswith(SOME_OF) or not _is_folder(path)]
+                [path for path in paths if with_folders or path.endswith(SOME_OF) or not is_real_folder(path)]
                 + self._moved_to(pattern),
             )
             self._add(what, self._hidden(pattern))
@@ -318,7 +318,3 @@ def _entry(path: str) -> str:
     """Resolve the links in a path except its last part, which is itself what gets deleted."""
     folder, name = os.path.split(path)
     return resolved(path) if name in ("", ".", "..") else os.path.join(resolved(folder), name)
-
-
-def _is_folder(path: str) -> bool:
-    return os.path.isdir(path) and not os.path.islink(path)

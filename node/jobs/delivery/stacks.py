@@ -4,7 +4,6 @@ serves the commands.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from dataclasses import replace as with_fields
 from pathlib import Path
@@ -37,8 +36,6 @@ from node.jobs.state.stack import Layer, Site, Stack, link_of
 WATCHED_MAX = 32
 """Jobs whose pull requests are watched; a further one is refused."""
 _LOCAL = "or use --deliver local"
-
-_log = logging.getLogger(__name__)
 
 
 class Stacks:

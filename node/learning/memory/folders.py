@@ -19,6 +19,7 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import truncate
 from node.base.agents.extras import NOTES
 from node.base.messages.memory import ENTRIES_MAX, NOTE_BYTES_MAX, TEXT_BYTES_MAX, NotedRepository
+from node.base.projects.owners import folder_of
 from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 from node.base.system.files import read_plain
 from node.base.system.processes import DARWIN
@@ -48,7 +49,7 @@ def top_of(folder: str) -> str | None:
     tree = TreeFinder().nearest(resolved(folder))
     if not tree.git_dir:
         return None
-    return tree.common_dir.removesuffix("/.git") if tree.linked and tree.common_dir.endswith("/.git") else tree.top
+    return folder_of(tree)
 
 
 def repository_at(top: str) -> NotedRepository | None:

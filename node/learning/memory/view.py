@@ -9,6 +9,7 @@ from typing import Any
 
 from mesh.base.clock import rfc3339
 from mesh.base.printable import truncate
+from node.base.agents.transcript import encodable
 from node.base.messages.memory import NotedRepository
 from node.learning.memory import store
 from node.learning.memory.folders import NO_ROOM, is_redirected
@@ -46,7 +47,7 @@ def question_text(waiting: Waiting) -> str:
     if waiting.folder is None:
         return text
     return (
-        f"The folder is {_printable(str(waiting.folder))}\n"
+        f"The folder is {encodable(str(waiting.folder))}\n"
         "If you reject, it gets the shared memory instead, and hivemesh lesson memory --restore NOTE brings back one "
         f"of its own.\n{text}"
     )
@@ -59,13 +60,13 @@ def describe(books: Notebooks, repository: NotedRepository) -> dict[str, Any]:
     return {
         "project": repository.project,
         "repository": repository.key,
-        "folders": [_printable(str(path)) for path in mine],
+        "folders": [encodable(str(path)) for path in mine],
         "notes": sorted(_rows(books, repository.key), key=lambda row: (row["state"] == "deleted", row["name"])),
         "held": [
             {
-                "name": _printable(name),
-                "folder": _printable(str(path)),
-                "reason": _printable(reason),
+                "name": encodable(name),
+                "folder": encodable(str(path)),
+                "reason": encodable(reason),
                 "no_room": reason == NO_ROOM,
                 "waits": one.doubted is not None and name in one.doubted.files,
             }
@@ -73,18 +74,14 @@ def describe(books: Notebooks, repository: NotedRepository) -> dict[str, Any]:
             for name, reason in sorted(one.held.items())
         ],
         "problems": [
-            *(_printable(one.problem) for one in mine.values() if one.problem),
+            *(encodable(one.problem) for one in mine.values() if one.problem),
             *(
-                f"autoMemoryDirectory is set for {_printable(top)}: the memory files in that folder do not travel"
+                f"autoMemoryDirectory is set for {encodable(top)}: the memory files in that folder do not travel"
                 for top in tops
                 if is_redirected(books.agent_dirs, top)
             ),
         ],
     }
-
-
-def _printable(path: str) -> str:
-    return path.encode(errors="replace").decode()
 
 
 def _rows(books: Notebooks, key: str) -> Iterator[dict[str, Any]]:

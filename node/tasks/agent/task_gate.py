@@ -33,6 +33,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.projects.clones import read_clones
 from node.base.projects.of_task import identity_of_task
 from node.base.projects.owners import is_for_another, read_names
+from node.base.projects.work_tree import is_real_folder
 from node.base.storage.checksummed import read_object, with_checksum
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.mentions import attachment_refusal
@@ -294,7 +295,7 @@ def python_binds(shown: Iterable[str], empty: str) -> list[Bind]:
         if not any(is_below(path, folder) for folder in visible)
     ]
     packages = f"{library}/site-packages"
-    hide = library in paths and os.path.isdir(packages) and not os.path.islink(packages)
+    hide = library in paths and is_real_folder(packages)
     return [*(Bind(path) for path in paths), *([Bind(empty, packages)] if hide else [])]
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from node.tasks.environment.tree_files import decode
+
 SERVICE_PORTS = {
     "postgres": 5432,
     "postgis": 5432,
@@ -42,7 +44,7 @@ def service_ports_untrusted(content: bytes, overriding: Iterable[bytes] = ()) ->
 
 def _services(content: bytes) -> set[tuple[int, int]]:
     """List the usual and the named port of each service; ports of the system, below 1024, are left out."""
-    text = content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace").lower()
+    text = decode(content).lower()
     text = "\n".join(line for line in text.splitlines() if not line.lstrip().startswith("#"))
     found = (one for pattern in (_LOCAL_URL, _PORT_VARIABLE, _IMAGE) for one in pattern.findall(text))
     ports = {(SERVICE_PORTS.get(name, 0), int(port or SERVICE_PORTS[name])) for name, port in found}

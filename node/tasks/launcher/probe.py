@@ -7,7 +7,6 @@ Any unexpected result means that there is no usable sandbox.
 
 from __future__ import annotations
 
-import logging
 import os
 import re
 import shlex
@@ -71,8 +70,6 @@ if [ -n "$BUNDLE" ] && [ ! -r "$BUNDLE" ]; then printf ' without certificates'; 
 """  # noqa: E501
 _NAMESPACES = ("user", "pid", "ipc", "uts", "net")
 _DISABLE_USERNS = (0, 8)
-
-_log = logging.getLogger(__name__)
 
 
 class SandboxProbe:

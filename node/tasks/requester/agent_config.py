@@ -16,7 +16,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly, one_line
 from node.base.agents.catalog import JOB_AGENTS, task_part
 from node.base.agents.config import Collector, Origin, Unusable
-from node.base.git.command import Git, GitFailed
+from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import LISTED_BYTES_MAX, explain
 from node.base.git.unpack import list_tree
@@ -185,7 +185,7 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
             origin = replace(origin, top=str(top), start=str(top / os.fsdecode(source.folder)), main_top=main_top)
             words = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"]
             output = await git_for(context, repository).run(words, cwd=top, stdout_bytes_max=LISTED_BYTES_MAX)
-            listed = os.fsdecode(output).split("\0")[:-1]
+            listed = split_paths(output)
             if source.commit:
                 git, git_dir = context.isolated_git, source.git_dir or repository.git_dir
                 blobs = _Blobs(git, git_dir, await list_tree(git, git_dir, source.commit, ["."]))

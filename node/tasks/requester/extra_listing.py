@@ -13,7 +13,7 @@ import trio
 
 from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
-from node.base.git.command import Git, GitFailed
+from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import find_repository
 from node.base.git.tree_check import is_git_name
 from node.base.git.untracked import UntrackedFile
@@ -84,7 +84,7 @@ class Listing:
 
     async def _add_repository(self, git: Git, name: str) -> None:
         listed = await git.run(["ls-files", "-z", "-t", "-c", "-o", "--exclude-standard"], cwd=self.top / name)
-        tags = {f"{name}/{entry[2:].rstrip('/')}": entry[0] for entry in os.fsdecode(listed).split("\0")[:-1]}
+        tags = {f"{name}/{entry[2:].rstrip('/')}": entry[0] for entry in split_paths(listed)}
         if not tags:
             self._record(name, os.stat(self.top / name))
         for folder in await trio.to_thread.run_sync(self.add_files, tags):

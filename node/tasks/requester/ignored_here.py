@@ -12,7 +12,7 @@ from typing import Literal
 
 from trio.to_thread import run_sync
 
-from node.base.git.command import Git, GitFailed
+from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.snapshot import LISTED_BYTES_MAX, SUBMODULE_DEPTH_MAX
 from node.base.git.untracked import is_script_of_secrets, looks_secret
 from node.tasks.state.artifact_patterns import from_top, matcher
@@ -66,7 +66,7 @@ def _has(folder: Path, name: str) -> bool:
 async def list_files(git: Git, top: Path, *options: str) -> list[str]:
     """Return the entries that ``git ls-files`` prints with some options."""
     listed = await git.run(["ls-files", "-z", *options], cwd=top, stdout_bytes_max=LISTED_BYTES_MAX)
-    return os.fsdecode(listed).split("\0")[:-1]
+    return split_paths(listed)
 
 
 async def find_unsent(top: Path, listed: Collection[str], hashes: Hashes, sent: Collection[str]) -> Files:

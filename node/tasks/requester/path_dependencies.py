@@ -18,6 +18,7 @@ from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import EXTRA_FILES_MAX, EXTRA_PATH_BYTES_MAX
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml, upwards
+from node.tasks.environment.tree_files import decode
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.ignored_here import OfferedPath, list_files
 
@@ -93,7 +94,7 @@ def _is_sibling_package(top: Path, path: str) -> bool:
 
 def _named_paths(name: str, content: bytes) -> Iterator[str]:
     """Yield the paths in a manifest that lead upwards."""
-    text = content.decode("utf-16" if content.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
+    text = decode(content)
     if not name.endswith((".json", ".toml", "Pipfile")):
         for line in text.splitlines():
             yield from _paths_in_line(re.split(r"(?:^|\s)(?:#|//)", line)[0])

@@ -13,7 +13,7 @@ from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError
 from node.base.config.sandbox_paths import is_below
-from node.base.git.command import GitFailed
+from node.base.git.command import GitFailed, split_paths
 from node.base.git.repository import Repository, find_repository
 from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
@@ -136,7 +136,7 @@ async def _find_unsent(
         with suppress(GitFailed):  # It also fails if none is ignored.
             feed = os.fsencode("\0".join(inside))
             ignored = await context.own_git.run(["check-ignore", "--stdin", "-z"], cwd=top, feed=feed)
-            unsent += [path.removeprefix("./") for path in os.fsdecode(ignored).split("\0")[:-1]]
+            unsent += [path.removeprefix("./") for path in split_paths(ignored)]
     if len(builds) > 1 and any(is_among(f"{path}/", builds) for path in unsent):
         return lacking_note(builds, task.spec.folder, may_advise=True)
     git = context.own_git

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 import trio
 
-from node.base.git.command import Git, GitFailed
+from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import Repository
 from node.base.git.snapshot import SUBMODULE_DEPTH_MAX, explain
 from node.base.system.inotify import FolderWatches
@@ -80,7 +80,7 @@ class TreeWatcher:
 
     async def _add_repository(self, git: Git, prefix: str, stamps: dict[str, int], depth: int) -> None:
         listed = await git.run(["ls-files", "-z", "-c", "-o", "--exclude-standard"], cwd=self._top / prefix)
-        paths = (prefix + path.rstrip("/") for path in os.fsdecode(listed).split("\0")[:-1])
+        paths = (prefix + path.rstrip("/") for path in split_paths(listed))
         for inner in await trio.to_thread.run_sync(self._add_files, paths, stamps):
             if depth < SUBMODULE_DEPTH_MAX:
                 with suppress(GitFailed):  # A snapshot leaves out a broken submodule too, and says so.

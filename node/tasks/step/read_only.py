@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from node.base.config.sandbox_paths import is_below
+from node.base.projects.work_tree import is_real_folder
 from node.hooks.gate.read_only import PROGRAMS
 from node.tasks.agent.task_gate import PYTHON
 from node.tasks.launcher.bwrap import SandboxSpec
@@ -39,11 +40,7 @@ def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: It
     Raises:
         OSError: The replacements cannot be written.
     """
-    hidden = {
-        path: folder / "kept" / str(number)
-        for number, path in enumerate(_FOLDERS)
-        if os.path.isdir(path) and not os.path.islink(path)
-    }
+    hidden = {path: folder / "kept" / str(number) for number, path in enumerate(_FOLDERS) if is_real_folder(path)}
     links = folder / "kept" / "path"
     for empty in (*hidden.values(), links):
         empty.mkdir()

@@ -25,7 +25,7 @@ from mesh.base.crypto import content_id
 from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
-from node.base.git.command import GitFailed, last_line
+from node.base.git.command import GitFailed, last_line, split_paths
 from node.base.git.unpack import FILE_MODE, FOLDER_MODE, TAKE_CONFIG, list_tree
 from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import (
@@ -482,7 +482,7 @@ def _set_time(at: int, path: str, times_ns: Mapping[str, int]) -> str:
 def _newer_times(folder: Path, extra: ExtraFiles, entries: Entries) -> dict[str, int]:
     """Choose times after the placed files for the sources that a requester of version 0.7.0 names."""
     placed_ns = max((found.st_mtime_ns for found in find_states(folder, entries).values()), default=0)
-    sources = find_states(folder / INSIDE, os.fsdecode(extra.newer).split("\0")[:-1])
+    sources = find_states(folder / INSIDE, split_paths(extra.newer))
     now_ns = max(time.time_ns(), placed_ns + 1)
     return {path: now_ns for path, found in sources.items() if found.st_mtime_ns <= placed_ns}
 

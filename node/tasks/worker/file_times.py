@@ -15,6 +15,7 @@ from contextlib import suppress
 from itertools import accumulate, pairwise
 from pathlib import Path
 
+from node.base.git.command import split_paths
 from node.base.git.index import update_times
 from node.base.messages.extra_files import NO_VERSION
 from node.base.system.files import inner_place, opened_folder
@@ -57,7 +58,7 @@ def plan_times(workspace: Path, listed: bytes, written: Collection[str], after_n
         postponed = json.loads((workspace / _POSTPONED).read_bytes())
     if listed == last and not written:
         return {}
-    lines, last_lines = (os.fsdecode(data).split("\0")[:-1] for data in (listed, last))
+    lines, last_lines = (split_paths(data) for data in (listed, last))
     times_ns, postponed = order_files(lines, last_lines, postponed, written)
     if workspace.is_dir():
         for name, content in ((_LAST, listed), (_POSTPONED, json.dumps(postponed).encode())):

@@ -18,6 +18,7 @@ from pathlib import Path
 from posixpath import basename, dirname, join, normpath, splitext
 
 from mesh.base.printable import escaped_exactly
+from node.base.git.command import split_paths
 from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.messages.auto_setup import Install
 from node.base.system.files import inner_place, opened_folder, read_inner
@@ -85,7 +86,7 @@ class Reinstall(Install):
 
 def compare(tree: int, tops: Collection[str], before: bytes, now: bytes, *, was_written: bool) -> ChangedTree:
     """Compare two listings of a tree."""
-    old, new = (set(os.fsdecode(one).split("\0")[:-1]) for one in (before, now))
+    old, new = (set(split_paths(one)) for one in (before, now))
     has_moved = any(line.startswith(HEAD_LINE) for line in new - old)
     gone, come = _paths(old - new), _paths(new - old)
     links = _paths(line for line in new if line.startswith("120000")) if b"120000 " in now else set()
@@ -94,7 +95,7 @@ def compare(tree: int, tops: Collection[str], before: bytes, now: bytes, *, was_
 
 def listed_files(sources: bytes) -> set[str]:
     """Return the paths in a listing of a tree."""
-    return _paths(os.fsdecode(sources).split("\0")[:-1])
+    return _paths(split_paths(sources))
 
 
 def _paths(lines: Iterable[str]) -> set[str]:

@@ -22,7 +22,7 @@ import trio
 from trio.to_thread import run_sync
 
 from node.base.git.bare import make_bare
-from node.base.git.command import Git, GitFailed
+from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.empty_folders import find_ignored
 from node.base.git.index import mode_of, read_index
 from node.base.git.parallel import run_both
@@ -91,7 +91,7 @@ class KeptTree:
         """List the files as they were last checked out; in a large tree git does that faster than this process."""
         if self._is_small():
             return list(self.sent_files())
-        return _split(
+        return split_paths(
             await self.git.run(["ls-files", "-z"], git_dir=self.repository, stdout_bytes_max=LISTED_BYTES_MAX)
         )
 
@@ -111,7 +111,7 @@ class KeptTree:
         env = {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
         # Git opens HEAD in a folder that looks like a repository, and a task may have left a pipe there.
         with trio.move_on_after(IGNORED_S_MAX), suppress(GitFailed):
-            return _split(await self.git.run(args, cwd=self.path, env=env, stdout_bytes_max=LISTED_BYTES_MAX))
+            return split_paths(await self.git.run(args, cwd=self.path, env=env, stdout_bytes_max=LISTED_BYTES_MAX))
         return None
 
     def _change_times(self, folders: Iterable[str]) -> dict[str, int]:
@@ -135,7 +135,7 @@ class KeptTree:
             return [*sent, *folders_of(sent)]
         env = {"GIT_DIR": str(self.repository), "GIT_OBJECT_DIRECTORY": str(self.folder / "repo" / "objects")}
         args = ["ls-tree", "-t", "-z", "--name-only", self.commit, ".", *(f"./{name}/" for name in folders)]
-        return _split(await self.git.run(args, cwd=self.repository, env=env))
+        return split_paths(await self.git.run(args, cwd=self.repository, env=env))
 
     async def check_out(self) -> None:
         """Write the files that are missing or differ from the commit, and remember the states of all."""
@@ -280,7 +280,7 @@ class KeptTree:
         """Return git's letter for each file in which the commit differs from the last one."""
         repo = self.folder / "repo"
         args = ["diff-index", "--cached", "-R", "-z", "--no-renames", self.commit]
-        fields = _split(await self.git.run(args, git_dir=repo))
+        fields = split_paths(await self.git.run(args, git_dir=repo))
         changes = {path: head.split() for head, path in zip(fields[::2], fields[1::2], strict=True)}
         if _has_name(changes, ".gitattributes"):  # Git would not convert the unchanged files again.
             raise UnusableWorkspace(".gitattributes changed")
@@ -303,7 +303,7 @@ class KeptTree:
             partial(check_out, self.git, self.folder, self.commit, written),
             partial(self.git.run, args, cwd=self.path, env=env),
         )
-        if all(path in written for path in _split(differing)):
+        if all(path in written for path in split_paths(differing)):
             if not written:  # Or git would read the files from the second of the last checkout again and again.
                 os.utime(self.folder / "repo" / "index")
             self._keep_index()
@@ -381,10 +381,6 @@ def _in_the_way(paths: Iterable[str], added: set[str]) -> list[str]:
     """Return the files that git would delete in order to write some new ones."""
     taken = added | folders_of(added)
     return [path for path in paths if path in taken or not added.isdisjoint(parents(path))]
-
-
-def _split(listed: bytes) -> list[str]:
-    return os.fsdecode(listed).split("\0")[:-1]
 
 
 def _has_name(paths: Iterable[str], name: str) -> bool:

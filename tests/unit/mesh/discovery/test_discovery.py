@@ -21,6 +21,14 @@ LOOPBACK = LocalAddress("lo", 1, "127.0.0.1", 8, True)
 TAG = "abcdefghijkl2"
 
 
+def announced(discovery) -> tuple[tuple[str, int], ...]:
+    """Return the addresses and the port that a machine announces now."""
+    own = discovery._announced
+    if not own:
+        return ()
+    return tuple((host, own.port) for host in own.addresses)
+
+
 def _open(port: int, *, tag: Callable[[], str] = lambda: TAG, **more: object) -> AbstractAsyncContextManager[Discovery]:
     settings = {"interfaces": ["127.0.0.1"], "advertise": None, "pace": FAST, **more}
     return open_discovery(port, settings.pop("advertise"), tag, **settings)
@@ -51,7 +59,7 @@ async def test_two_nodes_on_one_host_find_each_other_by_loopback() -> None:
         assert told.tag == TAG
         await _until(lambda: _find(other, one) is not None)
         await _until(lambda: one.state == ("on", "this machine only: no other network interface is up"))
-        assert one.addresses == (("127.0.0.1", 7001),)
+        assert announced(one) == (("127.0.0.1", 7001),)
         assert _find(one, one) is None, "nobody sights itself"
         assert one.instance != other.instance
 
@@ -203,7 +211,7 @@ async def test_without_an_interface_it_is_off_and_comes_up_by_itself(caplog: pyt
     async with _open(7001, look=lambda: list(local)) as one:
         await _until(lambda: one.state == ("off", "no network interface is up"))
         await trio.sleep(0.5)
-        assert one.addresses == ()
+        assert announced(one) == ()
         assert await one.browse(0.05) == []
         local.append(LOOPBACK)
         await _until(lambda: one.state[0] == "on")
@@ -254,14 +262,14 @@ async def test_configured_addresses_replace_the_machines_own() -> None:
         found = _find(other, one)
         assert found is not None
         assert found.addresses == (("127.0.0.9", 4000),)
-        assert one.addresses == found.addresses
+        assert announced(one) == found.addresses
 
 
 async def test_with_nothing_to_announce_it_still_receives() -> None:
     async with _open(7001, advertise=["box.example.net:4000"]) as one, _open(7002) as other:
         await _next_of(one, other)
         await _until(lambda: one.state[0] == "on")
-        assert one.addresses == ()
+        assert announced(one) == ()
         assert _find(other, one) is None
 
 
