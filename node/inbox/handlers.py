@@ -276,7 +276,7 @@ class InboxHandlers:
         others = [
             member
             for member in self.replica.members()
-            if member.mine and member.is_in and member.state != "gone" and not member.is_mere_relay
+            if member.is_in_fleet and member.state != "gone" and not member.is_mere_relay
         ]
         found: dict[NodeId, bool | None] = {me.node: self.has_hooks()}
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 WHOLE_BYTES_MAX = 128 * 1024
 """Bytes of an item's text that other machines can fetch; a longer item can be allowed only on its own machine."""
@@ -157,25 +157,23 @@ class SessionRequest:
     text_bytes: Annotated[int, Range(0, 1 << 31)] = 0
     withheld: _Word = ""
     answerers: Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(ANSWERERS_MAX)] = ()
-    options: Annotated[tuple[Annotated[str, Size(0, OPTION_BYTES_MAX)], ...], Count(OPTIONS_MAX)] = field(
-        default=(), metadata=LATER
-    )
-    modes: Annotated[tuple[_Word, ...], Count(OPTIONS_MAX)] = field(default=(), metadata=LATER)
-    yes_label: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
-    takes_choice: bool = field(default=False, metadata=LATER)
-    takes_lasting: bool = field(default=False, metadata=LATER)
-    no_rule: bool = field(default=False, metadata=LATER)
-    lasting: Annotated[tuple[Lasting, ...], Count(LASTING_MAX)] = field(default=(), metadata=LATER)
-    agent_reason: _Field = field(default="", metadata=LATER)
-    starts: _Word = field(default="", metadata=LATER)
-    says: bool = field(default=False, metadata=LATER)
-    raises_limit: bool = field(default=False, metadata=LATER)
-    introduces: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)
-    inherited: Annotated[tuple[_Word, ...], Count(8)] = field(default=(), metadata=LATER)
-    wakes: bool = field(default=False, metadata=LATER)
-    effect: _Field = field(default="", metadata=LATER)
-    subagent: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
-    hint_lines: Annotated[bytes, Size(0, HINTS_MAX)] = field(default=b"", metadata=LATER)
+    options: Annotated[tuple[Annotated[str, Size(0, OPTION_BYTES_MAX)], ...], Count(OPTIONS_MAX)] = added_later(())
+    modes: Annotated[tuple[_Word, ...], Count(OPTIONS_MAX)] = added_later(())
+    yes_label: Annotated[str, Size(0, 64)] = added_later("")
+    takes_choice: bool = added_later(False)
+    takes_lasting: bool = added_later(False)
+    no_rule: bool = added_later(False)
+    lasting: Annotated[tuple[Lasting, ...], Count(LASTING_MAX)] = added_later(())
+    agent_reason: _Field = added_later("")
+    starts: _Word = added_later("")
+    says: bool = added_later(False)
+    raises_limit: bool = added_later(False)
+    introduces: Annotated[bytes, Size(0, 16)] = added_later(b"")
+    inherited: Annotated[tuple[_Word, ...], Count(8)] = added_later(())
+    wakes: bool = added_later(False)
+    effect: _Field = added_later("")
+    subagent: Annotated[str, Size(0, 64)] = added_later("")
+    hint_lines: Annotated[bytes, Size(0, HINTS_MAX)] = added_later(b"")
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +225,7 @@ class Whole:
     what: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
     command: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
     digest: Annotated[bytes, Size(32, 32)]
-    asked: QuestionSpans = field(default=(), metadata=LATER)
+    asked: QuestionSpans = added_later(())
 
 
 @dataclass(frozen=True, slots=True)

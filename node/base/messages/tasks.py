@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import takewhile
 from typing import Annotated
 
-from mesh.base.codec import LATER, Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agent_config import ConfigOffer
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
@@ -191,23 +191,23 @@ class TaskSpec:
     agent: AgentSpec | None = None
     artifacts: Patterns = ()
     setup: Annotated[bytes, Size(0, 32)] = b""
-    tty: TtySpec | None = field(default=None, metadata=LATER)
-    terminal: TerminalSpec | None = field(default=None, metadata=LATER)
-    step: StepSpec | None = field(default=None, metadata=LATER)
-    cluster: Word = field(default="", metadata=LATER)
-    auto_setup: AutoSetup | None = field(default=None, metadata=LATER)
-    fleet_use: FleetUse | None = field(default=None, metadata=LATER)
-    lessons: Annotated[str, Size(0, LESSONS_BYTES_MAX)] = field(default="", metadata=LATER)
-    workspace: WorkspaceSpec | None = field(default=None, metadata=LATER)
-    boundary: Boundary = field(default=(), metadata=LATER)
-    access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
-    git_state: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
-    extra_files: ExtraFiles | None = field(default=None, metadata=LATER)
-    agent_config: ConfigOffer | None = field(default=None, metadata=LATER)
-    identity: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
-    empty_folders: Annotated[bytes, Size(0, EMPTY_FOLDERS_BYTES_MAX)] = field(default=b"", metadata=LATER)
-    private_paths: Annotated[bytes, Size(0, PRIVATE_PATHS_BYTES_MAX)] = field(default=b"", metadata=LATER)
-    place: Place = field(default=NO_PLACE, metadata=LATER)
+    tty: TtySpec | None = added_later(None)
+    terminal: TerminalSpec | None = added_later(None)
+    step: StepSpec | None = added_later(None)
+    cluster: Word = added_later("")
+    auto_setup: AutoSetup | None = added_later(None)
+    fleet_use: FleetUse | None = added_later(None)
+    lessons: Annotated[str, Size(0, LESSONS_BYTES_MAX)] = added_later("")
+    workspace: WorkspaceSpec | None = added_later(None)
+    boundary: Boundary = added_later(())
+    access: Access = added_later(DEFAULT_ACCESS)
+    git_state: Annotated[str, Size(0, 64)] = added_later("")
+    extra_files: ExtraFiles | None = added_later(None)
+    agent_config: ConfigOffer | None = added_later(None)
+    identity: Annotated[str, Size(0, 64)] = added_later("")
+    empty_folders: Annotated[bytes, Size(0, EMPTY_FOLDERS_BYTES_MAX)] = added_later(b"")
+    private_paths: Annotated[bytes, Size(0, PRIVATE_PATHS_BYTES_MAX)] = added_later(b"")
+    place: Place = added_later(NO_PLACE)
 
     @property
     def cache_name(self) -> str:
@@ -232,7 +232,7 @@ class OfferBody:
     spec: TaskSpec
     issued_ms: WallMs
     accept_until_ms: WallMs
-    agent_depth: Annotated[int, Range(0, 255)] = field(default=0, metadata=LATER)
+    agent_depth: Annotated[int, Range(0, 255)] = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,7 +265,7 @@ class Cancel:
 
     task: Id
     attempt: Attempt
-    forget: bool = field(default=False, metadata=LATER)
+    forget: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -305,12 +305,12 @@ class AnswerBody:
     expires_ms: WallMs
     always: bool = False
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""
-    mode: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
-    literal: bool = field(default=False, metadata=LATER)
-    picks: Picks = field(default=(), metadata=LATER)
-    also: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
-    wakes: bool = field(default=False, metadata=LATER)
-    is_limited: bool = field(default=False, metadata=LATER)
+    mode: Annotated[str, Size(0, 16)] = added_later("")
+    literal: bool = added_later(False)
+    picks: Picks = added_later(())
+    also: Annotated[str, Size(0, 16)] = added_later("")
+    wakes: bool = added_later(False)
+    is_limited: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -388,13 +388,13 @@ class TaskReport:
     ahead: Annotated[int, Range(0, QUEUE_MAX)] = 0
     agent: AgentReport | None = None
     result_bytes: ResultOffset = 0
-    answers: AnswerRecords = field(default=(), metadata=LATER)
-    is_warm: bool = field(default=False, metadata=LATER)
-    notes: Text = field(default="", metadata=LATER)
-    limit_s: Annotated[int, Range(0, TIMEOUT_S_MAX)] = field(default=0, metadata=LATER)
-    is_sandboxed: bool = field(default=False, metadata=LATER)
-    left: LeftOutput | None = field(default=None, metadata=LATER)
-    ignored: IgnoredFiles | None = field(default=None, metadata=LATER)
+    answers: AnswerRecords = added_later(())
+    is_warm: bool = added_later(False)
+    notes: Text = added_later("")
+    limit_s: Annotated[int, Range(0, TIMEOUT_S_MAX)] = added_later(0)
+    is_sandboxed: bool = added_later(False)
+    left: LeftOutput | None = added_later(None)
+    ignored: IgnoredFiles | None = added_later(None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -419,8 +419,8 @@ class Output:
     offset: Offset
     stream: Annotated[int, Range(1, 2)]
     data: Annotated[bytes, Size(1, OUTPUT_BYTES_MAX)]
-    install_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = field(default=0, metadata=LATER)
-    notice_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = field(default=0, metadata=LATER)
+    install_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = added_later(0)
+    notice_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -444,7 +444,7 @@ class Answered:
     taken: bool
     reason: Word
     detail: Sentence
-    note: Sentence = field(default="", metadata=LATER)
+    note: Sentence = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -481,12 +481,12 @@ class WaitingBody:
     complete: bool
     digest: Annotated[bytes, Size(32, 32)]
     since_ms: WallMs
-    of_session: SessionRequest | None = field(default=None, metadata=LATER)
-    advice: ItemAdvice | None = field(default=None, metadata=LATER)
-    cause: Annotated[bytes, Size(0, 8)] = field(default=b"", metadata=LATER)
-    asked: QuestionSpans = field(default=(), metadata=LATER)
-    dangerous: bool = field(default=False, metadata=LATER)
-    by_own_rules: bool = field(default=False, metadata=LATER)
+    of_session: SessionRequest | None = added_later(None)
+    advice: ItemAdvice | None = added_later(None)
+    cause: Annotated[bytes, Size(0, 8)] = added_later(b"")
+    asked: QuestionSpans = added_later(())
+    dangerous: bool = added_later(False)
+    by_own_rules: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -511,11 +511,11 @@ class AskCapacity:
     timeout_s: Annotated[int, Range(1, TIMEOUT_S_MAX)]
     project: Annotated[str, Size(0, 64)] = ""
     agent: Word = ""
-    by_agent: bool = field(default=False, metadata=LATER)
-    step: StepSpec | None = field(default=None, metadata=LATER)
-    cluster: Word = field(default="", metadata=LATER)
-    login: LoginName = field(default="", metadata=LATER)
-    access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
+    by_agent: bool = added_later(False)
+    step: StepSpec | None = added_later(None)
+    cluster: Word = added_later("")
+    login: LoginName = added_later("")
+    access: Access = added_later(DEFAULT_ACCESS)
 
 
 ONLY_LOOK = AskCapacity(KIND_RUN, None, 1)
@@ -563,22 +563,22 @@ class Capacity:
     slots: Annotated[int, Range(0, 10_000)] = 0
     busy: Annotated[int, Range(0, 10_000)] = 0
     waiting: Annotated[int, Range(0, QUEUE_MAX)] = 0
-    braked: Sentence = field(default="", metadata=LATER)
-    processors: Annotated[int, Range(0, 65_535)] = field(default=0, metadata=LATER)
-    idle_pct: Annotated[int, Range(0, 6_553_500)] = field(default=0, metadata=LATER)
-    free_mb: Annotated[int, Range(0, 1 << 32)] | None = field(default=None, metadata=LATER)
-    quota_pct: Annotated[int, Range(0, 100)] | None = field(default=None, metadata=LATER)
-    has_mirror: bool = field(default=False, metadata=LATER)
-    has_setup: bool = field(default=False, metadata=LATER)
-    platform: Word = field(default="", metadata=LATER)
-    has_sandbox: bool = field(default=False, metadata=LATER)
-    brake: Word = field(default="", metadata=LATER)
-    network: Word = field(default="", metadata=LATER)
-    has_auto_setup: bool = field(default=False, metadata=LATER)
-    has_carry: bool = field(default=False, metadata=LATER)
-    refusal: Word = field(default="", metadata=LATER)
-    disk_free_mb: Annotated[int, Range(0, 1 << 50)] | None = field(default=None, metadata=LATER)
-    allows_others: bool = field(default=False, metadata=LATER)
+    braked: Sentence = added_later("")
+    processors: Annotated[int, Range(0, 65_535)] = added_later(0)
+    idle_pct: Annotated[int, Range(0, 6_553_500)] = added_later(0)
+    free_mb: Annotated[int, Range(0, 1 << 32)] | None = added_later(None)
+    quota_pct: Annotated[int, Range(0, 100)] | None = added_later(None)
+    has_mirror: bool = added_later(False)
+    has_setup: bool = added_later(False)
+    platform: Word = added_later("")
+    has_sandbox: bool = added_later(False)
+    brake: Word = added_later("")
+    network: Word = added_later("")
+    has_auto_setup: bool = added_later(False)
+    has_carry: bool = added_later(False)
+    refusal: Word = added_later("")
+    disk_free_mb: Annotated[int, Range(0, 1 << 50)] | None = added_later(None)
+    allows_others: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -588,7 +588,7 @@ class Lend:
     task: Id
     attempt: Attempt
     names: Annotated[tuple[VariableName, ...], Count(VARIABLES_MAX)]
-    as_me: bool = field(default=False, metadata=LATER)
+    as_me: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,7 @@ class RemoteSettings:
         """Send an order to the named machines; without names, to the owner's other workers."""
         order = ConfigOrder(call.text("how"), call.text("key"), call.text("value"), call.flag("yes"))
         members = self.node.replica.members()
-        chosen = [member for member in members if member.mine and member.is_in and "worker" in member.roles]
+        chosen = [member for member in members if member.is_in_fleet and "worker" in member.roles]
         if lists := call.texts("machines", count_max=256):
             chosen = [find_machine(name, members) for name in ",".join(lists).split(",")]
         if not chosen:

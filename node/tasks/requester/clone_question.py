@@ -68,7 +68,7 @@ _tracked: dict[tuple[Path, int], TrackedFiles] = {}
 
 def takes_folder(member: Member | None) -> bool:
     """Check for one of the owner's lasting members, with a version that can get a folder as it is."""
-    if member is None or not (member.mine and member.is_in and "member" in member.roles):
+    if member is None or not (member.is_in_fleet and "member" in member.roles):
         return False
     return not member.is_ephemeral and (member.revision or 0) >= WHOLE_FOLDER_REVISION
 

@@ -18,13 +18,12 @@ from node.tasks.state.task import Task
 
 @dataclass(frozen=True, slots=True)
 class OlderBuild:
-    """A build of a workspace, with the time of the newer one, which is in the work tree if ``is_here``.
+    """A build of a workspace of which there is a newer one, which is in the work tree if ``is_here``.
 
     It ``may_be_current`` if it was made from the run's files, or by the run's command, which then had nothing to do.
     """
 
     path: str
-    newer_ms: int
     is_here: bool
     may_be_current: bool
 
@@ -57,9 +56,9 @@ async def find_older_builds(context: TaskContext, task: Task, skipped: Collectio
             maker.spec.tree == task.spec.tree or typed_command(maker) == typed_command(task)
         )
         if here_ms > made_ms:
-            older.append(OlderBuild(path, here_ms, is_here=True, may_be_current=may_be_current))
+            older.append(OlderBuild(path, is_here=True, may_be_current=may_be_current))
         elif last_ms > made_ms and last.task != build.task and not _is_same_step(maker, context.store.get(last)):
-            older.append(OlderBuild(path, last_ms, is_here=False, may_be_current=may_be_current))
+            older.append(OlderBuild(path, is_here=False, may_be_current=may_be_current))
     return older
 
 

@@ -361,7 +361,7 @@ class Placement:
         repository = await find_repository(context.own_git, cwd) if cwd is not None else None
         known = (repository.repository_id, repository.project) if repository else (None, "")
         request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent, login=login, access=access)
-        mine = [member for member in context.directory.members() if member.mine and member.is_in]
+        mine = [member for member in context.directory.members() if member.is_in_fleet]
         found = await self._ask_in_rounds(mine, request, requirements, new_option, asks_all=asks_all)
         if asks_all:
             asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
@@ -397,7 +397,7 @@ class Placement:
 
     def workers(self) -> list[Member]:
         """List the user's workers that can be asked now."""
-        own = [one for one in self._context.directory.members() if one.mine and one.is_in]
+        own = [one for one in self._context.directory.members() if one.is_in_fleet]
         own = [one for one in own if not self._why_not_asked(one)]
         linked = [one for one in own if one.linked]
         return [*linked[:ASKED_MAX], *[one for one in own if needs_link(one)][:DIALLED_MAX]]
