@@ -29,6 +29,7 @@ class World:
             self.tokens += tokens
             counts = {"input": self.tokens, "output": None, "cache_read": 0, "cache_write": 0}
             body = SimpleNamespace(agent="codex", session="s", project="shop", subagents=(), **counts)
+            body.key = body.agent, body.session
             await self.overspending.update([body])
 
 
