@@ -188,6 +188,21 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
     return None
 
 
+def add_to_index(index_dir: Path, project: str, formats: Sequence[str]) -> None:
+    """Add some of OPTIONAL_FORMATS to an index, and keep its commit, since a private branch may be checked out.
+
+    The caller checks that a person asks for this. Raises as :func:`catch_up` does.
+    """
+    files = ProjectFiles(index_dir, project)
+    with files.open_lock():
+        meta = read_meta(index_dir, project)
+        git = locate(Path(meta.repository))[1]
+        write_json(files.approvals, read_approvals(files).changed(None, formats, (), ()), durable=True)
+        same_commit = IndexMeta(project, meta.commit, meta.repository, 0)
+        build_index(git, files, same_commit, None, rebuild=False, is_automatic=True)
+        refresh_vectors(index_dir, project)
+
+
 def catch_up_main(index_dir: str, project: str) -> str | None:
     """Run :func:`catch_up` as the node's child process, at low priority; returns the argument of ``sys.exit``."""
     os.nice(5)

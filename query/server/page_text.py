@@ -27,7 +27,16 @@ _BORDER = re.compile(r"(?<!\\)\|")
 _DASHES = re.compile(":?-+:?")
 _OWN_LINE = re.compile(r"\s*(?:[-*+>#=~^|<]|```|:[\w ]+:\s|\.\. |\d+[.)] )")
 """Beginning of a line that continues no sentence: an item of a list, a heading, an underline or a directive."""
-_OPENS_CODE = re.compile(r"\s*(?:\.\. (?:code|code-block|sourcecode)::.*|(?!\.\. ).*::)\s*")
+_PROSE_DIRECTIVES = (
+    "admonition|attention|caution|danger|error|hint|important|note|tip|warning|seealso|todo|deprecated|version\\w+|"
+    "topic|sidebar|only|container|figure|glossary|auto\\w+|\\w+:\\w+|module|class|function|\\w*method|attribute|data|"
+    "exception|option|envvar|confval|setting"
+)
+_OPENS_CODE = re.compile(rf"\s*+(?:\.\. (?!(?:{_PROSE_DIRECTIVES})::)[\w-]+::.*|(?!\.\. ).*::\s*)")
+"""In reStructuredText, the line above code. Extensions add many directives for code, so those for prose are listed."""
+_LISTING = re.compile(r"(-{4,}|\.{4,}|```)(?:(?<=`)\w+)?\s*\Z")
+"""The line before and after a block of code in AsciiDoc."""
+_ASCIIDOC = (".adoc", ".asciidoc")
 _INLINE_CODE = re.compile(r"((?<!`)`++[^`]++`+)")
 
 
@@ -74,7 +83,11 @@ def quoted(text: str, path: str, words: re.Pattern[str] | None, *, is_code: bool
 
 def best_lines(text: str, path: str, words: re.Pattern[str] | None, *, is_code: bool) -> str:
     """Show a quote from the sentence or line on that is followed by the most different words of the question."""
-    pieces = _pieces(text if is_code else _TITLE.sub("", text), path, is_code=is_code)  # The page shows the heading.
+    title = _TITLE.match(text)
+    # The page shows the heading. In AsciiDoc, the start of a listing can look like one.
+    if title and not is_code and not (path.lower().endswith(_ASCIIDOC) and "code" in _find_listings(title[0].split("\n"))):
+        text = text[title.end() :]
+    pieces = _pieces(text, path, is_code=is_code)
 
     def rank(start: int) -> tuple[float, bool]:
         if words is None:
@@ -102,7 +115,7 @@ def _pieces(text: str, path: str, *, is_code: bool) -> list[_Piece]:
     pieces = []
     for kind, block in _blocks(text, path, is_code=is_code):
         if kind == "code":
-            pieces += [_Piece(True, line.strip()) for line in block if not _FENCE.match(line)]
+            pieces += [_Piece(True, line.strip()) for line in block if not (_FENCE.match(line) or _LISTING.match(line))]
         else:
             pieces += [_Piece(False, sentence.strip()) for sentence in _BETWEEN_SENTENCES.split("\n".join(block))]
     return [piece for piece in pieces if piece.text]
@@ -118,6 +131,8 @@ def _line_kinds(lines: list[str], path: str, *, is_code: bool) -> list[str]:
     """Tell for each line of a quote whether it is ``code``, ``prose``, or a row of a ``table``."""
     if is_code or path.lower().endswith((".json", ".yaml", ".yml")):
         return ["code"] * len(lines)
+    if path.lower().endswith(_ASCIIDOC):
+        return list(_find_listings(lines))
     kinds = list(_find_code(lines, is_rst=path.lower().endswith(".rst")))
     if not path.lower().endswith((".md", ".mdx", ".markdown", ".ipynb")):
         return kinds
@@ -141,18 +156,39 @@ def _find_code(lines: list[str], *, is_rst: bool) -> Iterator[str]:
     fence = ""
     code_indent = 0  # That of the open block of indented code.
     above = ""
+    is_doctest = False
     for line in lines:
+        is_doctest = is_rst and bool(line.strip()) and (is_doctest or line.lstrip().startswith(">>> "))
         indent = len(line.expandtabs(4)) - len(line.expandtabs(4).lstrip())
         if line.strip() and indent < code_indent:
             code_indent = 0
         if not is_rst and not fence and not above.strip() and indent >= 4 and not _OWN_LINE.match(line):
             code_indent = 4
         found = None if is_rst else _FENCE.match(line)
-        yield "code" if fence or found or code_indent else "prose"
+        yield "code" if fence or found or code_indent or is_doctest else "prose"
         if found and found[1].startswith(fence):
             fence = "" if fence else found[1]
         if is_rst and not code_indent and _OPENS_CODE.fullmatch(line):
             code_indent = indent + 1
+        above = line
+
+
+def _find_listings(lines: list[str]) -> Iterator[str]:
+    """Tell for each line of AsciiDoc whether it is ``code`` or ``prose``."""
+    fence = ""
+    is_literal = False  # In a paragraph that is indented, or has the style of code.
+    above = ""
+    for line in map(str.rstrip, lines):
+        found = _LISTING.match(line)
+        if not fence and above[:1].isalnum() and abs(len(above) - len(line)) <= 1:
+            found = None  # It underlines a title.
+        is_indented = not above and line.startswith((" ", "\t")) and not _OWN_LINE.match(line)
+        is_literal = bool(line) and not found and (is_literal or is_indented or above.startswith("[source"))
+        yield "code" if fence or found or is_literal else "prose"
+        if found and not fence:
+            fence = found[1]
+        elif line == fence:
+            fence = ""
         above = line
 
 

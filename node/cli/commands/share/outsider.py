@@ -140,12 +140,15 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         return _grant_via(arguments, console, project, given)
     if _is_at_terminal(console) and lock_holder(console.home) is not None:
         from node.cli.commands.share.first_token import offer_updates, prepare
+        from node.cli.commands.share.optional_formats import offer_formats
 
         wants = {"wants_index": not arguments.no_index, "wants_server": arguments.url is None}
         if project and arguments.parent is None:
             offer_updates(console, project, **wants)
             name_indexed(console, project)
             prepare(console, project, **wants, self_signed=arguments.self_signed)
+            if not arguments.no_index:
+                offer_formats(console, project)
         else:
             offer_updates(console, _project_of(console, str(given["parent"])), **wants)
     elif project and not console.as_json:

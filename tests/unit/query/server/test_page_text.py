@@ -51,13 +51,31 @@ def test_other_bars_make_no_table(text, path):
         ("a.md", "Run it:\n\n    make\n\nDone.", ["    make"]),
         ("a.rst", "Title\n`````\n\nRun::\n\n  make\n\n.. note::\n\n    Slow.", ["  make"]),
         ("a.rst", ".. code-block:: sh\n\n    make\n\nDone.", ["    make"]),
+        ("a.rst", ".. plot::\n\n    x = 1\n    draw(x)\n\nDone.", ["    x = 1\n    draw(x)"]),
+        ("a.rst", ".. py:class:: Pot\n\n  Boils.\n\n  .. doctest::\n\n    boil()\n\n  Done.", ["    boil()"]),
+        ("a.rst", "Add:\n\n>>> 1 + 1\n2\n\nterm\n    Its meaning.", [">>> 1 + 1\n2"]),
+        ("a.adoc", "Boil\n----\n\n[source,sh]\n----\nmake\n\n....\n----\nDone.", ["----\nmake\n\n....\n----"]),
+        ("a.adoc", "Run:\n\n make\n\n[source]\nboil()\n\n  * then rest", [" make", "boil()"]),
+        ("a.adoc", "```sh\nmake\n```\nDone.", ["```sh\nmake\n```"]),
     ],
 )
 def test_only_code_is_preformatted(path, text, code):
     assert list(map(html.unescape, re.findall("<pre[^>]*>(.*?)</pre>", quoted(text, path, None), re.DOTALL))) == code
 
 
-@pytest.mark.parametrize("path", ["a.md", "a.rst", "a.txt"])
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("a.rst", "Boil\n====\n\n.. doctest::\n\n    fill()\n    heat()\n\nDone."),
+        ("a.adoc", "== Boil\n\n----\nfill()\nheat()\n----\n\nDone."),
+        ("a.adoc", "[source,python]\n----\nfill()\nheat()\n----\n\nDone."),
+    ],
+)
+def test_a_folded_quote_keeps_the_lines_of_code(path, text):
+    assert best_lines(text, path, None, is_code=False).endswith("<code>fill()</code><br><code>heat()</code> Done.")
+
+
+@pytest.mark.parametrize("path", ["a.md", "a.rst", "a.txt", "a.adoc"])
 def test_every_character_stays_and_none_becomes_markup(path):
     chance = random.Random(1)
     parts = ["\n", "\n\n", "    ", "`", "```", "<b>", "&amp;", "# ", "- ", "::", "boil ", ". ", "\r\n", "[a](b)"]

@@ -1,0 +1,50 @@
+"""Names the notebooks and API descriptions that a new link does not serve, and offers to add them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from mesh.base.names import base32
+from mesh.base.printable import first_few
+from node.base.operations.caller import refuse_agents_here
+from node.cli.client import call
+from node.cli.commands.share.index.local_grants import active_here
+from node.cli.commands.share.link_checks import NAMED_MAX
+from node.cli.console import Console, counted, shown
+from query.indexing.build import read_ledger
+from query.indexing.indexer import add_to_index
+from query.indexing.project_files import ProjectFiles
+
+_NOUNS = {"notebooks": "notebook", "openapi": "API description"}
+
+
+def offer_formats(console: Console, project: str) -> None:
+    """Name what the project's index leaves out. Only a person's yes adds it, and never ``--yes``."""
+    ledger = read_ledger(ProjectFiles(console.home.index_dir, project))
+    if ledger is None:
+        return
+    questions = {}
+    for name, noun in _NOUNS.items():
+        paths = [path for path, reason in ledger.excluded.items() if reason == f"unapproved_{name}"]
+        if paths:
+            files = counted(len(paths), noun)
+            console.warn(f"The link leaves out {files}: {shown(first_few(paths, NAMED_MAX))}")
+            questions[name] = f"Add {files}?"
+    if not questions or not console.asks_person():
+        return
+    _name_readers(console, project)
+    question = "Add these and future ones? Only their prose is served."
+    if formats := console.ask_which(question, questions):
+        refuse_agents_here(f"share index build --add-{formats[0]}", console.home)
+        add_to_index(console.home.index_dir, project, formats)
+
+
+def _name_readers(console: Console, project: str) -> None:
+    """Name those who read the index already."""
+    links = [row.label or base32(row.grant) for row in active_here(console) if row.project == project]
+    if links:
+        console.warn(f"Existing links would get them too: {shown(first_few(links, NAMED_MAX))}")
+    shares: Any = call(console.home, "share.list")
+    people = [one["person"] for one in shares if one["project"] == project and one["see"] != "watch"]
+    if people:
+        console.warn(f"Colleagues would get them too: {shown(first_few(people, NAMED_MAX))}")
