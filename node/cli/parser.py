@@ -80,6 +80,8 @@ class ArgumentParser(argparse.ArgumentParser):
         self.set_defaults(subparser=self)
         self.advice = ""
         """Follows the hint of a usage error."""
+        self.if_missing = ""
+        """Replaces that hint if an operand is missing."""
 
     def add_subparsers(self, **options: Any) -> Any:
         """Add sub-commands."""
@@ -92,6 +94,8 @@ class ArgumentParser(argparse.ArgumentParser):
             Usage: Always.
         """
         name = " ".join(shown_spelling(self.prog.split()[1:]))
+        if self.if_missing and "arguments are required" in message:
+            raise Usage(f"{name}: {message}", hint=self.if_missing)
         hint = f"{f'did you mean {meant}? ' if meant else ''}hivemesh {name} --help"
         raise Usage(f"{name}: {masked(message)}", hint=f"{hint}; {self.advice}" if self.advice else hint)
 

@@ -50,7 +50,15 @@ class Absences:
         for machine in (self.replica.me, member):
             if machine.state == "expired":  # It may have a link, which then carries only records about members.
                 return Check("links", "warn", *expiry_of(machine.unique_name), "certificate")
-        return None if member.linked else self._judge(member)
+        if member.linked:
+            return None
+        check = self._judge(member)
+        if check.trouble == "firewall" and member.state == "stale":  # It was reached a short time ago.
+            return check._replace(
+                found=f"{member.label} stopped answering, and may be asleep",
+                mend="wake it; if it is awake, check the network: hivemesh doctor",
+            )
+        return check
 
     def _judge(self, member: Member) -> Check:
         public = (node for node, held in self.overlay.links.items() if held.address and not is_private(held.address))

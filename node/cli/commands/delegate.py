@@ -22,6 +22,9 @@ def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of ``delegate``."""
     parser.advice = "a text that begins with - needs -- before it, and quotes"
     parser.advice = f"the machine or `any` comes before the prompt; {parser.advice}"
+    parser.if_missing = (
+        'name a machine first, or `any`: hivemesh delegate any "PROMPT"; to list your machines: hivemesh machine list'
+    )
     parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine, or `any`")
     parser.add_argument(
         "prompt",

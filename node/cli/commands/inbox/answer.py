@@ -31,6 +31,7 @@ ITEMS_NAMED_MAX = 5
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     parser.add_argument("id", metavar="NAME", help="id from `hivemesh inbox`, or the session, task or job that asks")
+    parser.if_missing = "to see what is waiting, and how to answer it: hivemesh inbox"
     if name == "answer":
         parser.add_argument("answer", metavar="allow|deny|TEXT", help="the answer; a text answers a question")
         parser.add_argument(

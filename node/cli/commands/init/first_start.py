@@ -30,16 +30,16 @@ def offer_setup(console: Console) -> str:
     is_wanted = not console.home.one_folder and not service.file.exists()
     # macOS keeps a launchd agent from the local network, and not a node that a terminal has started.
     at_login = is_wanted and not DARWIN and service.available().works
-    stays_off = warn_without_service(console) if is_wanted and not at_login else ""
-    note_network(console)
-    if not plugins and not at_login:
-        return stays_off  # Without a question, the TUI covers the warning at once.
     steps = []
     if at_login:  # Lingering is turned on where it is off.
         steps.append("start at every boot" if service.lingers() is False else "start at every login")
     steps.append(summarise_hooks(plugins) if plugins else "keep running in the background.")
     console.text(f"HiveMesh will {', and '.join(steps)}", indent=0)
     console.flush()
+    note_network(console)
+    stays_off = warn_without_service(console) if is_wanted and not at_login else ""
+    if not plugins and not at_login:
+        return stays_off  # Without a question, the TUI covers the warning at once.
     if not console.ask("Set this machine up?", default=True):
         console.note("to do it later, step by step: hivemesh init")
         return ""

@@ -7,11 +7,11 @@ from contextlib import suppress
 
 from mesh.base.errors import MeshError
 from node.base import replies
-from node.base.agents.registry import all_agents, all_of, get_agent
+from node.base.agents.registry import all_agents, all_of, get_agent, title_of
 from node.base.config.settings import load_settings
 from node.base.home.lock import lock_holder
 from node.cli.client import call
-from node.cli.console import Console
+from node.cli.console import Console, shown
 from node.cli.shared.agents.missing_hooks import list_missing
 from node.hooks.plugins.install import find_plugins
 from node.hooks.plugins.logins import named_folders
@@ -46,18 +46,16 @@ def print_coverage(console: Console) -> None:
 
 
 def print_endless_turns(console: Console, only: str | None) -> None:
-    """Name the agents whose turn a limit cannot end: those with hooks here, and those with such a session anywhere."""
-    names = {name for name in installed_agents(console.home) if get_agent(name).pause_ends_turn != "hook"}
+    """Name what a limit cannot interrupt: such agents with hooks here, and the other agents' sessions of that kind."""
+    hooked = [get_agent(name) for name in installed_agents(console.home) if only in (None, name)]
+    titles = [agent.title for agent in hooked if agent.pause_ends_turn not in ("hook", "server")]
     if lock_holder(console.home) is not None:
         with suppress(MeshError):  # The limit is set, whether or not the sessions can be listed.
-            rows = call(console.home, replies.FLEET, {"own": True, "without_git": True})
-            names.update(row["agent"] for row in rows if row.get("turn_goes_on"))
-    titles = [
-        f"{agent.title} without its background server" if agent.pause_ends_turn == "server" else agent.title
-        for agent in all_agents()
-        if agent.name in names and only in (None, agent.name)
-    ]
+            for row in call(console.home, replies.FLEET, {"own": True, "without_git": True}):
+                title = title_of(row["agent"])
+                if row.get("turn_goes_on") and only in (None, row["agent"]) and title not in titles:
+                    titles.append(f"{title} in {row['project']}")
     if titles:
         console.flush()
-        console.note(f"at the limit, the turn goes on in {all_of(titles)}")
-        console.note("  calls are denied, and the inbox offers to end a session that keeps spending")
+        names = all_of(sorted(set(titles)))
+        console.note(shown(f"{names} cannot be interrupted; at the limit, tool calls are blocked instead"))
