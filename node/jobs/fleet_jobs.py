@@ -196,7 +196,7 @@ class FleetJobs:
     ) -> Json:
         if not home.linked and home.state != "live":
             raise Unreachable(
-                f"{home.name}, the machine of this job, is away; the job's tasks go on, and nothing new starts",
+                f"{home.name}, the machine of this job, is away; the job's tasks keep running, and nothing new starts",
                 hint="see hivemesh machine list",
             )
         return await call_machine(self._node.channels, home, operation, args, on_event)

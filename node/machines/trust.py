@@ -168,7 +168,7 @@ class TrustHandlers:
                 changes |= await self._changed_approvals(named, words["approvals"])
         if fixed := [key for key in changes if key in self.live.overridden]:
             raise Refused(
-                f"{fixed[0]} was given as an option of `up`, which holds until HiveMesh stops; nothing was changed",
+                f"{fixed[0]} was given as an option of `up`, which applies until HiveMesh stops; nothing was changed",
                 reason="overridden",
                 hint="restart it without that option: hivemesh down, then hivemesh up -d",
             )

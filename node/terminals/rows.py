@@ -159,7 +159,7 @@ def _stop_or_resume(row: replies.Session) -> replies.Action:
     if row["task"]:
         return action("stop", "Stop", "confirm", None)
     if "paused" in row["health"] or "stopped" in row["health"]:
-        at_limit = "a spending limit holds it; allow more in the inbox" if "at_limit" in row["health"] else None
+        at_limit = "it is paused by a spending limit; allow more in the inbox" if "at_limit" in row["health"] else None
         return action("resume", "Resume", None, at_limit)
     refused = None if row["agent"] in names_with("hook") else f"{row['agent']} has no hooks that could pause it"
     return action("stop", "Stop", None, refused)

@@ -85,7 +85,11 @@ def best_lines(text: str, path: str, words: re.Pattern[str] | None, *, is_code: 
     """Show a quote from the sentence or line on that is followed by the most different words of the question."""
     title = _TITLE.match(text)
     # The page shows the heading. In AsciiDoc, the start of a listing can look like one.
-    if title and not is_code and not (path.lower().endswith(_ASCIIDOC) and "code" in _find_listings(title[0].split("\n"))):
+    if (
+        title
+        and not is_code
+        and not (path.lower().endswith(_ASCIIDOC) and "code" in _find_listings(title[0].split("\n")))
+    ):
         text = text[title.end() :]
     pieces = _pieces(text, path, is_code=is_code)
 

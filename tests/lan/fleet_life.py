@@ -164,7 +164,7 @@ class FleetLife:
                 window.keys("A")
             self.answers += exchange_digits(*windows)
             replies = {"add and remove machines": "" if promotes else "n", "answer and instruct": "y"}
-            replies |= {"Remove it for good": "y" if replaces else "", "to keep?": "y", "Keep": ""}
+            replies |= {"Remove it permanently": "y" if replaces else "", "to keep?": "y", "Keep": ""}
             self._converse(windows, replies, "Paired with")
         if replaces:
             self._note_lessons(replaces, admin, "", is_kept=True)
@@ -286,7 +286,7 @@ class FleetLife:
 
     def remove(self, node: Node, name: str, reply: str) -> None:
         admin, words = self.admin, ["machine", "remove", name]
-        said = self._type(admin, words, {"to keep?": "y", "for good": "y", "Keep": reply})
+        said = self._type(admin, words, {"to keep?": "y", "permanently": "y", "Keep": reply})
         self._note_work(said)
         self._note_lessons(node, admin, said, is_kept=reply != "n")
         self.check()

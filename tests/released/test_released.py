@@ -383,7 +383,7 @@ def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(f
     elif is_at_least(fleet, V0_3_0):
         assert "on mini:\n  it runs 0.3.0" in ran.err
     else:
-        assert "mini is not bound: it is too old" in ran.err
+        assert "not applied on mini: it is too old" in ran.err
     assert laptop.run("run", "mini", "--no-tree", "--", "echo", "free").out == "free\n"
     laptop.run("spend", "limit", "--remove", "--per", "week")
 

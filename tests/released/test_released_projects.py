@@ -31,7 +31,7 @@ def test_carried_files_and_lessons_outlast_the_update_and_a_namesake_gets_neithe
         laptop.run("rule", "add", "--everywhere", 'deny project=api command="touch *"', cwd=client)
         until("and a line with one", lambda: "touch" in mini.run("rule", "list").out)
         said = laptop.run("rule", "add", "--everywhere", "deny tool=Bash agent=copilot").err
-        assert "mini is not bound: it is too old" in said
+        assert "not applied on mini: it is too old" in said
 
         mini.end()
         mini.program, mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH

@@ -144,7 +144,7 @@ def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]
         doubts.append(f"Yours is newer, and was kept: {some_paths(kept)}.")
     if later := asks and applied.get("newer"):
         doubts.append(f"Written there after this task, so it may be another run's version: {some_paths(later)}.")
-    if doubts and console.ask(f"{' '.join(doubts)} {'Take it all the same' if later else 'Replace it'}?"):
+    if doubts and console.ask(f"{' '.join(doubts)} {'Take it anyway' if later else 'Replace it'}?"):
         _print_artifacts(console, _apply_artifacts(console, args, patterns) | {"older": []})
     return code
 

@@ -56,7 +56,7 @@ def _down(arguments: argparse.Namespace, console: Console) -> int:
             console.note(shown(f"given for this run only: {', '.join(keys)}; repeat those options with the next up"))
         if count := reply.get("jobs"):
             console.note(
-                f"unfinished jobs: {count}; their running tasks go on, and nothing new starts before hivemesh up"
+                f"unfinished jobs: {count}; their running tasks continue, and nothing new starts before hivemesh up"
             )
 
     pid = None

@@ -59,7 +59,7 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
             warnings += outcome.warnings
             _print_stopped(console, stopped[-1])
             if stopped[-1].did == "paused" and stopped[-1].kind != "job" and not console.as_json:
-                console.note(f'  then, if its turn has ended: hivemesh say {shown(target.short_name)} "go on"')
+                console.note(f'  then, if its turn has ended: hivemesh say {shown(target.short_name)} "continue"')
     except MeshError as error:
         if stopped and console.as_json:
             error.message += f" (stopped before it: {', '.join(one.id for one in stopped)})"
@@ -141,7 +141,7 @@ def _print_stopped(console: Console, stopped: Stopped) -> None:
         console.text("  " + shown(line))
     console.flush()
     if stopped.back:
-        console.note(f"  to go on: {shown(stopped.back)}")
+        console.note(f"  to continue: {shown(stopped.back)}")
 
 
 def _stop_all(console: Console, reason: str | None, *, now: bool) -> int:
@@ -159,7 +159,7 @@ def _stop_all(console: Console, reason: str | None, *, now: bool) -> int:
             if stopped.session and stopped.did == "ended":
                 console.text("  " + shown(stopped.text()))
         console.flush()
-        console.note(f"  to go on: {RESUME_ALL}")
+        console.note(f"  to continue: {RESUME_ALL}")
         console.note("  a session whose turn has ended then waits for a message")
         console.note("  sessions that you start from now on are not paused")
     console.warn_each(dict.fromkeys(outcome.warnings))

@@ -44,7 +44,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "more", metavar="NAME", nargs="*", default=[], help="further ones; the highest exit code counts"
     )
     parser.add_argument(
-        "--timeout", metavar="10m", help="stop waiting after this time, with exit code 124; the work goes on"
+        "--timeout", metavar="10m", help="stop waiting after this time, with exit code 124; the work continues"
     )
     parser.set_defaults(act=_wait)
 
@@ -65,7 +65,7 @@ def _wait(arguments: argparse.Namespace, console: Console) -> int:
             task_ids = [target.id for target in targets.values()] if arguments.more else []
             return for_each_id(console, names, wait_for, EXIT_OF_RUN_FAULT)
     except _OutOfTime:
-        message = f"stopped waiting after {arguments.timeout}; {shown(current)} goes on"
+        message = f"stopped waiting after {arguments.timeout}; {shown(current)} keeps running"
     console.show(
         {"error": {"kind": "timeout", "message": message, "hint": ""}}, lambda *_: console.warn(f"hivemesh: {message}")
     )

@@ -204,7 +204,7 @@ CLAUDECTL_MORE: Mapping[str, Row] = {
         "",
         needless=(
             "members stay linked while their nodes run; to stop this one: hivemesh down; "
-            "to remove the other for good: hivemesh machine remove MACHINE"
+            "to remove the other permanently: hivemesh machine remove MACHINE"
         ),
     ),
     "--record": Row("tui --keys claudectl --record", {"--duration": "--duration {}s"}, with_node),

@@ -44,5 +44,5 @@ def _keep(console: Console, rows: list[replies.SavedLesson]) -> int:
     each = {row["content"]: f"Keep {shown(row['line'])}?" for row in rows}
     chosen = console.ask_which(question, each, default=all(row["is_known"] for row in rows))
     if len(chosen) < len(rows):
-        console.note("to delete a saved lesson for good: hivemesh lesson remove ID")
+        console.note("to delete a saved lesson permanently: hivemesh lesson remove ID")
     return call(console.home, replies.HIVE_KEEP, {"contents": chosen}, timeout_s=None)["imported"]

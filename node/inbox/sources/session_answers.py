@@ -282,7 +282,9 @@ def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, answer: 
 
 def _notes(one: OpenItem, allowed: bool, mode: str) -> list[str]:
     """Tell the person where an answer does not simply take effect at once, or has a further effect."""
-    notes = [f"the session goes on in {mode or modes[0]} mode"] if allowed and (modes := one.item.request.modes) else []
+    notes = (
+        [f"the session continues in {mode or modes[0]} mode"] if allowed and (modes := one.item.request.modes) else []
+    )
     return (
         notes
         + ["the session had several dialogs; if this one was already answered there, that answer stands"] * one.shared

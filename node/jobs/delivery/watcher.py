@@ -146,7 +146,7 @@ class Watcher:
         if run.origin.anchor != self._jobs.anchor:
             raise Refused(
                 COPIED.replace("steps could run", "pull requests could be fixed"),
-                hint=f"to go on here: hivemesh job pr watch {run.id[:12]}",
+                hint=f"to continue here: hivemesh job pr watch {run.id[:12]}",
             )
         is_old = run.job.state in ENDED and self._jobs.now() - run.job.ended > self._jobs.ports.keep_d() * 86_400
         if (

@@ -184,7 +184,9 @@ def _resume_refusal(job: Job, step: Step | None) -> str | None:
     if step is not None:
         return f"{step.plan.name} is not paused" + ("; resume the whole job" if job.is_paused else "")
     return (
-        f"the job goes on by itself once this ends: {job.held}" if job.held else "the job is neither paused nor halted"
+        f"the job continues by itself once this ends: {job.held}"
+        if job.held
+        else "the job is neither paused nor halted"
     )
 
 

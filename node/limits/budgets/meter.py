@@ -134,13 +134,13 @@ class Meter:
                 await self._memory.accept_clock()
             else:
                 await self._memory.allow(standing.key + standing.doubt, 1)
-            return "calls go on; what is counted still holds"
+            return "calls continue; the counted spending still applies"
         bound = QUOTA_LIFTED if line.measure == "quota" else (standing.used or 0) + line.amount
         await self._memory.allow(standing.key, bound)
         return (
-            "calls go on until the quota is reset"
+            "calls continue until the quota is reset"
             if line.measure == "quota"
-            else f"calls go on up to {line.shown(bound)}"
+            else f"calls continue up to {line.shown(bound)}"
         )
 
     def _sample(self, standing: Standing) -> None:

@@ -84,7 +84,7 @@ class Overspending:
     async def _settle(self, subject: Subject, watched: _Watched, option: str, _words: str) -> str:
         watched.is_answered = True
         if option != END:
-            return "it goes on"
+            return "it keeps running"
         return f"it was {await self._end(subject, 'it went on spending')}"
 
 

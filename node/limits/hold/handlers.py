@@ -259,7 +259,7 @@ class HoldHandlers:
         async def settle(yes: bool) -> str:
             if yes:
                 await self.holds.add(SESSION, target, "", by_agent=False)
-            return f"to let it go on: hivemesh session resume {session[:13]}" if yes else ""
+            return f"to continue: hivemesh session resume {session[:13]}" if yes else ""
 
         await self.proposals.ask_person(
             Proposal("hold", "an agent asks to pause a session", f"hivemesh session pause {session}", settle)

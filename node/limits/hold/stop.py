@@ -415,18 +415,20 @@ async def _machines_without_hooks(ask: Ask, paused: Collection[replies.Session])
 
 def _without_hooks(paused: Collection[replies.Session], bare_machines: Sequence[str]) -> list[str]:
     warnings = [
-        f"{_label(row)} runs without hooks, so it goes on; to interrupt it: hivemesh open {_name(row)}"
+        f"{_label(row)} runs without hooks, so it keeps running; to interrupt it: hivemesh open {_name(row)}"
         for row in paused
         if _lacks_hooks(row)
     ]
     warnings += [
-        f"the turn goes on in {_label(row)}, whose agent cannot be interrupted: its calls are denied, "
+        f"the turn continues in {_label(row)}, whose agent cannot be interrupted: its calls are denied, "
         "and the inbox offers to end it if it keeps spending"
         for row in paused
         if row.get("turn_goes_on") and not _lacks_hooks(row) and _is_in_turn(row)
     ]
     if bare := ", ".join(bare_machines):
-        warnings.append(f"sessions started by hand go on where hooks are missing: {bare}; type there: hivemesh init")
+        warnings.append(
+            f"sessions started by hand keep running where hooks are missing: {bare}; type there: hivemesh init"
+        )
     return warnings
 
 

@@ -251,7 +251,7 @@ class Outages:
         until_ms = read_clock().wall_ms + (WAKE_MS if turn.cause == "limit" else RETRIES_MS)
         await self._store(turn.key, Answer(turn.at_ms, base32(answerer.node), until_ms))
         if turn.cause in ("limit", "lost") and not is_halted:
-            return "it goes on"
+            return "it continues"
         return "it tries again once it is no longer stopped or at a limit" if is_halted else "it tries again"
 
     async def _continue(self, body: SessionBody, answerer: Member, *, only_in_sandbox: bool) -> str:

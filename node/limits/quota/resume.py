@@ -126,7 +126,7 @@ class Resumer:
                 _log.info("the dialog of a session at its limit stays: %s", error.message)
         file.state = replace(file.state, settled=(*file.state.settled, stop)[-SETTLED_MAX:])
         await file.save()
-        return "the session is told to go on" if allowed else ""
+        return "the session is told to continue" if allowed else ""
 
 
 async def continues_alone(watcher: Watcher, body: SessionBody) -> bool:

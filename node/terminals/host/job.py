@@ -93,7 +93,7 @@ class TerminalJobs:
         if not sandboxed and find_executable(program_name(context, agent), context.environment):
             if not part.takes_hooks and not self._has_plugin(agent, terminal_login(context, spec)):
                 raise Refused(
-                    f"{title_of(agent)} has no hooks on {here}, so no rule would bind it; "
+                    f"{title_of(agent)} has no hooks on {here}, so no rule would apply to it; "
                     f"there: hivemesh init --agent {agent}",
                     reason="no_agent",
                 )

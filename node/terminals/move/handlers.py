@@ -142,9 +142,7 @@ class MoveHandlers:
                 return place
             machine, session = NodeId(place.holder), place.session
         between = " and ".join(map(self.moves.context.name, dict.fromkeys((asked[-1], machine))))
-        hint = (
-            f"wait a moment, or type on the machine where it is to go on: hivemesh session move {session[:13]} --here"
-        )
+        hint = f"wait a moment, or type where it should continue: hivemesh session move {session[:13]} --here"
         raise Refused(f"the session is on its way between {between}", reason="moving", hint=hint)
 
     async def _claim(self, call: Call, text: str) -> object:

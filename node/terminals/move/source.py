@@ -93,7 +93,7 @@ class Source:
                 if was_running and not context.is_running(key):
                     here = context.name(context.me)
                     await tell(
-                        f"the session stays on {here}, with its agent ended; to go on there: "
+                        f"the session stays on {here}, with its agent ended; to continue there: "
                         f"hivemesh terminal new {here} --resume {key[1]}"
                     )
                 raise
@@ -104,7 +104,7 @@ class Source:
                 message = f"the link broke after {here} had given the session up; it resumes on {there} when they meet"
                 raise Unreachable(
                     message,
-                    hint=f"or type on the machine where it is to go on: hivemesh session move {key[1][:13]} --here",
+                    hint=f"or type on the machine where it should continue: hivemesh session move {key[1][:13]} --here",
                 ) from None
             if arrived is None:
                 raise Refused(
@@ -167,7 +167,7 @@ class Source:
         context = self.context
         if record.custody.claimed and context.is_member(record.custody.peer):
             peer = context.name(record.custody.peer)
-            message = f"{peer} has not heard yet that the session goes on here, so it cannot move on"
+            message = f"{peer} has not heard yet that the session continues here, so it cannot move on"
             raise Refused(
                 message,
                 reason="claimed",
@@ -275,7 +275,7 @@ class Source:
                         if killed
                         else (
                             f"the session runs in a terminal of your own on {context.name(context.me)}; "
-                            "leave it with /exit, and the move goes on"
+                            "leave it with /exit, and the move continues"
                         )
                     )
                 elif (text := self._awaited(key)) is None:

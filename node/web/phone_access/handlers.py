@@ -36,7 +36,7 @@ PORTS_TRIED = 8
 PREFIX_CHARS_MIN = 4
 """Characters of an id that name a device, link or session."""
 _ONLY_RELAY = "this machine only relays, so it cannot see your sessions"
-UNTRUSTED = "this machine does not trust the certificate's issuer; if the browser warns about it, do not go on"
+UNTRUSTED = "this machine does not trust the certificate's issuer; if the browser warns about it, do not continue"
 
 
 @dataclass(slots=True)

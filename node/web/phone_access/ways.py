@@ -55,7 +55,7 @@ class LanWay:
         return [
             f"The phone connects on this network only ({self.network} on {self.interface}).",
             "Its browser will warn once, because this machine signs its own certificate. "
-            "Go on there only if the fingerprint matches, or someone on this network could gain the phone's rights.",
+            "Continue there only if the fingerprint matches, or someone on this network could gain the phone's rights.",
             "This way lacks access from elsewhere, an installable page and the browser's notifications.",
         ]
 

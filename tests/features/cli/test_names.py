@@ -51,7 +51,7 @@ def is_paused(session: Session) -> bool:
 
 def follow_advice(node: Node, said: str) -> None:
     """Run the command that follows ``to go on:``."""
-    node.run(*said.partition("to go on: ")[2].splitlines()[0].split()[3:])
+    node.run(*said.partition("to continue: ")[2].splitlines()[0].split()[3:])
 
 
 def test_a_session_is_shown_read_and_compared_by_any_of_its_names(fleet: Fleet, session: Session) -> None:

@@ -135,7 +135,7 @@ def test_a_login_that_is_not_counted_yet_and_a_folder_without_hooks_are_named(tm
         (node.user / ".claude-work/.credentials.json").write_text("{}")
         node.run("init", "--yes", "--all-logins")
         said = node.run("spend", "limit", "5", "--per", "day").err
-        assert "binds" not in said
+        assert "applies" not in said
         assert "the login .claude-work only after a restart" in said
         (settings := repository(node, "quiet") / ".claude").mkdir()
         (settings / "settings.local.json").write_text('{"disableAllHooks": true}')

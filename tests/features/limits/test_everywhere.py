@@ -61,7 +61,7 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
     tower.end()
     until("tower is away", lambda: states(laptop.ask("spend", "limit", "3", "--per", "day"))["tower"] == "away")
     assert laptop.run("spend", "limit", "3", "--per", "day").err.splitlines()[:2] == [
-        "binds laptop, mini",
+        "applies to laptop, mini",
         "tower is away, and gets this when it is back",
     ]
     first, second = (Spender(node, node.user / "shop").spend(1) for node in (laptop, mini))
@@ -97,7 +97,7 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
     tower.ask(*shlex.split(raised["machines"][2]["mend"])[1:])
     until("tower follows", lambda: lines(tower) == [raised["added"]])
     verdict(third, "none")
-    assert "no longer binds laptop, mini, tower" in laptop.run("spend", "limit", "--remove").err
+    assert "no longer applies to laptop, mini, tower" in laptop.run("spend", "limit", "--remove").err
     tower.ask("config", "set", "sessions.answer_from", "")
 
 
@@ -131,7 +131,7 @@ def test_a_machine_without_hooks_is_named_with_a_fix_that_works(fleet):
     mini.run("init", "--remove", "--yes")
     said = laptop.run("rule", "add", "--everywhere", DENY).err.splitlines()
     assert said == [
-        "binds laptop, tower",
+        "applies to laptop, tower",
         "not enforced for all agents on mini:",
         "  no hooks for sessions started by hand: Claude Code",
         "    to fix, type there: hivemesh init --all-logins",
@@ -140,12 +140,12 @@ def test_a_machine_without_hooks_is_named_with_a_fix_that_works(fleet):
         ran = laptop.run(command)
         assert "for all agents on mini" in ran.out + ran.err
     settings = (mini.home / "config.toml").read_text()
-    assert "binds" not in mini.run("rule", "add", "deny tool=Write").err
+    assert "applies" not in mini.run("rule", "add", "deny tool=Write").err
     (mini.home / "config.toml").write_text(settings)
     mini.run("config", "reload")
     mini.run(*said[-1].partition("hivemesh ")[2].split(), "--yes")
     until("mini reports it", lambda: mini.ask("status") and not laptop.run("rule").err)
-    assert laptop.run("rule", "add", "--everywhere", DENY).err == "binds laptop, mini, tower\n"
+    assert laptop.run("rule", "add", "--everywhere", DENY).err == "applies to laptop, mini, tower\n"
     for node in (laptop, tower):
         node.ask("rule", "remove", "1")
 
@@ -175,7 +175,7 @@ def test_a_rule_travels_and_a_removal_does_not_borrow_the_right_of_another_machi
     (mini.home / "config.toml").write_text(settings)
 
     assert states(mini.ask("rule", "remove", "1")) == {"mini": "bound", "laptop": "keeps", "tower": "bound"}
-    assert "mini is not bound by a line that was removed" in laptop.run("rule").err
+    assert "mini does not apply a line that was removed" in laptop.run("rule").err
     assert set(states(laptop.ask("rule", "add", "--everywhere", DENY)).values()) == {"bound"}
     assert states(laptop.ask("rule", "remove", "1")) == {"laptop": "bound", "mini": "bound", "tower": "keeps"}
     assert (lines(mini), lines(tower)) == ([], [DENY])

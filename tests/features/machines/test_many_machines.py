@@ -270,7 +270,7 @@ def test_a_typed_removal_asks_about_each_machine_without_a_default(paired: list[
     assert "nothing was removed" in typed(mini, words, ("to keep? [y/n]", "\n"), ("Please type", "\x04"), code=5)
     order = [row["name"] for row in ask(mini, "expel.plan", node="laptop")["issued"]]
     dialog = [(f"let {name} in at 2", "y\n" if name == "nas" else "n\n") for name in order]
-    assert "it is linked now" in typed(mini, words, *dialog, ("for good?", "y\n"))
+    assert "it is linked now" in typed(mini, words, *dialog, ("permanently?", "y\n"))
     assert [row["name"] for row in ask(mini, "peers", members=True)] == ["nas"]
 
 

@@ -74,7 +74,9 @@ def test_after_the_last_link_status_names_port_and_copy_with_a_command_that_work
 def test_a_typed_removal_offers_it_and_enter_deletes_nothing(share: Share):
     for answer, is_left in (("\n", True), ("y\n", False)):
         share.add_link()
-        typed(share.laptop, ["share", "remove", "shop", "--outsider"], ("for good?", "y\n"), ("Remove that?", answer))
+        typed(
+            share.laptop, ["share", "remove", "shop", "--outsider"], ("permanently?", "y\n"), ("Remove that?", answer)
+        )
         until("it is as answered", lambda is_left=is_left: share.is_left() == (is_left, is_left))
 
 

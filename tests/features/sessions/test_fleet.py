@@ -190,7 +190,7 @@ def test_an_agent_gains_nothing_by_renaming_its_project(world: World) -> None:
 
 def test_a_task_goes_on_when_wait_runs_out_of_time(world: World) -> None:
     task = world.laptop.ask("run", "mini", "--no-tree", "--detach", "--", "sleep", "600")["task"]
-    assert "goes on" in world.laptop.run("wait", task, "--timeout", "1s", code=124).err
+    assert "keeps running" in world.laptop.run("wait", task, "--timeout", "1s", code=124).err
     world.laptop.ask("cancel", task)
     world.laptop.run("wait", task, "--timeout", "99999w", code=130)
 

@@ -133,7 +133,7 @@ def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk
         plan = desk.item(shop, claude, mode="dialog")
         assert "a yes gives manual mode" in plan["how"]
         assert (
-            f"goes on in {options[-1] if options else 'manual'} mode"
+            f"continues in {options[-1] if options else 'manual'} mode"
             in desk.tower.run("allow", plan["id"], *options).err
         )
         claude.wait_said(f"over{number}")

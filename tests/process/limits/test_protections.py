@@ -157,7 +157,9 @@ def test_each_protection_has_the_effect_that_its_command_prints(site: Site):
     def binds(node, *words: str) -> None:
         """Type a command; on a busy machine, again until the other one has confirmed it."""
         said = until("it is confirmed", lambda: "not confirmed" not in (err := node.run(*words).err) and err)
-        assert said.startswith(("binds laptop, mini\n", "binds mini, laptop\n", "binds only this machine")), said
+        assert said.startswith(
+            ("applies to laptop, mini\n", "applies to mini, laptop\n", "applies only to this machine")
+        ), said
 
     cells.start_anew()
     cells.check_free()
@@ -231,7 +233,7 @@ def test_an_agent_that_is_the_command_of_a_task_escapes_and_is_named(site: Site)
         until("it runs", lambda: bare.folder() and bare.task()["state"] == "running")
         said = site.mini.run("rule", "add", 'deny command="make bare"').err
         assert bare.call("make bare") == "ran"
-        assert "binds" not in said
+        assert "applies" not in said
         assert f"task {bare.id[:12]} runs an agent without hooks" in said
 
 
@@ -250,7 +252,9 @@ def test_a_line_from_elsewhere_reaches_a_real_agent_that_runs_in_each_way(tmp_pa
                 start(site, prompt)
             until(f"{way} runs", lambda way=way: way in agents.models.holding, 90)
         lines = [f'deny command="touch ran-{way}" say="Not for {way}."' for way in WAYS]
-        until("it binds", lambda: "binds laptop, mini" in site.laptop.run("rule", "add", "--everywhere", *lines).err)
+        until(
+            "it binds", lambda: "applies to laptop, mini" in site.laptop.run("rule", "add", "--everywhere", *lines).err
+        )
         for way in WAYS:
             agents.models.release(way)
             until(f"{way} is denied", lambda way=way: agents.models.heard(f"Not for {way}."))

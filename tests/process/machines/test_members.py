@@ -178,7 +178,7 @@ def test_a_machine_that_joins_under_the_name_of_an_absent_one_is_told_from_it(ne
         said = typed(*words)
         assert f"{older} (stale)" in said
         assert "third" not in said.replace("third~", "")
-    assert f"Remove {newer} (live) for good?" in typed("machine", "remove", newer)
+    assert f"Remove {newer} (live) permanently?" in typed("machine", "remove", newer)
     assert f"{older} (stale)" in typed("machine", "trust")
     assert "(stale)" not in admin.run("machine", "trust").out
     assert [peer["name"] for peer in admin.peers()] == ["third", "third"]

@@ -48,7 +48,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--expires", "--for", dest="life", metavar="TIME", help="how long it lasts, 1m to 8h (default: 30m)"
     )
-    parser.add_argument("--wait", metavar="TIME", help="queue for this long if another holds a path")
+    parser.add_argument("--wait", metavar="TIME", help="queue for this long if a path is claimed already")
     parser.add_argument("--reason", "--why", dest="why", metavar="TEXT", help="a reason, which others see")
     parser.add_argument("--session", metavar="ID", help="claim for this session of this machine")
     CLAIMS.add_options(parser)

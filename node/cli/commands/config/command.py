@@ -218,7 +218,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, 
     console.line(f"{arguments.key} = {_text(found['value'])}")
     console.note("applied" if found["applied"] else "applies at the next start of the node")
     if key == "rules":
-        console.note("these bind only this machine; for all: hivemesh rule add --everywhere LINE")
+        console.note("these apply only to this machine; for all: hivemesh rule add --everywhere LINE")
     if key == "tasks.sandbox_read" and found["value"] and sys.platform != "darwin":
         console.note("tasks can also use any socket there, with all the rights of its service")
     if key == "brain.url" and found["value"]:

@@ -339,4 +339,4 @@ def _print_revoked(console: Console, reply: Any) -> None:
     if any(phone.get("say") for phone in phones):
         console.note("any waiting messages are still delivered; to see them: hivemesh say list")
     if any(phone.get("start") for phone in phones):
-        console.note("any agents that a phone started go on; to see them: hivemesh terminal list")
+        console.note("any agents that a phone started keep running; to see them: hivemesh terminal list")

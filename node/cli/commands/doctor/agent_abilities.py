@@ -58,4 +58,4 @@ def _print(console: Console, rows: list[dict[str, Any]]) -> None:
     console.flush()
     for row in rows:
         if row["program"] and row["mend"]:
-            console.note(f"{row['agent']}: its plugin is {row['plugin']}, so no rule holds; to fix: {row['mend']}")
+            console.note(f"{row['agent']}: its plugin is {row['plugin']}, so no rule applies; to fix: {row['mend']}")

@@ -48,7 +48,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--drill", action="store_true", help="try roles, mail and claims in ten scenarios, in a temporary home"
     )
     modes.add_argument("--accept-restore", action="store_true", help="use databases that were restored from a backup")
-    modes.add_argument("--accept-loss", action="store_true", help="go on without what damaged files had")
+    modes.add_argument("--accept-loss", action="store_true", help="continue without what damaged files had")
     parser.set_defaults(act=_doctor)
 
 
@@ -93,7 +93,7 @@ def _accept_loss(console: Console) -> int:
     refuse_agents_here("doctor --accept-loss", console.home, creates=False)
     accepted, moved = accept_loss(
         console.home,
-        lambda name: console.ask(f"Without {name} this machine leaves its mesh, and has to join again. Go on?"),
+        lambda name: console.ask(f"Without {name} this machine leaves its mesh, and has to join again. Continue?"),
     )
     if console.as_json:
         console.json({"accepted": accepted, "moved": [str(folder) for folder in moved.values()]})

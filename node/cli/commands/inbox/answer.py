@@ -49,7 +49,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument(
             "--mode",
             choices=("manual", "accept-edits", "auto"),
-            help="for a plan: the mode in which the session goes on (default: manual)",
+            help="for a plan: the mode in which the session continues (default: manual)",
         )
         parser.add_argument(
             "--also", choices=LASTING_NAMES, help="also take a lasting choice of the agent, which the inbox lists"

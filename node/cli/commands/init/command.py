@@ -62,7 +62,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--replace-trusted",
         action="store_true",
-        help="with --upgrade: also a plugin that Codex trusts; no rule holds there until you trust it again",
+        help="with --upgrade: also a plugin that Codex trusts; no rule applies there until you trust it again",
     )
     switch = argparse.BooleanOptionalAction
     parser.add_argument(

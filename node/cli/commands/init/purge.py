@@ -28,7 +28,7 @@ def purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
             else "this machine's keys"
         )
         console.warn(
-            f"This deletes {keys} for good. Other machines go on listing it, "
+            f"This deletes {keys} permanently. Other machines keep listing it, "
             f"unless you first run `hivemesh machine leave`."
         )
     console.confirm("Delete all of this?", "nothing was deleted")

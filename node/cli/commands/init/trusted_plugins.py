@@ -23,7 +23,7 @@ def settle_trusted(console: Console, plugins: list[Plugin], settings: Settings, 
         sessions = f"its open sessions ({count} now)" if count else "its open sessions"
         console.warn(
             f"{plugin.title} has to trust the plugin in {shown(plugin.folder)} again if it is updated. "
-            f"Until you do that, no rule holds in {plugin.title}, and {sessions} run unguarded."
+            f"Until you do that, no rule applies in {plugin.title}, and {sessions} run unguarded."
         )
         if is_agreed or not works_unchanged(plugin):
             continue

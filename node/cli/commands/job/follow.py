@@ -84,13 +84,13 @@ def follow(
                     progress.say("this machine's node stopped; waiting for its restart")
                 elif time.monotonic() > give_up_s:
                     raise NodeGone(
-                        "this machine's node stopped; the job goes on when it runs again",
+                        "this machine's node stopped; the job continues when it runs again",
                         hint=f"hivemesh up -d, then hivemesh wait {named[:12]}",
                     ) from None
             time.sleep(RESTART_LOOK_S)
     except KeyboardInterrupt:
         progress.line.interrupt()
-        console.warn(f"job {shown(named[:12])} goes on")
+        console.warn(f"job {shown(named[:12])} keeps running")
         console.warn(f"  follow it: hivemesh wait {shown(named[:12])}")
         console.warn(f"  end it:    hivemesh job cancel {shown(named[:12])}")
         raise

@@ -192,12 +192,12 @@ def _print_edited(console: Console, found: Any, arguments: argparse.Namespace) -
             console.text(f"these unfinished jobs take it from their next task on: {jobs}")
         if found["state"] == "detecting":
             console.flush()
-            console.note(f"a detection goes on in the background ({shown(found['why'])}): hivemesh job profile show")
+            console.note(f"a detection is running in the background ({shown(found['why'])}): hivemesh job profile show")
     else:
         print_tail(console, found["checked"], 0)
         console.flush()
         console.warn(
             "nothing was stored: the command "
             f"{shown(proof_text(found['checked']).replace('not run', 'was not run'))}; "
-            "to store it all the same, add --anyway"
+            "to store it anyway, add --anyway"
         )

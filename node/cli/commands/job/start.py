@@ -159,7 +159,7 @@ def _call_with_questions(args: dict[str, object], data: bytes | None, console: C
             return call(console.home, replies.JOB_START, args, timeout_s=None, on_event=console.show_event, data=data)
         except NodeError as refusal:
             if refusal.reason == "remote" and args["asks_remote"]:
-                if not console.ask(f"{shown(refusal.message)}. Start the job all the same?"):
+                if not console.ask(f"{shown(refusal.message)}. Start the job anyway?"):
                     raise
                 args["asks_remote"] = False
                 continue

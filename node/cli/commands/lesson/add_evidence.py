@@ -17,7 +17,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommand."""
     parser = inner.add_parser("promote")
     parser.add_argument(
-        "message", nargs="?", metavar="MESSAGE", help="id of a message; of a hand-over, what was tried is taken"
+        "message", nargs="?", metavar="MESSAGE", help="id of a message; of a handoff, what was tried is taken"
     )
     parser.add_argument(
         "--project", metavar="PROJECT", help="for this project (default: that of the message or this folder)"

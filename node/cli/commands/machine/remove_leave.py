@@ -47,7 +47,7 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
     names = ", ".join(removal.name for removal in removals)
     if arguments.keep != ["none"]:
         _ask_who_stays(console, removals)
-    if not console.ask(f"Remove {names} for good?"):
+    if not console.ask(f"Remove {names} permanently?"):
         raise Refused(f"{names} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
     _remove(console, removals, is_list=len(arguments.nodes) > 1)
     return 0
@@ -120,7 +120,7 @@ def offer_removal(console: Console, joined: Any) -> list[str]:
         [note] = namesake_notes({"namesakes": [older]})
         name = shown(machine(older))
         try:
-            if console.asks_person() and console.ask(f"{note} Remove it for good, now?"):
+            if console.asks_person() and console.ask(f"{note} Remove it permanently, now?"):
                 removals = _plan_removals(console, [older["node"]])
                 _ask_who_stays(console, removals)
                 _remove(console, removals)
@@ -172,7 +172,7 @@ def _print_next_steps(console: Console, results: Sequence[Any]) -> None:
 def _leave(arguments: argparse.Namespace, console: Console) -> int:
     found = call(console.home, replies.STATUS)
     members = found["mesh"]["members"]
-    question = f"Leave the mesh of {members} machines for good? This machine gets a new key and a mesh of its own."
+    question = f"Leave the mesh of {members} machines permanently? This machine gets a new key and a mesh of its own."
     if members == 1:
         question = "This machine is the only one in its mesh. Give it a new key and a new mesh?"
     elif not console.as_json:

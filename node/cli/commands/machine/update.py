@@ -48,7 +48,7 @@ def _update(arguments: argparse.Namespace, console: Console) -> int:
             console.home, "update", args, timeout_s=None, on_event=partial(_show, console), data=build_wheel().content
         )
     except KeyboardInterrupt:
-        console.note("\nstopped; an update that has started goes on, and `hivemesh machine list` shows the versions")
+        console.note("\nstopped; an update that has started continues, and `hivemesh machine list` shows the versions")
         raise
     if console.as_json:
         console.json(found)
@@ -66,7 +66,7 @@ def _show(console: Console, event: Mapping[str, Any]) -> None:
         console.line(f"offering {shown(event['version'])}")
         console.line(f"sha256   {shown(event['sha256'])}")
     elif event["kind"] == "started":
-        console.note(f"{shown(event['name'])} installs and tries it; its tasks go on")
+        console.note(f"{shown(event['name'])} installs and tries it; its tasks keep running")
     elif event["kind"] == "machine":
         _show_machine(console, event)
     console.flush()

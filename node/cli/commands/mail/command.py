@@ -138,7 +138,7 @@ def _call(console: Console, word: str, **args: object) -> Any:
 def _handoff_lines(arguments: argparse.Namespace) -> list[str]:
     given = [part for part in HANDOFF_PARTS if getattr(arguments, part)]
     if given and arguments.kind != "handoff":
-        raise Usage(f"--{given[0]} belongs to a hand-over", hint="add --kind handoff")
+        raise Usage(f"--{given[0]} belongs to a handoff", hint="add --kind handoff")
     return [f"{part}: {getattr(arguments, part)}" for part in given]
 
 

@@ -75,7 +75,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         nargs="+",
         help="such as 'deny command=\"npm publish\"'; - reads it from stdin, for a secret URL",
     )
-    add.add_argument("--everywhere", action="store_true", help="bind all your machines, not only this one")
+    add.add_argument("--everywhere", action="store_true", help="apply it to all your machines, not only this one")
     add.set_defaults(act=_add)
     remove = inner.add_parser("remove")
     remove.add_argument("number", metavar="N", type=int, help="its number in `hivemesh rule`")
@@ -244,7 +244,7 @@ def _print_list_reach(rows: list[Row], console: Console) -> None:
         if row["origin"] != "everywhere" and row["state"] == "active":
             rule = parse_rule_untrusted(row["rule"])
             if rule.action == "limit" and not state.ids_of(rule.text):
-                console.note(f"rule {row['number']} is set only on this machine; to bind all:")
+                console.note(f"rule {row['number']} is set only on this machine; to apply it everywhere:")
                 console.note(f"  {widening_command(console, rule.text)}", quotes=True)
 
 
@@ -423,7 +423,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         machines = change_everywhere(console, remove=[row["rule"]])
         found = {"number": row["number"], "rule": row["rule"], "removed": True, "applied": True, "machines": machines}
         console.show(found, lambda *_: console.text(f"removed: {shown(row['rule'])}"))
-        print_reach(console, machines, "no longer binds")
+        print_reach(console, machines, "no longer applies to")
         return 0
     if row["origin"] not in ("own", "remembered"):
         hint = "delete it there and commit; if it is still listed then, remove it again"
@@ -443,7 +443,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         lambda *_: console.text(f"removed: {shown(masked(row['rule']))}"),
     )
     console.flush()
-    console.note("it bound only this machine")
+    console.note("it applied only to this machine")
     return 0
 
 
@@ -471,7 +471,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
         console.json({"file": path, "created": created})
     elif created:
         console.text(f"created {shown(path)}")
-        console.note(f"it denies force pushes to {branch}; commit it, and it holds in every clone")
+        console.note(f"it denies force pushes to {branch}; commit it, and it applies in every clone")
     else:
         console.text(f"{shown(path)} exists already and was not changed")
     return 0
@@ -505,7 +505,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
         states = [row["state"] for row in rows]
         console.line(", ".join(f"{states.count(state)} {state}" for state in ("added", "present", "off", "skipped")))
         console.flush()
-        console.note("they bind only this machine; for all: hivemesh rule add --everywhere LINE")
+        console.note("they apply only to this machine; for all: hivemesh rule add --everywhere LINE")
         console.note(
             'rules match words, where claudectl matched any text; try a call: hivemesh rule test Bash "COMMAND"'
         )

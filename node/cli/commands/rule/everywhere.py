@@ -31,9 +31,9 @@ _NODE_DOWN = (
 _STATES = {
     "away": "{name} is away, and gets this when it is back",
     "unheard": "{name} has not confirmed this yet; to check: hivemesh rule",
-    "too_old": "{name} is not bound: it is too old; to fix: hivemesh machine update {quoted}",
-    "refused": "{name} is not bound: this machine is neither member nor viewer; type the command on one that is",
-    "lifted": "{name} is not bound by a line that was removed there, but kept here; compare `hivemesh rule` on both, "
+    "too_old": "not applied on {name}: it is too old; to fix: hivemesh machine update {quoted}",
+    "refused": "not applied on {name}: this machine is neither member nor viewer; type the command on one that is",
+    "lifted": "{name} does not apply a line that was removed there, but kept here; compare `hivemesh rule` on both, "
     "then remove it here or add it again",
 }
 
@@ -54,7 +54,7 @@ def change_everywhere(console: Console, add: Sequence[str] = (), remove: Sequenc
     for project in projects:
         if not read_clones(home.gate_dir).repositories(project):
             console.note(
-                f"no repository named {project} is known yet, so a clone with another name is not bound; "
+                f"no repository named {project} is known yet, so a clone with another name is not covered; "
                 "to fix that, repeat this in its folder"
             )
     if lock_holder(home) is not None:
@@ -78,7 +78,7 @@ def ask_machines(console: Console, lines: Sequence[str]) -> Machines:
     return list(found)
 
 
-def print_reach(console: Console, machines: Machines, verb: str = "binds") -> None:
+def print_reach(console: Console, machines: Machines, verb: str = "applies to") -> None:
     """Name the machines that follow a change after ``verb``, if there is one, and each other with the reason."""
     console.flush()
     if machines is None:
@@ -89,12 +89,12 @@ def print_reach(console: Console, machines: Machines, verb: str = "binds") -> No
     machines = named_by_label(console, machines)
     follow = [one for one in machines if one["state"] == "bound" and not one["keeps"]]
     # A node of 0.3.0 that still runs after an update has no such field.
-    names = [one["name"] for one in follow if verb != "binds" or one.get("enforced")]
+    names = [one["name"] for one in follow if verb != "applies to" or one.get("enforced")]
     if verb and names:
-        later = ", and each machine that you add" * (len(machines) == 1 and verb == "binds")
+        later = ", and each machine that you add" * (len(machines) == 1 and verb == "applies to")
         console.warn(shown(f"{verb} {', '.join(names)}{later}"))
     for one in machines:
-        if verb == "binds" or (not verb and shared_lines(console)):
+        if verb == "applies to" or (not verb and shared_lines(console)):
             _print_gaps(console, one)
         if one["state"] != "bound":
             console.warn(shown(_STATES[one["state"]].format(name=one["name"], quoted=shlex.quote(one["name"]))))
@@ -132,13 +132,13 @@ def print_local(console: Console, *lines: str) -> None:
     if any(rule.action in ("deny", "ask", "limit") for rule in rules) and not _check_enforced_here(console):
         reach = "set only on this machine"
     else:
-        reach = "binds only this machine" if len(rules) == 1 else "they bind only this machine"
+        reach = "applies only to this machine" if len(rules) == 1 else "they apply only to this machine"
     if all(why_local(rule) or find_unmatched(rule.text) for rule in rules):
         console.note(reach)
     elif len(rules) > 1:
-        console.note(f"{reach}; to bind all, repeat this with --everywhere")
+        console.note(f"{reach}; to apply them everywhere, repeat this with --everywhere")
     else:
-        console.note(f"{reach}; to bind all:")
+        console.note(f"{reach}; to apply it everywhere:")
         console.note(f"  {widening_command(console, rules[0].text)}", quotes=True)
 
 

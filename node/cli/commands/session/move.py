@@ -19,9 +19,9 @@ MAY_ASK = "the agent may first ask whether to trust the folder; see hivemesh inb
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of the command."""
     parser.add_argument("session", metavar="SESSION", help="the start of its id, or the name of its terminal")
-    parser.add_argument("node", metavar="MACHINE", nargs="?", help="machine on which it goes on")
+    parser.add_argument("node", metavar="MACHINE", nargs="?", help="machine on which it continues")
     parser.add_argument("--back", action="store_true", help="move it to the machine where it began")
-    parser.add_argument("--here", action="store_true", help="after a broken move: let this machine's copy go on")
+    parser.add_argument("--here", action="store_true", help="after a broken move: let this machine's copy continue")
     parser.add_argument(
         "--yes-executes",
         action="store_true",
@@ -36,7 +36,7 @@ def _ask_by_name(console: Console, operation: str, name: str, args: dict[str, ob
 
 def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str, Any]:
     """Call the node; if it needs a yes and there is a terminal, ask for it and call again."""
-    second = ("sure", "Go on here?") if args.get("here") else ("merge", "Merge them?")
+    second = ("sure", "Continue here?") if args.get("here") else ("merge", "Merge them?")
     questions = {
         "untracked": ("untracked", "Send them?"),
         "unfinished": ("abandon", "Move it anyway?"),

@@ -54,7 +54,7 @@ class ProjectLinks:
 
     def offer_end(self) -> bool:
         """Ask, and after a yes revoke the active links; returns the answer."""
-        if not self._console.ask(f"End {counted(len(self.active), 'link')} for good?"):
+        if not self._console.ask(f"End {counted(len(self.active), 'link')} permanently?"):
             return False
         revoked = []
         for link in self.active:
@@ -102,7 +102,7 @@ def remove_via(console: Console, project: str, via: str) -> int:
         raise Usage(f"{links.project} is published to {shown(host.name)}", hint="name that machine after --via")
     if links.active and not console.yes:
         links.warn()
-        console.confirm(f"End {counted(len(links.active), 'link')} for good?", "no link was ended")
+        console.confirm(f"End {counted(len(links.active), 'link')} permanently?", "no link was ended")
     revoked = [_revoke_one(console, base32(link.grant)) for link in links.active]
     found: Any = client.call(console.home, "query.unpublish", {"project": links.project})
     console.note(f"ended {counted(len(revoked), 'link')}")

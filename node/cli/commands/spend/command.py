@@ -111,7 +111,7 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
         shared = read_shared(console.home.gate_dir).texts
         if local := next((one["rule"] for one in found["limits"] if one["rule"] not in shared), None):
             console.flush()
-            console.note(shown(f"`{local}` is set only on this machine; to bind all, see: hivemesh rule"))
+            console.note(shown(f"`{local}` is set only on this machine; to apply it everywhere, see: hivemesh rule"))
     for warning in found["warnings"]:
         console.warn(shown(warning))
     if found["unpriced"]:

@@ -75,10 +75,10 @@ def _limit(arguments: argparse.Namespace, console: Console) -> int:
     print_reach(
         console,
         machines if to_all or from_all or listed else None,
-        "binds" if to_all else "no longer binds" * bool(from_all),
+        "applies to" if to_all else "no longer applies to" * bool(from_all),
     )
     for line in (line for line in limits if line not in shared):
-        console.note("one limit is set only on this machine; to bind all:")
+        console.note("one limit is set only on this machine; to apply it everywhere:")
         console.note(f"  {widening_command(console, line)}", quotes=True)
     if added:
         print_coverage(console)

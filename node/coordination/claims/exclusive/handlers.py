@@ -84,7 +84,7 @@ class ExclusiveHandlers:
             if call is not None and call.agent is not None:
                 refused.hint = "queue for the path with claim_paths, and ask your user about this result"
             elif call is not None:
-                refused.hint += "; to go on all the same: add --ignore-claims"
+                refused.hint += "; to continue anyway: add --ignore-claims"
             raise refused
 
     async def _own_test(self, check: ResultCheck) -> Callable[[ExclusiveClaim], bool]:

@@ -122,7 +122,7 @@ def offer_certificate(console: Console, plan: replies.ServerPlan, host: str, ord
         order()
     except MeshError as error:
         if not console.asks_person():
-            error.hint = "; ".join(filter(None, [error.hint, "or, to go on without it, add --self-signed"]))
+            error.hint = "; ".join(filter(None, [error.hint, "or, to continue without it, add --self-signed"]))
             raise
         console.warn(shown(explained(error)))
         if not console.ask("Use a self-signed certificate instead? Browsers warn of it, and agents need a copy."):
