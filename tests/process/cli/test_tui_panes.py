@@ -119,7 +119,7 @@ async def test_an_item_that_came_under_a_key_is_not_answered_by_it(
         await host.press("y", **EARLY)
         await host.told("has only just appeared")
         first.terminate()
-        await host.sees("nothing waits")
+        await host.sees("nothing is waiting")
         second = session.prompt(command=f"rm -rf build {HOSTILE}")
         await host.sees("$ rm -rf build [red]x[/]")
         assert is_harmless(host)
@@ -400,7 +400,7 @@ async def test_panes_keep_their_picture_and_go_on_after_a_restart_of_the_node(no
     panes = [
         (TaskPane(client, task), "before"),
         (ConversationPane(client, row), "before"),
-        (InboxPane(client), "nothing waits"),
+        (InboxPane(client), "nothing is waiting"),
     ]
     for pane, text in [*panes, (MachinesPane(client), "this machine"), (GatePane(client), "mode: ")]:
         async with hosting(pane, (100, 30)) as host:

@@ -132,7 +132,7 @@ async def test_bell_and_title_once_a_change_also_across_a_restart():
         await shows(app, "no node for 0s; reconnecting")
         await until("a new stream", lambda: len(app.client.asked("fleet")) == 2)
         app.client.push("fleet", [*waiting, row("later")])
-        await shows(app, "later", "2 wait")
+        await shows(app, "later", "2 waiting")
         assert said == ["(2) hivemesh", "bell"]
 
 
