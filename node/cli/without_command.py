@@ -17,11 +17,12 @@ def without_command(console: Console) -> int:
     from node.cli.commands.self.service import start_node
 
     problems = ""
-    if not console.home.identity_dir.exists():
+    is_new = not console.home.identity_dir.exists()
+    if is_new:
         from node.cli.commands.init.first_start import offer_setup
 
         problems = offer_setup(console)
-    start_node(console)
+    start_node(console, names_service=not is_new)  # The setup has dealt with that.
     try:
         return run_tui(console, looks_nearby=True, greeting=problems)
     except Refused as refusal:

@@ -67,7 +67,9 @@ def _is_now(request: Request) -> bool:
 
 def _with_missing_right(request: Request, outcome: Outcome) -> Outcome:
     if request.args.get("now") and not _is_now(request) and any(stopped.running for stopped in outcome.stopped):
-        outcome.warnings.append("this device may only pause: it was paired without --manage, so running commands go on")
+        outcome.warnings.append(
+            "this device may only pause: it was paired without --manage, so running commands continue"
+        )
     return outcome
 
 

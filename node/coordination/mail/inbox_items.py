@@ -129,7 +129,7 @@ class PersonMail:
         for message in self._mail.database.read(store.asking, store.key_of(first.sender), STORED_MAX):
             if _key(message) == _key(first):
                 await (self._mail.release(message.id) if is_allowed else self._mail.refuse(message.id, reason))
-        return "the mail goes on" if is_allowed else "the mail is refused, and its sender is told"
+        return "the mail is passed on" if is_allowed else "the mail is refused, and its sender is told"
 
     async def _answer(self, message: Message, answerer: Member, option: str, words: str) -> str:
         answer = (

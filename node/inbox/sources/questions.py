@@ -238,7 +238,7 @@ class NodeQuestions:
                 note = "; ".join(filter(None, (caveat, await settle())))
                 if allowed and one.wake is not None and answer.wakes:
                     await one.wake(answerer.node == me.node)
-                    note += "; the sessions that it stopped go on"
+                    note += "; the sessions that it stopped continue"
                 elif allowed and one.wake is not None:
                     note += "; each session that it stopped gets an item"
         finally:

@@ -161,7 +161,7 @@ class Questions:
 
     async def _resume(self, agent: str, session: str, source: str) -> str:
         await self._pauses.resume(agent, session, source)
-        return "calls go on; a session whose turn has ended needs a new prompt"
+        return "calls continue; a session whose turn has ended needs a new prompt"
 
     async def _settle(self, key: str, go_on: Callable[[], Awaitable[str]], yes: bool) -> str:
         if not yes:

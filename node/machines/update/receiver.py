@@ -226,7 +226,7 @@ class Receiver:
                 await self._accept(attempt, package)
             except OSError as error:
                 raise OurFault(f"the update cannot begin: {error}") from None
-            return "the node restarts twice, and tasks go on; `hivemesh status` shows the result"
+            return "the node restarts twice, and tasks keep running; `hivemesh status` shows the result"
 
     async def _accept(self, attempt: Attempt, package: Package) -> None:
         lock = self.installation.lock()

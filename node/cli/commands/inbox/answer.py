@@ -19,6 +19,7 @@ from node.cli.commands.inbox.item_text import item_notes, quoted_text
 from node.cli.console import Console, columns_of, counted, shown
 from node.cli.names.resolve import misfit, resolve
 from node.cli.names.targets import Target
+from node.cli.parser import ArgumentParser
 from node.cli.shared.tasks.task_report import answer_command
 from node.inbox.items.offers import action_of, answer_arguments, offered
 from node.inbox.items.ticks import takes_ticks
@@ -28,7 +29,7 @@ ANSWER_BYTES_MAX = 4096
 ITEMS_NAMED_MAX = 5
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     parser.add_argument("id", metavar="NAME", help="id from `hivemesh inbox`, or the session, task or job that asks")
     parser.if_missing = "to see what is waiting, and how to answer it: hivemesh inbox"

@@ -243,14 +243,14 @@ def start_in_background(console: Console, overrides: Mapping[str, Value]) -> dic
     return _run_anyhow(console, service)
 
 
-def start_node(console: Console) -> None:
+def start_node(console: Console, *, names_service: bool = True) -> None:
     """Start this machine's node in the background if none runs, and print a note about it."""
     if lock_holder(console.home) is None:
         facts = start_in_background(console, {})
-        console.note(
-            f"started this machine's node in the background ({shown(facts['name'])}); "
-            "`hivemesh down` stops it, `hivemesh self service install` starts it at every login"
-        )
+        note = f"started this machine's node in the background ({shown(facts['name'])}); `hivemesh down` stops it"
+        if names_service:
+            note += ", `hivemesh self service install` starts it at every login"
+        console.note(note)
 
 
 def start_first_node(console: Console) -> None:

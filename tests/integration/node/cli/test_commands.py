@@ -743,6 +743,13 @@ def test_short_options_may_be_one_word(homes):
     )
 
 
+def test_a_missing_operand_leads_to_its_list(homes):
+    allow, delegate = call_here(homes["many"], "allow"), call_here(homes["many"], "delegate", "fix it")
+    assert (allow.code, delegate.code) == (2, 125)
+    assert allow.err.endswith(": hivemesh inbox\n")
+    assert delegate.err.endswith(": hivemesh machine list\n")
+
+
 def test_no_sessions_is_said_as_it_was_asked(homes):
     for words, said in [
         ("fleet", "no sessions (`hivemesh fleet --all` includes ended ones)"),
