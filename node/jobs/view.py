@@ -37,7 +37,7 @@ _JOB_ACTIONS: Final = (
 _STEP_ACTIONS: Final = (
     ("say", "Tell its agent", "text"),
     ("retry", "Retry", None),
-    ("override", "Override", "confirm"),
+    ("override", "Accept as it is", "confirm"),
     ("pause", "Pause", None),
     ("resume", "Resume", None),
     ("refresh", "Merge the newest work into it", None),

@@ -56,7 +56,7 @@ def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fl
     page.click("a.row", "needs you")
     page.click("a.step", "needs you")
     page.find(".verdicts pre", "<b>no luck</b>")
-    page.click(".inside button", "Override")
+    page.click(".inside button", "Accept as it is")
     page.confirm()
     page.find(".detail .badge", "ready")
 

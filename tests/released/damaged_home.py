@@ -21,6 +21,7 @@ NO_STATE = (
     "hive.db.version-",
     "say.db.version-",
     "spend.db.version-",
+    "tasks.db.version-",
     "run/",
     "log/",
     "carry/",

@@ -161,6 +161,8 @@ def test_what_the_released_version_printed_is_still_there(opened: Opened) -> Non
     print(*changed, sep="\n")  # pytest cuts its own listing short.
     # The released version guessed the smaller of a model's two context windows, and had a lower default for lessons.
     meant = r"/context_pct: \d+ is None|/hive\.max_prompt_units/(value|default): 5 is 20"
+    # Nor did it keep tox's environments.
+    meant += r"|/tasks\.keep/(value|default): \[.*'target'\] is \[.*'target', '\.tox'\]"
     assert [one for one in changed if not re.search(meant, one)] == []
 
 

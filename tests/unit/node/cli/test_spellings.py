@@ -67,7 +67,7 @@ def test_a_file_task_or_item_that_is_named_like_a_sub_command_keeps_its_released
     assert asked({"claim.take": {}}, "claim", "add", "src")[1]["paths"] == ["src"]
     (tmp_path / "add").touch()
     assert asked({"claim.take": {}}, "claim", "add", "src")[1]["paths"] == ["add", "src"]
-    assert asked(MANY, "task", "list") == ("task", {"task": "list"})
+    assert asked(MANY, "task", "list") == ("task", {"task": "list", "ignored": "folded"})
     assert asked({"tasks": []}, "task", "list")[0] == "tasks"
     assert asked(MANY, "inbox", "list")[1]["id"] == "list"
     assert asked({"inbox": []}, "inbox", "list")[1]["id"] is None
