@@ -292,7 +292,14 @@ class SayDelivery:
         return "unknown" if state is None else state.body.turn_status
 
     def _may_wake(self, key: Key) -> bool:
-        return self._status(key) in ("your_turn", "limited") and not self.delivery.is_paused(key)
+        if self.delivery.is_paused(key):
+            return False
+        state = self._state(key)
+        waiting = self.messages.waiting(key)
+        # Only by the mod: a sub-agent's dialog could open under a typed Enter.
+        if state and state.awaits_subagents and waiting and self.way(waiting[0]) == BY_MOD:
+            return True
+        return self._status(key) in ("your_turn", "limited")
 
     def _drop_void(self) -> None:
         """Drop the messages that must no longer be delivered."""

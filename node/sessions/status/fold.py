@@ -137,7 +137,7 @@ def _running(evidence: Evidence, now_ms: int) -> Status:
         status = stuck_if_idle(status, seen, life, evidence.last_active_ms, now_ms)
     elif status.word == "your_turn":
         status = _after_turn(replace(status, health=_failure(evidence)), evidence, now_ms)
-    return replace(status, subagents=subagents)
+    return replace(status, subagents=subagents, turn_over=own.word == "your_turn")
 
 
 def _is_only_resumed(evidence: Evidence) -> bool:

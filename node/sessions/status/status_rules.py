@@ -83,6 +83,7 @@ class Status:
         source: Evidence that decided: ``hook``, ``agent`` (its status file), ``transcript``, ``process`` or ``age``.
         doing: The tool call that is running, not redacted; or None.
         background: It is ``working`` only because a command runs after its turn, so it takes a prompt.
+        turn_over: Its own agent has ended its turn, whatever its sub-agents do.
     """
 
     word: str
@@ -93,6 +94,7 @@ class Status:
     doing: str | None = None
     subagents: tuple[Subagent, ...] = ()
     background: bool = False
+    turn_over: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -219,6 +219,7 @@ class SessionState:
         cwd: Its folder, neither redacted nor cut; empty if unknown.
         idle_at_dialog: It needs a person only for a dialog outside a turn, such as a menu.
         turn_unfinished: Its transcript ends in a turn that is running or was interrupted.
+        awaits_subagents: It is ``working`` only because sub-agents work after its turn.
     """
 
     body: SessionBody
@@ -231,6 +232,7 @@ class SessionState:
     cwd: str = ""
     idle_at_dialog: bool = False
     turn_unfinished: bool = False
+    awaits_subagents: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -344,12 +346,14 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
     local = (facts.started_ms, facts.pid, facts.hooks_only, facts.seen.tracker.errors.bit_count(), facts.seen.cwd or "")
+    is_idle = facts.status.word == "working" and facts.status.turn_over
     return SessionState(
         body,
         facts.alive,
         facts.status.source,
         *local,
         turn_unfinished=facts.seen.event not in ("", Kind.ENDED.value, Kind.LIMIT.value),
+        awaits_subagents=is_idle and any(sub.status.word == "working" for sub in facts.status.subagents),
     )
 
 

@@ -191,6 +191,19 @@ def test_a_reply_arrives_once_after_a_turn_a_dialog_a_menu_a_clear_and_a_restart
     window.close()
 
 
+def test_a_reply_does_not_wait_for_a_subagent_in_the_background(agreed: Scene):
+    scene = agreed
+    window, session = scene.start("background")
+    window.prompt("AGENT HOLD background ;; SAY reviewed", "SAY Shall I fix the docs meanwhile?")
+    window.until("the sub-agent works", lambda: "background" in scene.agents.models.holding)
+    window.wait_said("Shall I fix the docs meanwhile?")
+    scene.say(session, "Yes, fix the docs")
+    assert scene.prompts("Yes, fix the docs") == 1
+    assert "background" in scene.agents.models.holding
+    scene.agents.models.release("background")
+    window.close()
+
+
 def test_no_agent_script_mail_rule_or_lesser_phone_speaks_as_the_user(agreed: Scene):
     scene = agreed
     window, session = scene.start("others")

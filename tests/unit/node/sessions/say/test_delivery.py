@@ -69,7 +69,7 @@ class Machine:
             )
             for agent in ("claude", "codex", "other")
         )
-        return [SimpleNamespace(body=body, source="transcript") for body in bodies]
+        return [SimpleNamespace(body=body, source="transcript", awaits_subagents=False) for body in bodies]
 
     def changes(self) -> Any:
         return trio.open_memory_channel(1)[1]
