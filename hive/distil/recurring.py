@@ -165,7 +165,7 @@ def prompt_for(messages: Sequence[Message], known: Sequence[str], instructions: 
 def instructions_in(answer: str, messages: Sequence[Message], known_count: int) -> list[Instruction]:
     """Return the proposals and repeats of an answer.
 
-    A proposal that cites a message or lesson that does not exist is dropped. A repeat only loses that citation.
+    A citation of a message that does not exist is dropped, and with it a proposal unless most of its citations exist.
 
     Raises:
         Malformed: The answer is no report.
@@ -181,7 +181,7 @@ def instructions_in(answer: str, messages: Sequence[Message], known_count: int) 
             continue
         if lesson.repeats is not None:
             found.append(Instruction(text, cited, None, lesson.repeats - 1, lesson.command, False))
-        elif len(cited) == len(numbers) and sum(one.repeats is None for one in found) < PROPOSALS_MAX:
+        elif 2 * len(cited) > len(numbers) and sum(one.repeats is None for one in found) < PROPOSALS_MAX:
             replaced = None if lesson.replaces is None else lesson.replaces - 1
             found.append(Instruction(text, cited, replaced, None, "", lesson.general))
     return found

@@ -318,7 +318,8 @@ class MessageConsent:
         self._on_answer()
         if ticks:
             name = offers[min(ticks) - 1].project.name
-            return f"the proposals come to the inbox; to stop: hivemesh config remove hive.read_messages {name}"
+            command = f"hivemesh config remove hive.read_messages {name}"
+            return f"the proposals come to the inbox; to stop for a project: {command}"
         note = "this is not asked again; to turn it on later, type in the project: hivemesh lesson distill"
         if had_agreed:
             return f"no more messages of {offers[0].project.name} are read; {note}"

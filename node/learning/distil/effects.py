@@ -38,6 +38,7 @@ class Effect(msgspec.Struct, frozen=True):
         wording: A clearer text that the model proposed, or empty.
         command: A command that it proposed as a trigger, or empty.
         is_answered: The person has answered the item about its repeats.
+        is_replaced: Another lesson has taken its place.
     """
 
     before: dict[str, bool] = {}
@@ -45,6 +46,7 @@ class Effect(msgspec.Struct, frozen=True):
     wording: str = ""
     command: str = ""
     is_answered: bool = False
+    is_replaced: bool = False
 
     @property
     def is_still_repeated(self) -> bool:
@@ -121,6 +123,7 @@ class LessonEffects:
         """Count all sessions of a reworded lesson as before its new text."""
         if effect := self._file.state.get(short_id_of(old.topic.key)):
             await self.change(new, lambda own: replace(own, before=own.before | effect.before | effect.since))
+            await self.change(old, partial(replace, is_replaced=True))
 
     async def drop_removed(self) -> None:
         """Delete what is known of lessons that no longer exist."""

@@ -32,7 +32,7 @@ from node.base.storage.state_file import StateFile
 from node.hooks.provider import session_entry
 from node.learning.distil.consent import Readable
 from node.learning.distil.distiller import PAUSE_MS, RUNS_MAX, SessionDistiller
-from node.learning.distil.effects import LessonEffects, ReadSession
+from node.learning.distil.effects import Effect, LessonEffects, ReadSession
 from node.learning.distil.history import PastSessions, Project, mark_of
 from node.learning.distil.known_lessons import is_bare, known_lessons, lessons_for_model
 from node.learning.distil.proposals import WEEK_MS, LessonProposals
@@ -169,6 +169,7 @@ class RecurringLessons:
         known = await known_lessons(self._curator, self._gate_dir, project.name, project.repository)
         sessions = {(session.agent, session.session) for session in readable.sessions}
         shown = lessons_for_model(self._curator, known, login.provider, lambda *key: login.provider * (key in sessions))
+        shown = self._without_superseded(shown)
         prompt = await trio.to_thread.run_sync(
             prompt_for, messages, [lesson.unit.text for lesson in shown], instructions
         )
@@ -185,6 +186,17 @@ class RecurringLessons:
                 if key := await self._suggest(project, instruction, replaced, judged):
                     said.setdefault(key, []).extend(instruction.cited)
         await self._count(project, messages, said)
+
+    def _without_superseded(self, lessons: list[Lesson]) -> list[Lesson]:
+        """Leave out earlier wordings and copies of lessons in use, or the model could count the repeats for those."""
+        in_use = [lesson for lesson in lessons if self._proposals.in_use(lesson.key)]
+
+        def is_superseded(lesson: Lesson) -> bool:
+            if self._effects.all().get(lesson.lesson, Effect()).is_replaced:
+                return True
+            return any(says_the_same(lesson.unit.text, other.unit.text) for other in in_use)
+
+        return [lesson for lesson in lessons if lesson in in_use or not is_superseded(lesson)]
 
     async def _note_advice(self, lesson: Lesson, repeat: Instruction) -> None:
         """Keep what the model advises for a repeated lesson; it has no effect before the person has chosen it."""
@@ -229,7 +241,7 @@ class RecurringLessons:
         same = next((lesson.key for lesson in others if text and says_the_same(text, lesson.unit.text)), None)
         key = _key_of(project, text) if text and same is None else None
         if replaced is not None:
-            await self._proposals.take_back(replaced.unit, key, project.name, latest.text[:QUOTE_CHARS_MAX])
+            await self._proposals.take_back(replaced.unit, key, project.name, _quote(latest))
         if key is None:
             return same
         await self._add_evidence(project, text, instruction.cited)
@@ -250,6 +262,12 @@ def _mark(message: Message) -> str:
     return mark_of(f"{message.agent} {message.session}")
 
 
+def _quote(message: Message) -> str:
+    if len(message.text) <= QUOTE_CHARS_MAX:
+        return message.text
+    return message.text[: QUOTE_CHARS_MAX - 3] + "..."
+
+
 def _key_of(project: Project, text: str) -> bytes:
     return topic_key(project.name, LESSON, NOTE_TOOL, text_pattern(text))
 
@@ -264,6 +282,6 @@ def _finding(project: Project, text: str, message: Message, now_ms: int) -> Find
         text=text,
         agent=message.agent,
         session=message.session,
-        example=TYPED + message.text[:QUOTE_CHARS_MAX],
+        example=TYPED + _quote(message),
         repository=project.repository,
     )

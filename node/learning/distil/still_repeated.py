@@ -54,8 +54,10 @@ class StillRepeated:
             lines.append(f"{REWORD}: {effect.wording}")
             options.append(REWORD)
         if not any(trigger_of(unit.text)):
-            lines.append(f"{TRIGGER}: also remind the agent when it runs {effect.command or 'a command that you name'}")
+            command = effect.command or 'a command that you name, as in "trigger: git commit"'
+            lines.append(f"{TRIGGER}: also remind the agent when it runs {command}")
             options.append(TRIGGER)
+        lines.append(f"{EXPORT}: show the command that adds it to the project's instruction file")
         return Question(
             f"still repeated {name}",
             PROPOSAL,

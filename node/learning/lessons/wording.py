@@ -93,7 +93,7 @@ def repeats_in_words(repeats: Row, *, is_in_use: bool) -> str:
 def use_of(row: Row) -> str:
     """Say how often this machine told a lesson, and whether it helped; empty if nothing is known of that."""
     parts = [_told(row)]
-    if row.get("repeats"):
+    if row.get("repeats") and (row["in_use"] or row["repeats"]["said_before"]):
         parts.append(repeats_in_words(row["repeats"], is_in_use=row["in_use"]))
     return "; ".join(filter(None, parts))
 

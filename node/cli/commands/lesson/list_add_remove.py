@@ -172,7 +172,7 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
             _print_list(console, kept, empty, is_brief)
         if hidden := len(found) - len(kept):
             console.flush()
-            console.note(f"left out: {counted(hidden, 'rejected lesson')}; see --all")
+            console.note(f"left out: {counted(hidden, 'rejected or replaced lesson')}; see --all")
 
     return LESSONS.show(console, arguments, fetch, draw)
 
@@ -413,5 +413,5 @@ def _distill(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_distilled(console: Console, found: Any) -> None:
-    _print_lessons(console, found["widened"], "nothing new holds in three or more projects or calls")
-    console.text(f"{counted(found['units'], 'lesson')} of this machine in use, {found['archived']} archived")
+    _print_lessons(console, found["widened"], "no lesson was widened to more projects or calls")
+    console.text(f"{counted(found['units'], 'lesson')} stored on this machine, {found['archived']} archived")

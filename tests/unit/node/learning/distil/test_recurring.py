@@ -28,7 +28,7 @@ from node.learning.distil.proposals import WEEK_MS, LessonProposals
 from node.learning.distil.recurring import RecurringLessons
 from node.learning.distil.still_repeated import StillRepeated
 from node.learning.distil.typed_words import InboxAnswers
-from node.learning.lessons.wording import repeats_in_words
+from node.learning.lessons.wording import repeats_in_words, use_of
 from node.sessions.transcripts.failures_and_corrections import mute_corrections
 from node.sessions.transcripts.given_prompts import mark_given
 from node.sessions.transcripts.store import DAY_MS
@@ -456,6 +456,36 @@ async def test_repeats_are_counted_before_and_since_and_a_failing_lesson_is_one_
     assert [owner.effects.works(owner.lesson(text).lesson) for text in both] == [False, True]
     assert await owner.answer(item, option) == []
     assert owner.in_use() == {new_text, NOTES_RULE}
+
+
+async def test_one_false_citation_among_true_ones_loses_no_proposal(owner):
+    owner.rules, owner.more = {}, f"[[lesson]]\nrule = '{BUMP_RULE}'\nmessages = [1, 3, 5, 999]"
+    (item,) = await owner.proposed()
+    assert f"{BUMP_RULE}: said in 3 sessions" in item.text
+
+
+async def test_the_model_cannot_count_repeats_for_an_earlier_wording(owner):
+    (item,) = await owner.proposed()
+    await owner.answer(item, "", "1: Each commit gets a higher number.")
+    await owner.machine.curator.teach(Statement(NOTES_RULE))
+    owner.wait(WEEK_MS)
+    await owner.look(owner.session(BUMP, provider=""))
+    assert re.findall(r"(?m)^> lesson \d+: (.*)", owner.prompts[-1]) == [
+        NOTES_RULE,
+        "Each commit gets a higher number.",
+    ]
+
+
+async def test_a_shortened_quote_ends_with_dots(owner):
+    owner.rules = {"very .*": BUMP_RULE}
+    (item,) = await owner.proposed(owner.session("very " * 60 + "long"))
+    ((quote,),) = item.quotes
+    assert (quote[:9], quote[-3:]) == ("very very", "...")
+
+
+def test_a_suggestion_that_nobody_said_shows_no_count_of_repeats():
+    repeats = {"said_before": 0, "read_before": 43, "said_since": 0, "read_since": 0, "is_enough": False}
+    assert use_of({"repeats": repeats, "in_use": False}) == ""
 
 
 def test_no_message_can_pass_for_another_line_of_the_question():
