@@ -150,6 +150,10 @@ class WorkTree:
                     os.link(fresh, name, src_dir_fd=at, dst_dir_fd=at, follow_symlinks=False)
             except FileExistsError:
                 raise FileChanged(path) from None
+            except OSError as error:
+                if error.filename == fresh:
+                    error.filename = path
+                raise
             finally:
                 with suppress(FileNotFoundError):
                     os.unlink(fresh, dir_fd=at)

@@ -75,3 +75,20 @@ def test_files_in_the_way_are_found(tmp_path: Path, source: Path):
         source.symlink_to("in/x")
         tree.put(b"folder/link", source, None)
     assert os.readlink(tmp_path / "top" / "folder" / "link") == "in/x"
+
+
+def test_a_failed_write_names_the_file_and_not_its_temporary_copy(
+    tmp_path: Path, source: Path, monkeypatch: pytest.MonkeyPatch
+):
+    real_open = os.open
+
+    def open_read_only(name, flags, *args, **options):  # Permissions would not stop root.
+        if flags & os.O_CREAT:
+            raise PermissionError(13, "Permission denied", name)
+        return real_open(name, flags, *args, **options)
+
+    with WorkTree(tmp_path / "top") as tree:
+        monkeypatch.setattr(os, "open", open_read_only)
+        with pytest.raises(PermissionError) as caught:
+            tree.put(b"out/report.txt", source, None)
+    assert caught.value.filename == b"out/report.txt"
