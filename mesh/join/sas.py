@@ -83,7 +83,8 @@ def is_issuer(mine: Introduction, theirs: Introduction) -> bool:
             raise Refused(
                 "both machines are in a mesh with other machines, or with tasks that are not finished",
                 reason="in_a_mesh",
-                hint="run `leave` on the machine that is to change its mesh, then pair again",
+                hint="run `leave` on the machine that is to change its mesh, or end its tasks (hivemesh task list); "
+                "then pair again",
             )
         raise Refused(
             "neither machine may invite another one",

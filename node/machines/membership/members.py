@@ -376,6 +376,7 @@ def _checklist(member: Member, others: bool) -> list[str]:
         "and you must type its 24 words: "
         f"hivemesh machine key root sign expel {member.unique_name} --out FILE; hivemesh machine key root apply FILE",
         "if a machine still holds the root key, get the words first, there: hivemesh machine key root export",
+        "to make a replacement an admin, run where the root key is: hivemesh machine key promote MACHINE",
         "if the root key is lost, no further admin can be made; so back this one up: hivemesh self backup FILE",
     ]
     return [

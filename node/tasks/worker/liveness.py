@@ -9,13 +9,13 @@ from mesh.link.ticks import next_tick
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import CancelAsked, RequesterUnreachable
 from node.tasks.state.lease import LastSeen, partition_s
-from node.tasks.state.task import WORKED
+from node.tasks.state.task import WORKED, Task
 from node.tasks.worker.queue import TaskQueue
 
 
 async def end_expelled(context: TaskContext, queue: TaskQueue) -> None:
-    """Cancel the tasks and open requests of expelled machines, at the start and whenever membership changes, until
-    cancelled.
+    """Cancel the tasks and open requests of expelled machines, and the waiting requests of a former fleet, at the start
+    and whenever membership changes, until cancelled.
 
     Args:
         context: Shared dependencies of the task code.
@@ -28,9 +28,17 @@ async def end_expelled(context: TaskContext, queue: TaskQueue) -> None:
                 task for task in context.store.terminals(WORKED) if not task.final and task.key.requester != task.worker
             ]
             for task in (*context.store.live(WORKED), *terminals):
-                if not task.cancel_asked and context.is_expelled(task.key.requester):
+                if not task.cancel_asked and _is_void(context, task):
                     nursery.start_soon(queue.advance, task.key, CancelAsked())
             await changes.receive()
+
+
+def _is_void(context: TaskContext, task: Task) -> bool:
+    if context.is_expelled(task.key.requester):
+        return True
+    # After a change of fleets the requester is unknown. What was accepted may finish, and is kept as unclaimed work.
+    is_from_elsewhere = task.key.requester != task.worker
+    return is_from_elsewhere and task.state == "asking" and context.directory.member(task.key.requester) is None
 
 
 async def end_unreachable(context: TaskContext, queue: TaskQueue) -> None:

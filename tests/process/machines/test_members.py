@@ -189,3 +189,14 @@ def test_a_machine_that_joins_under_the_name_of_an_absent_one_is_told_from_it(ne
     new.run("config", "set", "name", "third")
     until("it has the name again", lambda: "fourth" not in [peer["name"] for peer in admin.peers()])
     assert not warned(admin, "the same name"), "a machine that is out is no namesake"
+
+
+def test_leaving_cancels_the_requests_of_the_former_fleet_that_wait(network: Network) -> None:
+    """Such a request would keep the machine from pairing, and could still be allowed."""
+    asker, leaver = network.mesh("asker", "leaver")
+    leaver.run("machine", "trust", "asker", "--must-ask", "yes")
+    task = asker.ask("run", "leaver", "--detach", "--", "true")["task"]
+    until("it is in the inbox", lambda: "wants to run" in leaver.run("inbox").out)
+    leaver.run("leave", "--yes")
+    until("it is cancelled", lambda: leaver.ask("show", task)["state"] == "cancelled")
+    assert "wants to run" not in leaver.run("inbox").out
