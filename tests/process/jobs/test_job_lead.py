@@ -19,17 +19,17 @@ def task(name: str, *owns: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def shared_fleet(request, tmp_path_factory):
+def module_fleet(request, tmp_path_factory):
     with open_job_fleet(tmp_path_factory.mktemp("lead"), **of_kind(getattr(request, "param", "light"), 2)) as fleet:
         yield fleet
 
 
 @pytest.fixture
-def fleet(shared_fleet):
-    shared_fleet.forget()
+def fleet(module_fleet):
+    module_fleet.forget()
     for name in "bcd":
-        shared_fleet.on(WRITER, f"## Your step: {name}").play(f"WRITE {name}.txt {name}\n{done()}")
-    return shared_fleet
+        module_fleet.on(WRITER, f"## Your step: {name}").play(f"WRITE {name}.txt {name}\n{done()}")
+    return module_fleet
 
 
 @pytest.fixture
@@ -89,7 +89,7 @@ def test_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from_another_mach
     assert fleet.prompts(WRITER, "write b my way")
 
 
-@pytest.mark.parametrize("shared_fleet", KINDS, indirect=True)
+@pytest.mark.parametrize("module_fleet", KINDS, indirect=True)
 def test_no_agent_opens_a_gate_and_yes_leaves_a_full_one_shut(fleet, top):
     fleet.on("You explore a goal").play(letter("document.md", "a draft"))
     fleet.on("You compare drafts").play(letter("document.md", "Agreed: a file"))
