@@ -35,7 +35,13 @@ def prompt_of(job: Job) -> prompts.Prompt:
         for name, one in job.steps.items()
         if one.state == "done"
     ]
-    goal = "\n\n".join(filter(None, (job.text, job.lead.request)))
+    # Without them, the review would have a step undo what the person asked for.
+    directions = [
+        f"The job's owner later told the step {name}: {one.directions}"
+        for name, one in job.steps.items()
+        if one.directions
+    ]
+    goal = "\n\n".join(filter(None, (job.text, job.lead.request, *directions)))
     return prompts.final_reviewer(job.plan, job.profile, goal, steps, Quote("all", "diff", old=job.base, new=job.line))
 
 

@@ -13,6 +13,7 @@ from hive.redaction.redact import redact
 from mesh.base.errors import Usage
 from mesh.base.printable import truncate
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX
+from node.jobs.history.failed_tests import diagnose_untrusted
 from node.jobs.plan.profile import AUTO, NONE, ModelRow, Profile
 from node.jobs.plan.profile_keys import TEXT_CHARS_MAX, parse_profile_untrusted
 from node.jobs.profile.detect.affected import affected_for
@@ -54,6 +55,7 @@ generated = []         # optional: tracked files that tools write
 
 Each command will be run in a fresh checkout without a terminal, after the setup, and must pass there. Only the setup may install, and nothing may
 publish or deploy. Do not make one up that passes without testing: if there are no tests, or a machine lacks something, write no file and say so.
+If the right command fails only because some tests are broken already, name it all the same and leave no test out: the user decides about them.
 """  # noqa: E501
 _SETUP = "\nUnless you name a setup, it is: {}. Then .venv/bin and node_modules/.bin are first on PATH.\n"
 _FAILED = "\nThe file $HOME/failed.txt has what was tried and did not work.\n"
@@ -121,7 +123,7 @@ class Detection:
         return ". ".join(("; ".join(filter(None, (first, self.trouble, *unread))), *diagnoses))
 
     async def run(self, now_ms: Callable[[], int]) -> Version | None:
-        """Return a version whose check has passed, or None."""
+        """Return a version whose check has passed, or has only tests that an agent takes for broken; else None."""
         profile, sample = self.candidates.paths, ""
         found = await self._first_that_passes() or await self._with_other_setup()
         if found is not None:
@@ -183,6 +185,13 @@ class Detection:
 
     def _has_setup_failed(self) -> bool:
         return any(one.lacks == SETUP for one in self.tried.values())
+
+    def _is_red_start(self, command: str) -> bool:
+        """Tell whether a command that was tried can be a first check: its tests ran, and some of them failed."""
+        checked = self.tried[command]
+        if checked.lacks or self.used.profile.check:
+            return False
+        return bool(diagnose_untrusted(command, checked.tail).tests)
 
     def _linters(self) -> list[Check]:
         return [] if "check" in self.used.edited else list(self.candidates.linters)
@@ -352,6 +361,8 @@ class Detection:
             is_new = profile.check not in self.tried or self.setup != usual
             if is_new and (checked := await self._prove(profile.check)).on:
                 return profile, sample, (Check(profile.check, "an agent"), checked)
+            if not is_new and self._is_red_start(profile.check):
+                return profile, sample, (Check(profile.check, "an agent"), self.tried.pop(profile.check))
             self.trouble = f"an agent named a check that failed{said}"
             objection = (
                 f"Your setup `{self.setup}` failed:\n{checked.tail}" if is_new and checked.lacks == SETUP else ""

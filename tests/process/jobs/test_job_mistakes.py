@@ -46,15 +46,15 @@ def typed(fleet, *words: str, dialog: tuple[str, str] | None = None, code: int =
 
 
 @pytest.fixture(scope="module")
-def shared_fleet(tmp_path_factory):
+def module_fleet(tmp_path_factory):
     with open_job_fleet(tmp_path_factory.mktemp("mistakes")) as fleet:
         yield fleet
 
 
 @pytest.fixture
-def fleet(shared_fleet):
-    shared_fleet.forget()
-    return shared_fleet
+def fleet(module_fleet):
+    module_fleet.forget()
+    return module_fleet
 
 
 def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(fleet):
@@ -92,7 +92,9 @@ def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(f
     after = fleet.show(job)
     assert (after["state"], after["line"], len(after["steps"])) == ("ready", shown["line"], 3)
     assert after["cost_usd"] > shown["cost_usd"]
-    assert "tolerated  check" in typed(fleet, "show", job)
+    screen = typed(fleet, "show", job)
+    assert "tolerated  check" in screen
+    assert "planned routes:" not in screen
 
     (top / "mine.txt").write_text("a commit meanwhile")
     git(fleet.home, top, "add", "mine.txt")
@@ -113,6 +115,30 @@ def test_a_job_that_a_script_approved_asks_once_and_a_plain_yes_has_the_test_fix
     fleet.home.run("allow", item)
     shown = fleet.wait(job, "ready")
     assert (len(fleet.prompts(WRITER)), shown["failed_before"], shown["cautions"]) == (2, [], [])
+
+
+def test_a_first_job_gets_its_red_check_and_only_a_person_tolerates_it(fleet):
+    top = fleet.repository("first", {"test_app.py": TESTS, ".gitignore": "__pycache__\n"})
+    named = letter("profile.toml", 'check = "python3 -m unittest"')
+    fleet.on("Find out how this repository is tested").play(named, named)
+    found = fleet.call("profile.detect", cwd=str(top))
+    assert (found["state"], found["why"]) == ("proposed", "the check failed on laptop")
+    fleet.home.run("profile", "use", cwd=top)
+    fleet.on(PLANNER).play(plan(task("a"), task("b")))
+    fleet.on(WRITER, "Your step: a").play(f"WRITE a.py pass\n{done()}")
+    fleet.on(WRITER, "Your step: b").play(f"WRITE b.py pass\n{done()}")
+    fleet.on("You review the whole").play(verdict("approve"))
+    job = fleet.home.ask("job", "start", "write a and b", "--detach", cwd=top)["job"]
+    (item,) = fleet.wait(job)["inbox"]
+
+    for words in (["tolerate"], ["Tolerate: they are old", "--yes"], ["--pick", "2"]):
+        assert "only a person" in fleet.home.run("inbox", "answer", item, *words, code=5).err
+    assert fleet.show(job)["cautions"] == []
+
+    fleet.home.run("say", f"{job}/b", "leave out the docstring")
+    typed(fleet, "inbox", "answer", item, "tolerate")
+    assert "  test_old (test_app.T.test_old)" in fleet.wait(job, "ready")["cautions"]
+    assert "leave out the docstring" in fleet.prompts("You review the whole")[0].text
 
 
 def test_a_plan_is_offered_to_run_and_a_typed_message_waits_for_the_lead(fleet):

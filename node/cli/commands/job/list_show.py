@@ -215,7 +215,7 @@ def _print_head(job: replies.Job, console: Console) -> None:
     }
     _print_fields(console, fields)
     for one in job["handled"]:
-        console.text(f"{'':<10}{shown(one['what'])}: {shown(one['why'])}", indent=12)
+        console.text(f"{'':<10}{shown(one['what'])}: {shown(one['why'])}".rstrip(": "), indent=12)
 
 
 def _print_steps(job: replies.Job, console: Console, *, is_whole: bool) -> None:

@@ -68,7 +68,7 @@ def _ask_about_red_start(console: Console, job: replies.Job, name: str, digest: 
     console.warn(f"The check already fails before this job: {shown(listed(job['failed_before'], 3))}".rstrip(": "))
     question = "Add a step that fixes it? [Y/n]"
     if "tolerate" in choices:
-        question = "Tolerate this for the job? With f, a step fixes it first. [Y/n/f]"
+        question = "Tolerate this for the job? (n: ask later, f: fix it first) [Y/n/f]"
     answers = {"yes": choices[0], "fix": "fix", "no": ""}
     return {"red_start": answers[console.ask_word(question, "fix", default=True)], "digest": digest or gate["digest"]}
 

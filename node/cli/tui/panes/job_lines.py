@@ -107,7 +107,7 @@ def job_lines(job: replies.Job, items: Sequence[replies.InboxItem]) -> list[Line
         ("untrusted", untrusted and f"text was read: {untrusted['source']}"),
     )
     reply = "(it is answering)" if job.get("answering") else job.get("reply")
-    handled = [Line(f"{one['what']}: {one['why']}", head="- ") for one in job["handled"]]
+    handled = [Line(f"{one['what']}: {one['why']}".rstrip(": "), head="- ") for one in job["handled"]]
     log = [Line(": ".join(filter(None, (one["step"], one["text"]))), head="- ") for one in job["log"][-LOG_SHOWN:]]
     return [
         *asked,
