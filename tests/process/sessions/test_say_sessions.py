@@ -174,7 +174,7 @@ def test_say_reaches_an_interrupted_session_and_is_refused_for_an_ended_one(scen
     terminal.prompt("ESCALATE touch x")
     terminal.wait_dialog()
     session = scene.session(project, "needs_you")
-    assert "waits for an answer" in scene.say(session, "SAY after the no")["reason"]
+    assert "is waiting for an answer" in scene.say(session, "SAY after the no")["reason"]
     terminal.answer("Escape")
     terminal.wait_said("after the no")
     terminal.exit()
