@@ -140,9 +140,10 @@ def test_a_no_at_a_pairing_ends_an_earlier_yes(nodes: list[Node]) -> None:
     assert rights(mini, third) == ["yes", "ask", "ask", "no", "no"]
     assert rights(mini, laptop) == ["yes", "yes", "ask", "yes", "yes"]
 
-    assert not store_answers(console, [], laptop.id, None), "`up --runs mine` holds until the node stops"
     assert store_answers(console, only_runs, laptop.id, None)
     assert rights(mini, laptop) == ["yes", "ask", "ask", "no", "yes"]
+    assert store_answers(console, [], laptop.id, None)
+    assert rights(mini, laptop)[:4] == ["ask", "ask", "ask", "no"], "a no also beats `up --runs mine`"
 
 
 def test_one_no_holds_on_both_machines_and_outlasts_damage_and_a_new_key(nodes: list[Node]) -> None:
