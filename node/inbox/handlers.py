@@ -374,7 +374,7 @@ class InboxHandlers:
         if call.flag("by_script") and more and not more.agent and chosen(more.options, allow, words)[0] == "tolerate":
             raise Refused(
                 "only a person can tolerate failing tests",
-                reason="needs_yes",
+                reason="needs_terminal",
                 hint="type this command in a terminal, or answer in the TUI or the dashboard",
             )
         mode, modes = call.optional_text("mode", bytes_max=16) or "", more.modes if more else ()

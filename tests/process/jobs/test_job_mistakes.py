@@ -132,7 +132,7 @@ def test_a_first_job_gets_its_red_check_and_only_a_person_tolerates_it(fleet):
     (item,) = fleet.wait(job)["inbox"]
 
     for words in (["tolerate"], ["Tolerate: they are old", "--yes"], ["--pick", "2"]):
-        assert "only a person" in fleet.home.run("inbox", "answer", item, *words, code=5).err
+        assert "in a terminal" in fleet.home.run("inbox", "answer", item, *words, code=5).err
     assert fleet.show(job)["cautions"] == []
 
     fleet.home.run("say", f"{job}/b", "leave out the docstring")
