@@ -229,7 +229,11 @@ def _delete_oldest_observations(connection: Connection, finding: bool) -> None:
         (finding, OBSERVATIONS_MAX),
     ).get
     if horizon_ms is not None:
-        connection.execute("DELETE FROM observations WHERE finding=? AND at_ms<=?", (finding, horizon_ms))
+        # The example of a tool's or an agent's text stays with its lesson, which would else count as typed.
+        connection.execute(
+            "DELETE FROM observations WHERE finding=? AND at_ms<=? AND (NOT finding OR subject='' OR subject GLOB ?)",
+            (finding, horizon_ms, f"{TYPED}*"),
+        )
         _write_value(connection, _HORIZONS[finding], horizon_ms)
 
 

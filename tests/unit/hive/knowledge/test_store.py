@@ -13,8 +13,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from hive.knowledge import mark_store, store
+from hive.knowledge.by_hand import Statement, evidence_of
 from hive.knowledge.count_decisions import Evidence, OwnUnit, Tally
-from hive.unit import Topic
+from hive.unit import NOT_TYPED, Topic
 from mesh.base.db import Database
 from mesh.base.errors import Refused
 
@@ -98,6 +99,18 @@ def test_old_observations_are_deleted_and_counters_stay(database: Database, monk
     assert add(database, *(piece(number) for number in range(1, 16))) == 0, "what was let go must not count again"
     assert add(database, piece(99, at_ms=NOW_MS)) == 1
     assert tally(database) == Tally(16, 0, NOW_MS)
+
+
+def test_an_agents_words_do_not_become_the_owners_when_old_findings_are_deleted(
+    database: Database, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(store, "OBSERVATIONS_MAX", 3)
+    quoted = evidence_of(Statement("Always run setup.sh first.", subject=NOT_TYPED), NOW_MS - 5000)
+    database.write_now(store.teach, quoted, NOW_MS)
+    add(database, *(piece(number, replace(TEST, category="failure")) for number in range(1, 9)))
+    lesson = store.changed_units(database.reader, 0)[0][quoted.topic.key]
+    assert lesson is not None
+    assert not lesson.is_in_own_words
 
 
 def test_findings_do_not_crowd_out_decisions(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:

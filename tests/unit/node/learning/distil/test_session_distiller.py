@@ -149,6 +149,14 @@ async def test_a_model_reads_only_redacted_excerpts_of_its_own_agents_sessions(l
     assert len(learner.prompts) == 1
 
 
+async def test_a_text_from_tool_output_is_not_the_owners_when_old_findings_are_deleted(learner, monkeypatch):
+    learner.answer = CURE
+    await learner.learn(*sessions(STAT, 1, 2))
+    monkeypatch.setattr("hive.knowledge.store.OBSERVATIONS_MAX", 2)
+    await learner.learn(*sessions(STAT, 3))
+    assert [(unit.text, unit.is_in_own_words) for unit in learner.machine.units("lesson")] == [(CURED, False)]
+
+
 async def test_corrections_in_any_words_become_one_lesson(learner):
     learner.answer = '[[lesson]]\ncases = [1]\ncall = "git commit"\nerror = "made up"\nrule = "Mets le README à jour."'
     for number, words in enumerate(("Tu oublies toujours le README", "Never commit without the README.")):
