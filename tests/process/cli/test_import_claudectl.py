@@ -329,6 +329,10 @@ def test_roles_and_lessons_are_taken_over_and_each_approval_has_its_own_yes(tmp_
             ("language:rust", "deny", "cargo publish"),
             ("language:rust", "note", "Run cargo check first"),
         }
+        (shop / "Cargo.toml").write_text("")
+        prompt = node.run("lesson", "list", "--prompt", cwd=shop).out
+        assert "Run cargo check first" in prompt
+        assert "standing instructions" not in prompt, "the person did not write that text"
         again = states(node.ask("import", "claudectl", "--dry-run"))
         assert again == {
             **dict.fromkeys(("role impl", "ku_own", *asked), "present"),

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from hive.knowledge.by_hand import Statement
-from hive.unit import CLASSES
+from hive.unit import CLASSES, NOT_TYPED
 from mesh.base.errors import Usage
 from node.base.agents.config import table
 from node.base.agents.pricing import PRICES, parse_prices_untrusted
@@ -128,7 +128,9 @@ def _lesson(number: int, unit: Mapping[str, Any]) -> OldLesson:
         text = _text(content, _TEXTS[kind]) or _text(content, "summary")
         return OldLesson(
             origin,
-            Statement(text, project=project, language=language, class_=class_ if class_ in CLASSES else ""),
+            Statement(
+                text, subject=NOT_TYPED, project=project, language=language, class_=class_ if class_ in CLASSES else ""
+            ),
             peer=peer,
         )
     verdict, subject = _VERDICTS.get(_text(content, "preferred_action")), _text(content, "command_pattern")
