@@ -26,8 +26,10 @@ RELEASED_PAGES = {
         "spending": "spend",
         "states": "sessions health transcripts",
         "stopping": "hold",
-        "tasks": "environment agent-files further-files task-access "
-        "reference/agent-files reference/further-files reference/task-access",
+        "task-agents": "agent-files reference/agent-files",
+        "task-sandbox": "task-access reference/task-access",
+        "task-setup": "environment",
+        "tasks": "further-files reference/further-files",
         "team": "sharing",
         "terminals": "move",
         "troubleshooting": "troubles reference/troubles",

@@ -55,7 +55,9 @@ def _sections() -> Iterator[Entry]:
             text = re.sub(r"(?ms)^```.*?^```", lambda code: code[0].replace("\n", " "), path.read_text("utf-8"))
             for section in re.split(r"(?m)^#+ ", text)[1:]:
                 heading, _, body = section.partition("\n")
-                if heading != "All commands":  # That index repeats the results of the kind "commands".
+                has_moved = re.fullmatch(r"See \[.*\)\.", body.strip())
+                # That index repeats the results of the kind "commands".
+                if heading != "All commands" and not has_moved:
                     yield name, heading, body
 
 
