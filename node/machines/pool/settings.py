@@ -21,7 +21,7 @@ from node.base.peers.rights import opens_terminals_unasked
 from node.base.peers.serving import request_of
 from node.tasks.space.limits import LIMIT_KEYS
 
-_WHY_MISSING = {"too_old": "its version is too old for this; update it: hivemesh machine update"}
+_NEEDS_SHELL = "this needs the right to open a shell unasked; see there: hivemesh machine trust"
 
 
 class RemoteSettings:
@@ -33,19 +33,23 @@ class RemoteSettings:
     async def send(self, call: Call) -> list[replies.RemoteSetting]:
         """Send an order to the named machines; without names, to the owner's other workers."""
         order = ConfigOrder(call.text("how"), call.text("key"), call.text("value"), call.flag("yes"))
-        members = self.node.replica.members()
+        me, members = self.node.replica.me, self.node.replica.members()
         chosen = [member for member in members if member.is_in_fleet and "worker" in member.roles]
         if lists := call.texts("machines", count_max=256):
-            chosen = [find_machine(name, members) for name in ",".join(lists).split(",")]
+            chosen = [find_machine(name, [me, *members]) for name in ",".join(lists).split(",")]
         if not chosen:
             raise Refused("you have no other workers")
         answers = await ask_all(
-            dict.fromkeys(chosen),
+            dict.fromkeys(member for member in chosen if member is not me),
             lambda one: ask(self.node.channels, one.node, PURPOSE_CONFIG, CONFIG_MESSAGES, order, ConfigOutcome),
             wait_s=PURPOSE_CONFIG.serve_s,
         )
+        if me in chosen:
+            answers.got.insert(0, (me, await self._carry_out(order)))
         for lack in answers.missing:
-            text = _WHY_MISSING.get(lack.why, lack.sentence("it"))
+            text = lack.sentence("it")
+            if lack.why == "too_old":
+                text = f"its version is too old for this; update it: hivemesh machine update {lack.member.unique_name}"
             answers.got.append((lack.member, ConfigOutcome(text, lack.why)))
         return [
             {"name": member.unique_name, "text": outcome.text, "reason": outcome.reason or None}
@@ -55,25 +59,29 @@ class RemoteSettings:
     async def serve(self, incoming: Incoming) -> None:
         """Answer another of the owner's machines."""
         order = request_of(incoming, CONFIG_MESSAGES, ConfigOrder)
+        if opens_terminals_unasked(self.node.replica.me, self.node.live.rights().for_machine(incoming.channel.peer)):
+            outcome = await self._carry_out(order)
+        else:
+            outcome = ConfigOutcome(_NEEDS_SHELL, Refused.kind)
+        await incoming.channel.send(CONFIG_MESSAGES.encode(outcome))
+
+    async def _carry_out(self, order: ConfigOrder) -> ConfigOutcome:
         try:
-            self._check(incoming, order)
+            self._check(order)
             await self._check_losses(order)
             # `config.set` does the rest, and refuses an unknown word.
             operation = {"get": "config.get", "unset": "config.unset"}.get(order.how, "config.set")
             found = await self._call(operation, how=order.how, key=order.key, value=order.value)
-            outcome = ConfigOutcome(value_text(order.key, found["value"]))
+            return ConfigOutcome(value_text(order.key, found["value"]))
         except MeshError as error:
-            outcome = ConfigOutcome(error.message, error.reason or error.kind)
-        await incoming.channel.send(CONFIG_MESSAGES.encode(outcome))
+            return ConfigOutcome(error.message, error.reason or error.kind)
 
-    def _check(self, incoming: Incoming, order: ConfigOrder) -> None:
+    def _check(self, order: ConfigOrder) -> None:
         replica = self.node.replica
-        if not opens_terminals_unasked(replica.me, self.node.live.rights().for_machine(incoming.channel.peer)):
-            raise Refused("this needs the right to open a shell unasked; see there: hivemesh machine trust")
         if order.key.startswith("tasks.") or (order.key, order.how) == ("policy", "get"):
             return
         if order.key != "policy" or order.how not in ("add", "remove"):
-            raise Refused("another machine can change only tasks.*, and add or remove lines of policy")
+            raise Refused("--machine and --all cover only tasks.*, and single lines of policy")
         # A line for a role or for the owner would change the rights of the owner's machines.
         line = read_line(with_ids(order.value, [replica.me, *replica.members()]))
         if line.owner in (None, replica.me.owner):

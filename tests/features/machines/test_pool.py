@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 import trio
 
+from mesh.base.errors import Unreachable
+from mesh.base.ports import NOT_SERVED
 from node.cli.console import Console
 from node.machines.pool import load
 from node.tasks.policy import decide
@@ -109,6 +111,24 @@ def test_all_changes_only_machines_with_the_right_and_names_the_others(machines:
     mini.run("machine", "trust", "tower", "--must-ask", "yes")
     assert reasons(tower, "set", "tasks.slots", "1", "--machine", "mini", code=5) == {"mini": "refused"}
     assert laptop.run("config", "unset", "tasks.slots", "--machine", "mini").out == "mini: 2\n"
+
+
+def test_this_machine_can_be_named_among_the_others(machines: Machines) -> None:
+    laptop = machines[0]
+    assert laptop.run("config", "set", "tasks.slots", "3", "--machine", "laptop,mini").out == "laptop: 3\nmini: 3\n"
+    assert [setting(node, "tasks.slots") for node in machines] == [3, 3, 2, 2]
+    assert reasons(laptop, "unset", "rules", "--machine", "laptop", code=5) == {"laptop": "refused"}
+    laptop.run("config", "unset", "tasks.slots", "--machine", "mini", "--machine", "laptop")
+    assert [setting(node, "tasks.slots") for node in machines] == [2, 2, 2, 2]
+
+
+def test_an_older_worker_is_named_in_the_command_that_updates_it(machines: Machines, monkeypatch) -> None:
+    async def not_served(*_: object) -> None:
+        raise Unreachable(NOT_SERVED)
+
+    monkeypatch.setattr("node.machines.pool.settings.ask", not_served)
+    said = machines[0].run("config", "get", "tasks.slots", "--machine", "mini", code=5).err
+    assert "hivemesh machine update mini" in said
 
 
 @pytest.mark.parametrize(
