@@ -18,6 +18,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, write_fault
 from mesh.base.names import NodeId
 from node.base.messages.inbox import PROBLEM
+from node.base.operations.protocol import NOTE
 from node.base.peers.approvals import Effect
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
@@ -126,8 +127,9 @@ class GivenUpTasks:
     def _question(self, tasks: Sequence[Task]) -> Question:
         by_cause: dict[object, list[Task]] = {}
         for task in tasks:
-            # Each task that has failed has its own output to look at.
-            cause = (task.worker, task.detail, _advice(task), task.exit_code is not None and task.key)
+            # `logs` and `show` take only one id.
+            is_alone = task.exit_code is not None or _has_no_machine(task)
+            cause = (task.worker, task.detail, _advice(task), is_alone and task.key)
             by_cause.setdefault(cause, []).append(task)
         groups = list(by_cause.values())
         described = [self._describe(group) for group in groups[:LISTED_MAX]]
@@ -165,7 +167,7 @@ class GivenUpTasks:
 
     def _describe(self, group: Sequence[Task]) -> list[str]:
         first = group[0]
-        why = first.detail or f"exit code {first.exit_code}"
+        why = first.detail.partition(NOTE)[0].strip() or f"exit code {first.exit_code}"
         if not first.final:
             why = "the machine is gone; its tasks may have run, and continue if it returns"
         lines = [f"{self._machine_of(first)}: {why}"]
@@ -233,6 +235,8 @@ def _advice(task: Task) -> str:
     """Return the next step for a task, up to its id."""
     if task.exit_code is not None:
         return "output: hivemesh logs"
+    if _has_no_machine(task):
+        return "to run elsewhere, copy its command from: hivemesh show"
     if task.final:
         return "to run again: hivemesh task retry"
     if task.any_machine is None:
@@ -240,8 +244,15 @@ def _advice(task: Task) -> str:
     return "to run elsewhere, remove that machine, then: hivemesh task retry"
 
 
+def _has_no_machine(task: Task) -> bool:
+    """Check for a task that named a machine which has been removed."""
+    return task.reason == "expelled" and task.any_machine is None
+
+
 def _can_retry(task: Task) -> bool:
     """Check for a task that ran nothing, and that needs neither an agent's limits nor values that are not stored."""
+    if _has_no_machine(task):
+        return False
     return task.never_started and task.exit_code is None and not task.agent_depth and not task.spec.env
 
 

@@ -279,7 +279,7 @@ def _state(candidate: Candidate) -> str:
         return f"the task would wait: {capacity.braked}"
     facts = (
         f"{min(capacity.busy, capacity.slots)} of {capacity.slots} slots taken",
-        f"{capacity.waiting} wait" if capacity.waiting else "",
+        f"{capacity.waiting} waiting" if capacity.waiting else "",
         "asks a person first" if capacity.verdict == "ask" else "",
         f"{round(capacity.idle_pct / 100, 1):g} of {capacity.processors} processors idle"
         if capacity.processors

@@ -396,8 +396,10 @@ class TaskSubmitter:
                 hint="run the command directly, or name another machine: hivemesh machine list",
             )
         member = context.directory.me if node == context.me else context.directory.member(node)
-        if member is None or member.state == "expelled":
+        if member is None:
             raise Usage("no such machine in this mesh", hint="see hivemesh machine list")
+        if member.state == "expelled":
+            raise Usage(f"{member.name} was removed from this mesh", hint="send a new task to another machine")
         if member.state == "expired":
             cause, mend = expiry_of(member.name)
             raise Usage(cause, hint=mend)

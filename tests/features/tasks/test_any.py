@@ -17,6 +17,7 @@ import pytest
 
 from mesh.replica.replica import Replica
 from node.base.messages.tasks import AskCapacity
+from node.base.operations.protocol import NOTE
 from node.tasks.requester import given_up, mover
 from node.tasks.state.events import CancelAsked
 from node.tasks.worker.capacity import CapacityServer
@@ -277,6 +278,17 @@ def test_the_inbox_names_unseen_ends_and_retries_only_what_never_started(pool: P
     assert pool.listed(refused)["attempt"] == 1, "a denial only dismisses"
 
 
+def test_the_inbox_gives_a_failures_exit_code_and_not_its_notes(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def only_a_note(*_: object) -> str:
+        return f"{NOTE}the versions differ"
+
+    monkeypatch.setattr("node.tasks.worker.runner.failure_hint", only_a_note)
+    operate(pool.laptop, "run", node="tower", argv=["sh", "-c", "exit 3"], detach=True, typed=True)
+    item = pool.item("a task for tower did not finish: failed")
+    assert item["command"].splitlines()[0] == "tower: exit code 3"
+    pool.laptop.run("deny", item["id"])
+
+
 def test_cancel_retry_and_wait_take_several_ids(pool: Pool) -> None:
     laptop = pool.laptop
     good, bad = pool.send("mini", "--", "true"), pool.send("tower", "--", "sh", "-c", "exit 7")
@@ -331,3 +343,15 @@ def test_a_task_on_a_worker_that_is_gone_is_named_and_stays(pool: Pool, monkeypa
     monkeypatch.undo()
     pool.mini.up()
     assert pool.reaches(task, "done")["name"] == "tower"
+
+
+def test_a_task_for_a_removed_machine_is_not_offered_a_retry(pool: Pool) -> None:
+    laptop = pool.laptop
+    spare = laptop.network.node("spare").up("--runs", "mine")
+    laptop.network.pair(laptop, spare)
+    task = pool.send("spare", "--", "sleep", "300")
+    pool.reaches(task, "accepted", "running")
+    laptop.run("machine", "remove", "spare", "--yes")
+    item = pool.item("a task for spare did not finish: lost")
+    assert item["command"].endswith(f"hivemesh show {task[:12]}")
+    assert laptop.fault("task", "retry", task, code=2)["message"] == "spare was removed from this mesh"
