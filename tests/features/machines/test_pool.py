@@ -128,7 +128,7 @@ def test_an_older_worker_is_named_in_the_command_that_updates_it(machines: Machi
 
     monkeypatch.setattr("node.machines.pool.settings.ask", not_served)
     said = machines[0].run("config", "get", "tasks.slots", "--machine", "mini", code=5).err
-    assert "hivemesh machine update mini" in said
+    assert said.endswith(" machine update mini\n")
 
 
 @pytest.mark.parametrize(
