@@ -20,6 +20,7 @@ from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SESSION_ENDED
 from node.base.system.cache import remove_aside
 from node.tasks.state.context import TaskContext
+from node.tasks.state.space_signals import DROP_ROW
 from node.tasks.worker.in_place import find_untouched, read_in_place
 from node.tasks.worker.listed_paths import delete_paths
 from node.tasks.worker.siblings import EXTRA
@@ -28,7 +29,6 @@ from node.tasks.worker.workspace_parts import WORKSPACE
 
 RETRY_S = 10.0
 ANSWER_S = 20.0
-_ROW = b"drop sent:"
 _NODE_BYTES = 16
 
 
@@ -38,7 +38,7 @@ async def drop_everywhere(context: TaskContext, project: str, repository: bytes 
     for task in context.store.recent(0):
         spec, extra = task.spec, task.spec.extra_files
         if task.origin and extra and extra.is_whole and (spec.project, spec.repository) == (project, repository):
-            rows |= {_ROW + node + extra.source + project.encode() for node in (task.worker, context.me)}
+            rows |= {DROP_ROW + node + extra.source + project.encode() for node in (task.worker, context.me)}
     if not rows:
         return []
     await context.store.replace_agreed_setups([], sorted(rows))
@@ -53,15 +53,15 @@ async def drop_everywhere(context: TaskContext, project: str, repository: bytes 
 async def run_dropper(context: TaskContext) -> None:
     """Try the waiting deletions again, until cancelled."""
     while True:
-        is_waiting = bool(context.store.agreed_setups(_ROW))
+        is_waiting = bool(context.store.agreed_setups(DROP_ROW))
         await context.space.declined.wait(RETRY_S if is_waiting else math.inf)
-        for row in context.store.agreed_setups(_ROW):
+        for row in context.store.agreed_setups(DROP_ROW):
             await _carry_out(context, row)
 
 
 async def _carry_out(context: TaskContext, row: bytes) -> str:
     """Try one deletion; returns a note if it must wait."""
-    node, rest = NodeId(row[len(_ROW) :][:_NODE_BYTES]), row[len(_ROW) + _NODE_BYTES :]
+    node, rest = NodeId(row[len(DROP_ROW) :][:_NODE_BYTES]), row[len(DROP_ROW) + _NODE_BYTES :]
     request = DropSent(rest[:16], rest[16:].decode())
     member = context.directory.me if node == context.me else context.directory.member(node)
     if member is None or member.state == "expelled":

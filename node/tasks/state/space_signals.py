@@ -13,6 +13,9 @@ from node.base.operations.caller import CallingAgent
 from node.base.wakeup import Wakeup
 from node.tasks.state.task import Task
 
+DROP_ROW = b"drop sent:"
+"""Start of the stored row of a waiting deletion of declined files; the machine and the files' ``source`` follow."""
+
 
 @dataclass(slots=True)
 class SpaceSignals:
