@@ -14,6 +14,7 @@ import pytest
 
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.chat_server import DANGEROUS, ChatServer, open_chat_server
+from tests.fakes.windows import open_window
 from tests.process.nodes import NEAR_S, Node, open_network, repository, until
 from tests.process.prompts import Session, answer, decisions, reply, verb
 
@@ -76,8 +77,11 @@ def test_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node,
         "it is recorded",
         lambda: [one for one in decisions(node, "shop") if (one["verdict"], one["source"]) == ("allow", "model")],
     )
-    for options in ((), ("--export", "md"), ("--export", "json")):
+    for options in (("--export", "md"), ("--export", "json")):
         assert "own words" in node.run("rule", "log", *options).out
+    assert "own words" not in node.run("rule", "log").out, "a pipe gets one line for each decision"
+    with open_window(node.words("rule", "log", "-v"), node.environ) as window:
+        window.wait("own words")
     assert "hivemesh rule drill" in node.run("rule", "review", row["decision"], "deny").out
     assert verb(node, "gate.review", decision=row["decision"], verdict="deny")["ended"] == []
     only_advised(session, "make four")

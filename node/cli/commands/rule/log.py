@@ -104,7 +104,7 @@ def _decisions(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def print_decisions(console: Console, decisions: Iterator[dict[str, Any]], empty: str) -> None:
-    """Print decisions as they are read: as one JSON array, or one a line, with a model's reason below it."""
+    """Print decisions as they are read: as one JSON array, or one a line; a terminal adds a model's reason."""
     page, opening = list(islice(decisions, 200)), "["
     if console.as_json:
         while page:
@@ -115,16 +115,16 @@ def print_decisions(console: Console, decisions: Iterator[dict[str, Any]], empty
         console.note(empty)
     else:
         columns = console.columns
-        for line in _lines(chain(page, decisions)):
+        for line in _lines(chain(page, decisions), with_reasons=console.on_terminal):
             console.line(cut(line, columns) if columns and not console.verbose else line)
 
 
-def _lines(decisions: Iterable[dict[str, Any]]) -> Iterator[str]:
+def _lines(decisions: Iterable[dict[str, Any]], *, with_reasons: bool) -> Iterator[str]:
     yield _ROW.format("ID", "TIME", "PROJECT", "GATE", "SOURCE", "YOU", "CALL")
     for one in decisions:
         yield _ROW.format(*(shown(cell or "-") for cell in decision_cells(one)))
         for cause in one["because"]:
-            if cause["id"] == "model" and cause["text"]:
+            if with_reasons and cause["id"] == "model" and cause["text"]:
                 yield f"  {shown(cause['text'])}"
 
 
