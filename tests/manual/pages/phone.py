@@ -9,6 +9,6 @@ from tests.manual.scenes import alone, scene, vpn
 @scene("guides/phone.md", not_run={"--via vps": "needs a relay and an authority; tests/lan/test_phone_ways.py runs it"})
 def phone(read: Reader) -> None:
     vpn(alone(read))
-    read.run("--name pixel", keys=[("this way", "\n"), ("Ctrl-C", CTRL_C)], code=130)
+    read.run("--name pixel", keys=[("this way", "y\n"), ("Ctrl-C", CTRL_C)], code=130)
     read.run("--lan", keys=[("this way", "y\n"), ("Ctrl-C", CTRL_C)], code=130)
     read.rest()
