@@ -169,11 +169,13 @@ class Contexts:
         """
         node = self.node
         if id_ := call.optional_text("message", bytes_max=64):
-            message = (await self.node.load(MAIL)).find(id_, await party_of(self.node, call))
+            mail = await self.node.load(MAIL)
+            message = mail.find(id_, await party_of(self.node, call))
             return {
                 "message": message.id,
                 "project": message.project or None,
                 "text": finding_of(message),
+                "by_user": mail.directory.speaks(message) and mail.directory.is_user(message.sender),
                 "name": message.sender.name,
                 "by": message.sender.kind,
             }

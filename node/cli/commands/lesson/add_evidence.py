@@ -68,7 +68,7 @@ def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
         )
     console.confirm(f"Tell this to every new session in {shown(project)}?", "nothing was changed", reason="needs_yes")
     args = {"text": found["text"], "project": project, "folder": working_folder()}
-    if found["by"] != "person":
+    if not found.get("by_user"):
         from hive.unit import NOT_TYPED
 
         args["subject"] = NOT_TYPED
