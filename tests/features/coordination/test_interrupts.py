@@ -124,7 +124,8 @@ def test_a_finding_becomes_a_lesson_and_both_start_a_session(fleet: Fleet) -> No
 
     def is_told() -> bool:  # A hook does not wait for a slow node.
         text = json.dumps(session.hook("SessionStart", source="startup"))
-        return "> Fix paths" in text and lesson in text
+        handoff, _, lessons = text.partition("<hivemesh-lessons>")
+        return "> Fix paths" in handoff and "standing instructions" in lessons and "realpath breaks" in lessons
 
     until("a new context gets both", is_told)
     stranger = fleet.session(mini, repository(mini, "stranger"))

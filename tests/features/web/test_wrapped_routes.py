@@ -23,6 +23,7 @@ WITHOUT_ROUTE = {
 }
 ROUTES = {
     "status": ("get", "/api/status"),
+    "peers": ("get", "/api/peers"),
     "tasks": ("get", "/api/tasks"),
     "task": ("get", "/api/tasks/{task}"),
     "logs": ("get", "/api/tasks/{task}/output"),

@@ -209,6 +209,7 @@ def test_the_documents_of_this_repository_are_unchanged() -> None:
         "/SECRET_TOPIC",
         "then=webhook:https://example.org/in",
         "API_TOKEN=swordfish",
+        "`password: 'password'`",
         'HIVEMESH_PASSPHRASE="five random words are good"',
     )
     root = Path(__file__).parents[4]

@@ -20,7 +20,10 @@ LINES = json.loads((Path(__file__).parents[3] / "released/lines.json").read_text
 
 
 def handler_of(line: str) -> str:
-    act = commands.parse_line(GlobalOptions(line.split())).act
+    arguments = commands.parse_line(GlobalOptions(line.split()))
+    act = arguments.act
+    if act.__name__ == "_on_machines":  # Without --machine and --all, it only calls that handler.
+        act = arguments.here
     if "<" not in act.__qualname__:
         return f"{act.__module__}.{act.__qualname__}".removeprefix("node.cli.")
     # A function that loads its handler at the call holds the name of that.

@@ -349,7 +349,7 @@ async def test_the_prompt_after_an_ask_is_the_same_decision(desk: Desk) -> None:
     }.items() <= desk.last().items()
 
 
-async def test_the_model_gets_only_what_is_left_and_its_words_stay_out_of_the_journal(
+async def test_the_model_gets_only_what_is_left_and_the_journal_has_its_reason(
     desk: Desk, nursery: trio.Nursery
 ) -> None:
     async def model(prompt: Prompt) -> ModelAnswer:
@@ -361,11 +361,8 @@ async def test_the_model_gets_only_what_is_left_and_its_words_stay_out_of_the_jo
     assert (await desk.inbox.sessions.permission_request(desk.event("make sure"))).verdict == "allow"
     nursery.start_soon(desk.inbox.sessions.permission_request, desk.event("make new"))
     await until(lambda: "its own words" in str(desk.inbox.waiting()))
-    assert (desk.last()["source"], desk.last()["verdict"], "own words" in json.dumps(desk.last())) == (
-        "model",
-        "none",
-        False,
-    )
+    assert (desk.last()["source"], desk.last()["verdict"]) == ("model", "none")
+    assert desk.last()["because"] == [{"id": "model", "text": "the model said allow: its own words"}]
 
 
 async def test_agents_are_stopped_at_the_file_of_lines_and_an_edited_one_answers_nothing(desk: Desk) -> None:
