@@ -126,12 +126,13 @@ async def test_a_directory_with_a_running_executor_is_never_deleted(tmp_path: Pa
 
 
 async def test_orphaned_directories_are_deleted_at_the_start(tmp_path: Path):
-    mini = Fleet(tmp_path).machine("mini")
+    fleet = Fleet(tmp_path)
+    laptop = fleet.machine("laptop")
+    mini = fleet.machine("mini", settings=RunSettings(runs="ask"))
     over, live = task(1, "done", 1 << 45), task(2, "asking", None)
     async with mini.up() as works:
         # The request of a machine outside the fleet would be cancelled at the start.
-        me = works.context.me
-        live = dataclasses.replace(live, key=Key(WORKED, me, live.key.task, 1), worker=me)
+        live = dataclasses.replace(live, key=Key(WORKED, laptop.node, live.key.task, 1), worker=mini.node)
         await works.context.store.put(over, dataclasses.replace(live, until_ms=1 << 46, request=b"r" * 16))
     folder = mini.folder / "tasks"
     for name in (folder_name(over.key), folder_name(live.key), "n" * 16, "of-the-user"):
