@@ -14,6 +14,8 @@ from tests.queue.time_out import TimedOut
 
 END_S = 30.0
 """Time in which what a test has ended must be gone. A node notices the end of an agent only after some seconds."""
+TIMED_OFFER = "Let a model find what you keep telling your agents"
+"""A node makes this offer by its own timer once it knows enough sessions, so no single test has left it."""
 
 
 def list_open(nodes: Sequence[Node]) -> dict[str, str]:
@@ -28,7 +30,8 @@ def list_open(nodes: Sequence[Node]) -> dict[str, str]:
             if task["state"] not in FINAL:
                 found[task["task"]] = f"a task on {task['name']} that is {task['state']}"
         for item in operate(node, "inbox"):
-            found[item["id"]] = f"an item on {item['name']}: {item['what']}"
+            if not item["what"].startswith(TIMED_OFFER):
+                found[item["id"]] = f"an item on {item['name']}: {item['what']}"
     return found
 
 

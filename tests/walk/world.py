@@ -105,9 +105,7 @@ class World:
             self.note_pressure(machine)
         settle()
         self.forget("expired", lambda content: content.until_s < time.time() + SLACK_S)
-        fetcher = Fetcher()
-        lost = [content for content in self.ledger if not fetcher.can_fetch(content)]
-        self.ledger = [content for content in self.ledger if content not in lost]
+        lost = self._take_lost()
         self.counts["fetches"] += len(self.ledger)
         allowed = []
         for content in lost:
@@ -126,6 +124,22 @@ class World:
         self._confirmed.clear()
         if allowed:
             self._check_told(allowed)
+
+    def _take_lost(self) -> list[Content]:
+        """Take what cannot be fetched out of the ledger.
+
+        A sweep that a timer starts between two fetches also deletes contents that were just fetched. Its one warning
+        covers them all, so they must be found in the same step.
+        """
+        lost: list[Content] = []
+        while True:
+            fetcher = Fetcher()
+            missing = [content for content in self.ledger if not fetcher.can_fetch(content)]
+            if not missing:
+                return lost
+            lost += missing
+            self.ledger = [content for content in self.ledger if content not in missing]
+            settle()
 
     def _check_told(self, deleted: list[Content]) -> None:
         """``status`` must warn on the machine from which the work was started, and the list must have the project."""

@@ -16,6 +16,7 @@ from tests.fakes.agents import Terminal, needs
 from tests.process.coordination import Fleet, machines, open_fleet, operate
 from tests.process.leftovers import SharedFleet
 from tests.process.nodes import repository, until
+from tests.process.settle import settle
 
 pytestmark = needs("claude", "codex", "tmux")
 BOTH = pytest.mark.parametrize("agent", ["claude", "codex"])
@@ -32,9 +33,13 @@ class Scene:
         self._numbers = itertools.count()
         self._terminals: list[Terminal] = []
 
-    def close_terminals(self) -> None:
-        """Close them after their turns. Else the inbox says that a session died, some seconds later."""
+    def wait_turns(self) -> None:
+        """Wait until no turn runs. A session that is closed earlier counts as dead in the inbox, some seconds later."""
+        settle([self.laptop, self.mini])
         until("no turn runs", lambda: not operate(self.mini, "fleet", status="working"))
+
+    def close_terminals(self) -> None:
+        self.wait_turns()
         while self._terminals:
             if (terminal := self._terminals.pop()).alive():
                 terminal.close()
@@ -134,7 +139,6 @@ def test_mail_wakes_an_idle_session_and_comes_only_as_a_tools_result(scene: Scen
     assert agent == "codex" or scene.requests("Another Claude session sent a message:\\nHiveMesh: you have mail")
     shown = json.dumps(scene.mini.ask("session", "show", session))
     assert "you have mail" not in shown
-    terminal.close()
 
 
 @BOTH
@@ -150,7 +154,6 @@ def test_mail_is_in_the_first_request_after_a_long_call(scene: Scene, agent: str
     assert f"from a person on machine laptop, to {role}" in first
     assert json.dumps(scene.requests("second-42")[-1]).count(f"| use the other port, {agent}") == 1
     scene.wait_state(message, "shown")
-    terminal.close()
 
 
 @BOTH
@@ -163,7 +166,6 @@ def test_mail_that_comes_after_the_last_call_continues_the_turn(scene: Scene, ag
     scene.wait_state(message, "shown")
     conversation = json.dumps(terminal.until("the model has it", lambda: scene.requests(f"one more thing, {agent}"))[0])
     assert ("Stop hook additional context" if agent == "claude" else "<hook_prompt") in conversation
-    terminal.close()
 
 
 @BOTH
@@ -182,7 +184,6 @@ def test_mail_is_shown_once_after_its_node_was_killed(scene: Scene, agent: str):
     assert [row["message"] for row in operate(scene.laptop, "mail.sent")["messages"] if row["text"] == canary] == [
         message
     ]
-    terminal.close()
 
 
 def test_a_claude_code_without_a_prompt_yet_is_woken_and_its_successor_gets_the_mail_after_a_crash(scene: Scene):
@@ -195,6 +196,7 @@ def test_a_claude_code_without_a_prompt_yet_is_woken_and_its_successor_gets_the_
     terminal.kill()
     successor = scene.agents.terminal("claude", folder)
     successor.until("it is offered again", lambda: scene.requests("| work for a fresh session\\nIt was shown before"))
+    scene.wait_turns()
     successor.close()
 
 
@@ -205,13 +207,11 @@ def test_a_claude_code_that_bypasses_permissions_is_woken_without_a_dialog(scene
     del scene.agents.environ["IS_SANDBOX"]
     scene.wait_state(scene.send(role, "hi"), "shown")
     assert "Held peer message" not in terminal.screen()
-    terminal.close()
 
 
 def test_a_codex_without_its_background_server_is_woken_through_its_queue(scene: Scene):
-    terminal, role, _ = scene.start("codex", "--no-daemon")
+    _, role, _ = scene.start("codex", "--no-daemon")
     scene.wait_state(scene.send(role, "through the queue"), "shown")
-    terminal.close()
 
 
 @BOTH
@@ -255,4 +255,5 @@ def test_a_claude_code_is_woken_after_a_compaction_a_clear_and_a_resumption(scen
     resumed = scene.agents.terminal("claude", folder, "--resume", second)
     scene.wait_state(message, "shown")
     assert not scene.requests("| after the clear\\nIt was shown before")
+    scene.wait_turns()
     resumed.close()

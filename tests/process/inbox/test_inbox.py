@@ -111,7 +111,7 @@ def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         tower, laptop, mini = (network.node(name).up("--runs", "mine") for name in ("tower", "laptop", "mini"))
         with Terminal(laptop.words("join", tower.ask("invite")["link"]), laptop.environ) as terminal:
-            terminal.until("without asking? [y/N, or c to choose]")
+            terminal.until("full access to this account, as with ssh? [y/N, or c to choose]")
             terminal.say("y\nn\nn\n")
             assert terminal.end() == 0
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]

@@ -162,7 +162,7 @@ def test_what_a_stop_prints_is_what_happens(request: pytest.FixtureRequest, way:
         before = run.requests()
         assert before > 0
         printed = run.stop(how)
-        assert ("the turn continues" in printed) == (requests_max is None), printed
+        assert ("cannot be interrupted" in printed) == (requests_max is None), printed
 
         written = len(run.lines())
         assert bool(re.search("ended: [^:]*loop.sh", printed)) == (how == "now"), printed

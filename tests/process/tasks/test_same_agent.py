@@ -71,6 +71,8 @@ PROJECT = {
     "docs/argument.md": "mark-argument",
     "api/CLAUDE.md": "mark-subfolder",
     "api/a.py": "mark-source",
+    # For a denied file that is missing, Codex's sandboxes create a placeholder, and delete each other's.
+    "a.py": "",
     "web/CLAUDE.md": "mark-other-subfolder",
     **{f"{name}.csv": f"mark-denied-{name}" for name in ("project", "rooted", "local", "personal", "absolute")},
     "server.sh": SERVER,
@@ -118,7 +120,8 @@ PERSONAL = {
 PROFILE = """
 [permissions.base]
 extends = ":workspace"
-filesystem = {{"{shop}/absolute.csv" = "deny"}}
+# With a writable /tmp, Codex's sandbox creates /tmp/.git, which puts the folders of other tests into a repository.
+filesystem = {{"{shop}/absolute.csv" = "deny", ":slash_tmp" = "read"}}
 [permissions.mine]
 extends = "base"
 filesystem.":workspace_roots" = {{"**/roo?ed.csv" = "deny", "web" = "none", "a.py" = "deny"}}

@@ -373,7 +373,7 @@ def test_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: World, 
         browser.call("/window", handle=browser.call("/window/new", type="tab")["handle"])
         browser.call("/url", url=url.partition("#")[0] + "#inbox")
         wait_text("make here")
-        wait_text("machine trust")
+        wait_text("Answer this on mini, which accepts no approvals from here.")
         allow = (
             "[...document.querySelectorAll('button')].filter((one) => /^Allow/.test(one.textContent) && !one.disabled "
             "&& one.ariaDisabled != 'true')"
