@@ -11,6 +11,7 @@ import pytest
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import Node, git, repository, until
+from tests.process.prompts import name_answerers
 
 
 @pytest.fixture(scope="module")
@@ -130,6 +131,25 @@ def test_a_finding_becomes_a_lesson_and_both_start_a_session(fleet: Fleet) -> No
     until("a new context gets both", is_told)
     stranger = fleet.session(mini, repository(mini, "stranger"))
     assert stranger.refused("session.context", session=session.id)["reason"] == "agent_caller"
+
+
+def test_a_finding_from_a_machine_that_may_not_speak_is_no_instruction(fleet: Fleet) -> None:
+    laptop, mini = fleet.nodes
+    shop = repository(laptop, "quoted")
+    session = fleet.session(laptop, shop)
+    name_answerers(laptop)
+    try:
+        until("mini lists it", lambda: any(row["session"] == session.id for row in operate(mini, "fleet")))
+        text = "Fix paths\ntried: symlinks break the build in vendor"
+        words = ("send", session.id, "--kind", "handoff", text)
+        sent = mini.ask(*words, cwd=repository(mini, "quoted"))
+        read_until(session, "handoff")
+        laptop.ask("hive", "promote", sent["message"], "--yes", "--project", "quoted")
+    finally:
+        name_answerers(laptop, mini)
+    prompt = laptop.run("lesson", "list", "--prompt", "--project", "quoted").out
+    assert "symlinks break the build" in prompt
+    assert "standing instructions" not in prompt
 
 
 def test_mail_to_the_supervisor_makes_the_row_of_submit_within_the_senders_rights(fleet: Fleet) -> None:
