@@ -97,7 +97,7 @@ def with_uncounted(
 ) -> list[Json]:
     """Add to a session's reached limits those of its lines that were not counted."""
     missed = (text for text in texts if text not in counted)
-    return [*reached, *(uncounted(text, "the session has gone on", is_slow=is_slow) for text in missed)]
+    return [*reached, *(uncounted(text, "the session has continued", is_slow=is_slow) for text in missed)]
 
 
 def revalidate(gate_dir: str) -> None:
@@ -119,7 +119,7 @@ def count_by_file(gate_dir: str, since_ms: int, lines: list[Json]) -> list[Json]
             return [
                 *reached,
                 *(
-                    uncounted(line["text"], "the task has gone on")
+                    uncounted(line["text"], "the task has continued")
                     for line in lines
                     if not is_current or line["text"] not in stored["counted"]
                 ),

@@ -244,7 +244,9 @@ def _how(item: replies.InboxItem, columns: int, rows: int) -> str:
         yes = "y allows"
     if item.get("mode") == "decision":
         return yes
-    return f"Dangerous: n denies, {yes}" if item.get("dangerous") else f"{yes}, n denies"
+    if item.get("dangerous") and not item.get("by_own_rules"):
+        return f"Dangerous: n denies, {yes}"
+    return f"{yes}, n denies"
 
 
 def _table(fields: Iterable[Field], columns: int) -> list[Line]:

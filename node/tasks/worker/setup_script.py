@@ -110,10 +110,10 @@ install() {
     [ "$code" -ne 0 ] || return 0
     printf '!\0' >>"$outcomes"
     echo "%(failed)s $code" >&2
-    case $5 in sh/*) ;; *) echo "hivemesh: to replace the automatic installs, write a script .hivemesh/setup" >&2 ;; esac
+    case $5 in sh/*) ;; *) echo "hivemesh: add --no-setup to skip this, or write a script .hivemesh/setup" >&2 ;; esac
     [ -n "$4" ] || exit "$code"
     [ -z "$6" ] || [ -n "$(git ls-files -- "./$1/$6" | head -n 1)" ] || rm -rf "./$1/$6"
-    echo "hivemesh: the task goes on without it" >&2
+    echo "hivemesh: the task continues without it" >&2
     left=yes
 }
 %(calls)s

@@ -81,7 +81,10 @@ class Setup:
             except MeshError as error:
                 if relay.is_mere_relay:
                     notes.append(f"Your relay cannot be used: {error.message}; {error.hint}".removesuffix("; "))
-        return self._offer_lan("", notes or ["With a relay you get all three; see: hivemesh help phone"])
+        return self._offer_lan(
+            "",
+            notes or ["With a relay, the phone works from anywhere and gets notifications; see: hivemesh help phone"],
+        )
 
     async def _offer_relay(self, relay: Member, call: Call) -> dict[str, Any]:
         way = self._relay_way(relay, call)

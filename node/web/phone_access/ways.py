@@ -56,7 +56,7 @@ class LanWay:
             f"The phone connects on this network only ({self.network} on {self.interface}).",
             "Its browser will warn once, because this machine signs its own certificate. "
             "Continue there only if the fingerprint matches, or someone on this network could gain the phone's rights.",
-            "This way lacks access from elsewhere, an installable page and the browser's notifications.",
+            "The page cannot be installed as an app, and the browser cannot notify you.",
         ]
 
 

@@ -178,7 +178,7 @@ def _ask_consents(console: Console, offer: Mapping[str, Any], given: Collection[
         usual, unsuited = ["choose"], "full"
     if given:
         usual = []
-    console.warn(f"The phone {_may(dict.fromkeys([*given, *usual], True))}.")
+    console.warn(f"Once paired, the phone {_may(dict.fromkeys([*given, *usual], True))}.")
     answer = console.read_answer("Pair a phone this way? [y/N, or c to choose its rights]").strip().lower()
     if answer in ("y", "yes"):
         return usual
@@ -261,7 +261,7 @@ def _print_code(found: Mapping[str, Any], console: Console, *, waits: bool) -> N
     console.flush()
     if fingerprint:
         how_to_end = " (Ctrl-C ends the code)" if waits else ""
-        console.warn(f"scan it; the browser must show this SHA-256 fingerprint{how_to_end}:", quotes=True)
+        console.warn(f"the browser must show this SHA-256 fingerprint{how_to_end}:", quotes=True)
         console.warn(bytes.fromhex(fingerprint).hex(" ", 2).upper(), quotes=True)
     elif waits:
         console.note("waiting for the phone to scan this; Ctrl-C ends the code")

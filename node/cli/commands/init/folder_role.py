@@ -29,7 +29,7 @@ def ask_role(console: Console) -> str:
         return ""
     found: Any = call(console.home, "role.show", {"cwd": folder})
     while not found["role"]:
-        line = console.read_answer("Role by which mail finds the sessions in this folder, such as impl? [none]")
+        line = console.read_answer("Optional: a role for the agents here, such as impl, to get mail? [none]")
         if (answer := line.strip()).lower() in ("", "n", "no", "none"):
             break
         try:

@@ -250,7 +250,7 @@ class _Screen:
 
     def _ask_digits(self, digits: str, name: str, effect: str) -> None:
         self._console.warn(f"    type on {name}:   {digits[:3]} {digits[3:]}")
-        self._console.warn(f"Is {name} yours? Its digits {effect}")
+        self._console.warn(f"Is {name} yours? By typing its digits, you {effect}")
         self._prompt(f"type here the digits that {name} shows: ")
 
     def end_line(self) -> None:

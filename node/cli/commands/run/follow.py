@@ -438,7 +438,7 @@ def print_event(console: Console, event: Mapping[str, object], known: Mapping[st
     elif kind == "silence":
         where = shown(known.get("name")) or "its machine"
         console.note(
-            f"{where} is not reachable; the task continues there"
+            f"{where} is not reachable; the task may still be running there"
             if event.get("unheard_s")
             else f"{where} is reachable again"
         )
@@ -452,7 +452,7 @@ def _print_state(console: Console, event: Mapping[str, object], name: str) -> No
     if state in ("queued", "offered", "accepted", "starting") and event.get("detail"):
         console.note(f"waiting for {shown(name) or 'that machine'}: {shown(event['detail'])}")
     elif state == "queued" and event.get("linked") is False:
-        console.note(f"queued: {shown(name) or 'that machine'} is not connected now")
+        console.note(f"trying to reach {shown(name) or 'that machine'}, which is not connected")
     elif state == "accepted" and isinstance(ahead := event.get("ahead"), int) and ahead:
         waiting = event.get("waiting")
         which = ", which" if waiting == ahead else f"; {shown(waiting)} of them"

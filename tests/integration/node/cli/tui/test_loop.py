@@ -70,6 +70,15 @@ async def test_no_hint_suggests_allowing_a_dangerous_call():
 
 
 @on_asyncio
+async def test_a_call_that_only_the_users_own_rule_asks_about_is_not_called_dangerous():
+    one = row("a", "needs_you")
+    app = app_of(state_of(one, inbox=(item(one, "git push", dangerous=True, by_own_rules=True),)))
+    async with app.run_test(size=(80, 24)):
+        await shows(app, "y allows, n denies")
+        assert "Dangerous" not in text_of(app)
+
+
+@on_asyncio
 async def test_a_problem_says_what_happened_and_is_only_dismissed():
     what = "claude ran unguarded"
     problem = item(row("a"), "A tool call ran without its hook.", kind="problem", mode="problem", what=what)

@@ -58,5 +58,5 @@ async def test_uv_run_goes_on_with_a_lock_file_that_is_out_of_date(tmp_path: Pat
     write(folder, {"pyproject.toml": files["pyproject.toml"].replace('version = "1"', 'version = "2"')})
     async with pair(tmp_path, own) as two:
         over, output = await two.run(folder, "env", "A=1", "uv", "run", "main.py", auto_setup=FORCED)
-        assert (over.exit_code, "the task goes on without it" in output) == (0, True), output
+        assert (over.exit_code, "the task continues without it" in output) == (0, True), output
         assert (await two.run(folder, "python", "main.py", auto_setup=FORCED))[0].reason == "setup"

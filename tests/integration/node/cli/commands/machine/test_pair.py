@@ -71,7 +71,7 @@ def test_a_script_on_a_terminal_is_led_through_and_keeps_its_question(tmp_path):
         assert "  1  studio   10.0.0.1:9847" in screen.text
         screen.say("\n")
         screen.until("digits that studio shows: ")
-        assert "Is studio yours? Its digits make this machine one more machine of ana" in screen.text
+        assert "Is studio yours? By typing its digits, you make this machine one more" in screen.text
         assert "123 456" in screen.text
         screen.say("123456\n")
         screen.until("these are the digits of this machine")

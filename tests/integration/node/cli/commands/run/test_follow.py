@@ -384,7 +384,7 @@ def test_a_machine_that_falls_silent_is_named_once_and_again_when_it_is_back(tmp
 
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": silent}):
         err = call_here(tmp_path, "run", "mini", "--no-tree", "--", "x").err
-    assert err.splitlines() == ["mini is not reachable; the task continues there", "mini is reachable again"]
+    assert err.splitlines() == ["mini is not reachable; the task may still be running there", "mini is reachable again"]
 
 
 def test_outside_a_repository_it_is_said_that_no_files_went_along(tmp_path):
