@@ -115,7 +115,7 @@ def test_a_follow_up_that_is_applied_alone_names_the_earlier_task(page: Page, ma
     page.click(".detail button", "Apply")
     page.find(".problem", "only its own changes")
     page.click("button", "Yes, apply it")
-    page.find(".detail .banner a", first[:12])
+    page.find(".detail .banner a", first[:8])
 
 
 def test_a_refused_task_says_why_and_keeps_what_was_typed(page: Page):

@@ -26,7 +26,7 @@ from node.base.messages.inbox import (
 from node.inbox.items.call_text import ACCEPT_EDITS, PATCH_TOOL
 from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, parse_older, read_spans
 from node.inbox.items.ticks import takes_ticks
-from node.inbox.items.title import item_title, item_tool
+from node.inbox.items.title import card_title, item_tool
 
 SUMMARY_CHARS_MAX = 200
 CHOOSE = "choose"
@@ -73,7 +73,7 @@ def with_offers(
         **row,
         "asked": asked,
         "rest": rest if questions else None,
-        "title": item_title(row),
+        "title": card_title(row),
         "tool": item_tool(row),
         "summary": _summary(row, questions)[:SUMMARY_CHARS_MAX],
         "actions": actions,

@@ -32,6 +32,14 @@ _ACTION = re.compile(rf"(\w+)(?:, working on [^,]+,)? (?:wants to use ([^\s;]+)|
 """Items of tasks and of older machines name their tool only in this sentence."""
 _OF_JOB = re.compile(r"job [a-z2-7]{12}: ")
 """Scripts find the id of a job's item in its description. A person knows the job by its goal."""
+_OF_TASK = {
+    r"with the tree [\da-f]{12} of": "with a copy of",
+    r"after its setup script [\da-f]{12}": "after its setup script",
+    r"of job [a-z2-7]{12} in": "of a job in",
+    r"in a sandbox \((bwrap|sandbox-exec), ": "in a sandbox (",
+    r", with --auto\b": ", without prompts, with the sender's permissions and the project's hooks and MCP servers",
+}
+"""The ids and options in the description of a task, and the words that stand for them."""
 _PATCHED = re.compile(r"^\s{0,80}\*\*\* (Add|Update|Delete|Move) (?:File|to): (.+)", re.MULTILINE)
 _WORD = re.compile(r"\w[\w.+-]{0,23}", re.ASCII)
 _BY_TOOL = {
@@ -70,6 +78,15 @@ def item_title(row: replies.InboxItem) -> str:
         return _file_title(tool if tool in ("Read", "Write") else "Edit", text)
     server, _, name = tool.removeprefix("mcp__").rpartition("__")
     return _BY_TOOL.get(tool, f"Use {server}: {name.replace('_', ' ')}?" if server else f"Use {tool}?")
+
+
+def card_title(row: replies.InboxItem) -> str:
+    """Return the title for a screen that can show the whole description on request, and so needs no ids in it."""
+    title = item_title(row)
+    if row["kind"] == "task":
+        for pattern, words in _OF_TASK.items():
+            title = re.sub(pattern, words, title, count=1)
+    return title
 
 
 @lru_cache(256)

@@ -12,6 +12,7 @@ import { inboxView, isUnknownRequest } from "./views/inbox.js";
 import { sessionsView } from "./views/sessions.js";
 import { resumeAllButton, stopOutcome } from "./views/stop.js";
 import { action, button, dot, icon, lazy, loading, problem } from "./widgets.js";
+import { worded } from "./wording.js";
 
 const THEME = "hivemesh.theme";
 const VIEWS = {
@@ -75,7 +76,12 @@ function holdBanner(holds) {
 
 function banners() {
   const holds = state.hold?.holds ?? [];
-  const banner = (colour, label, text) => h("p.banner", { class: colour }, h("strong", label), text);
+  const banner = (colour, label, text) => h("div.banner", { class: colour }, h("strong", label), text);
+  function warning(text) {
+    let sentence = "HiveMesh needs your attention";
+    if (/^(no rule applies|rules may not apply|your rules do not apply)/.test(text)) sentence = "Your rules may not apply to all agents";
+    return banner("amber", "Warning", worded(text, `${sentence} on ${state.status.node.name}.`));
+  }
   const since = state.heardAt ? ` This is the state of ${clock(state.heardAt)}.` : "";
   const asleep = state.me?.kind === "device" && !state.refusal ? `${state.status?.node.name ?? "The machine"} is asleep or out of reach. ` : "";
   const found = [
@@ -84,7 +90,7 @@ function banners() {
     state.me?.kind === "device" && phoneUpkeep(),
     stopOutcome(),
     holdBanner(holds),
-    ...[...new Set(state.status?.warnings)].filter((text) => !state.status.inbox_warnings?.includes(text)).map((text) => !(holds.length && text.includes("is on hold")) && banner("amber", "Warning", text)),
+    ...[...new Set(state.status?.warnings)].filter((text) => !state.status.inbox_warnings?.includes(text)).map((text) => !(holds.length && text.includes("is on hold")) && warning(text)),
   ].filter(Boolean);
   return h("div.banners", { role: "group", "aria-label": "Notices", tabindex: found.length > 0 && 0 }, found);
 }

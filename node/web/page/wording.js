@@ -2,7 +2,8 @@
 
 import { h } from "./dom.js";
 
-const COMMAND = /\bhivemesh [a-z]|\/dev\/(pts|tty)/;
+/** A command of ours, a device, or an option that is given as advice. An option inside a quoted command is none. */
+const COMMAND = /\bhivemesh [a-z]|\/dev\/(pts|tty)|(^|[;:] |[(`]|\b(add|use|with|without) )--[a-z]/;
 
 /** The reasons or kinds of errors whose message can name a command. */
 const ERRORS = {
@@ -36,6 +37,15 @@ export function remark(text) {
   if (!text) return null;
   return COMMAND.test(text) ? details(text) : h("p.hint.sentence", text);
 }
+
+/** A text of the node. If it is meant for a shell, it stays closed below a sentence of the page. */
+export function worded(text, sentence) {
+  if (text.endsWith(": hivemesh inbox")) return ["A request in the inbox needs an answer.", details(text)];
+  if (COMMAND.test(text)) return [sentence, details(text)];
+  return text;
+}
+
+export const banner = (props, text, sentence) => text && h("div.banner.sentence", props, worded(text, sentence));
 
 export function errorText({ kind, reason, message, hint }) {
   const known = [reason, kind].find((code) => Object.hasOwn(ERRORS, code));

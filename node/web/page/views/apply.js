@@ -2,10 +2,11 @@
 
 import { path, post } from "../api.js";
 import { h } from "../dom.js";
-import { counted, link } from "../format.js";
+import { counted, link, shortId } from "../format.js";
 import { readReady } from "../live.js";
 import { may, state } from "../state.js";
 import { action, button, confirmation, problem } from "../widgets.js";
+import { banner } from "../wording.js";
 
 function outcome({ branch, undone, files, top }) {
   if (branch) return `The result is on the branch ${branch}.`;
@@ -36,9 +37,9 @@ export function applyControls(id, appliedIn) {
       !isApplied && button("Create branch", () => send("apply", { branch: `task-${id.slice(0, 8)}` }), { disabled: blocked }),
       state.ready.some((one) => one.id === id) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),
       h("span.dim", { role: "status" }, busy ? "Working…" : (result && outcome(result)) || (appliedIn && `Applied in ${appliedIn}.`))),
-    result?.warning && h("p.banner.amber", { role: "alert" }, `Warning: ${result.warning}`),
+    result?.warning && banner({ class: "amber", role: "alert" }, `Warning: ${result.warning}`, "There is a warning about these changes."),
     result?.files && result.earlier.length > 0 && h("p.banner.amber", { role: "alert" }, "These are only this task's own changes. Also apply what it continued:",
-      result.earlier.map((one) => [" ", h("a", { href: link("tasks", one, "diff") }, one.slice(0, 12))])),
+      result.earlier.map((one) => [" ", h("a", { href: link("tasks", one, "diff") }, shortId(one))])),
     problem(error?.reason === "conflict" && !error.hint?.startsWith("first:") ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Create a branch, and merge it with git." }
       : error?.hint?.startsWith("apply them with") ? { message: error.message } : error),
     result?.asks && confirmation(`apply ${id} ${result.asks} ${result.tree}`, result.message, `Yes, ${sent.body.undo ? "undo" : "apply"} it`, () => send("apply", agreed())));

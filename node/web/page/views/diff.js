@@ -7,7 +7,7 @@ import { counted, cut } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, redraw, redrawNow } from "../state.js";
 import { action, button, changedLines, draft, empty, field, form, loading, problem } from "../widgets.js";
-import { details } from "../wording.js";
+import { banner, details } from "../wording.js";
 import { colouredLine } from "./code.js";
 import { notesMessage, parseDiff } from "./patch.js";
 import { outcome } from "./say.js";
@@ -108,7 +108,7 @@ export function diffView(to, url, version = "", isAway = false) {
   const hint = to.refused === "" ? "Pick a line for a note." : !isAway && to.whyNot;
   return form("review", send,
     !isAway && problem(error),
-    (value?.notes ?? []).map((note) => h("p.hint.banner.amber.sentence", note)),
+    (value?.notes ?? []).map((note) => banner({ class: "hint amber" }, note, "This diff may be incomplete.")),
     sections ?? (!error && loading()),
     left < -5 && button("Show more lines", () => ((review.lines += LINES_SHOWN), redraw())),
     adrift.map(([name, { path, line }]) => noteBox(review, name, `${path}, line ${line.after ?? line.before}, which has changed since`)),

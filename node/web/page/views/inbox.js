@@ -7,7 +7,7 @@ import { age, counted, cut, duration, link, sessionLink, sessionTitle, shortId, 
 import { disarm, isArmed } from "../guard.js";
 import { agentName, away, drafts, isAnswerable, machineName, may, now, redraw, redrawNow, state, waitingCount } from "../state.js";
 import { action, badge, button, dot, draft, empty, field, heading, lazy, loading, meta, paged, problem, unheard } from "../widgets.js";
-import { capitalized, explained, remark, whereToAnswer } from "../wording.js";
+import { capitalized, details, explained, remark, whereToAnswer } from "../wording.js";
 import { readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
@@ -217,6 +217,8 @@ function denial(/** @type {InboxItem} */ item, deny, sharedBox) {
 }
 
 function furtherLabel(/** @type {InboxItem} */ item, /** @type {ItemAction} */ { label, send }) {
+  // Beside the agent's own lasting choice, the same words show how the two differ.
+  if (send.always && possible(item, "also")) return "Allow, and do not ask again for exactly this request";
   if (!isPlan(item) || !send.mode) return label;
   return send.mode === "accept-edits" ? "Approve, auto-accept edits" : `Approve, ${send.mode} mode`;
 }
@@ -288,6 +290,7 @@ export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item
     item.subagent && h("p.source", `Asked by the sub-agent “${item.subagent}”`),
     h("div.asked", isDocked && { key: `${item.digest} ${Boolean(drawnTexts.get(item))}`, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, content),
     item.hints?.length > 0 && h("details.more-text", h("summary", "Commands"), h("p", item.hints.join("\n"))),
+    item.kind === "task" && item.title !== item.what && details(item.what),
     isAnswerable(item) && item.effect && h("p", item.effect),
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
     item.plain_why && h("p.why", !item.why && h("span.dim", "The task reports: "), item.plain_why),

@@ -2,12 +2,12 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
-import { age, counted, cut, dollars, duration, link, words } from "../format.js";
+import { age, counted, cut, dollars, duration, link, shortId, words } from "../format.js";
 import { readReady } from "../live.js";
 import { resource } from "../resource.js";
 import { away, drafts, machineName, may, projectName, state, agentName } from "../state.js";
 import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
-import { explained } from "../wording.js";
+import { banner, explained } from "../wording.js";
 import { listed, request } from "./inbox.js";
 import { newJob } from "./start.js";
 
@@ -57,7 +57,7 @@ function accepted(/** @type {Job} */ job, { error, result }, send) {
     result.warning && `Warning: ${result.warning}`,
     result.unsigned && "The new commits are not signed, although commit.gpgsign is set.",
   ];
-  return [warnings.filter(Boolean).map((text) => h("p.banner.amber", text)), result.next?.length > 0 && h("pre.command", result.next.join("\n"))];
+  return [warnings.filter(Boolean).map((text) => banner({ class: "amber" }, text, "The job was accepted with a warning.")), result.next?.length > 0 && h("pre.command", result.next.join("\n"))];
 }
 
 /** The change with which an agent fitted the job to a branch that had moved. */
@@ -96,7 +96,7 @@ function stepDetail(/** @type {Job} */ job, /** @type {Step} */ step) {
     one.reasons.map((reason) => h("pre.command", reason)));
   const finding = (/** @type {ReviewFinding} */ one) => h("li", h("b", one.weight), " ", h("code", [one.file || one.about, one.line].filter(Boolean).join(":")), h("p.words", one.text));
   return h("div.inside",
-    step.reason && h("p.banner", { class: tone(step.state) }, step.reason),
+    banner({ class: tone(step.state) }, step.reason, "This step needs your attention."),
     facts({
       Agent: [agentName(step), step.model, step.effort].filter(Boolean).join(" "),
       Size: step.size,
@@ -106,7 +106,7 @@ function stepDetail(/** @type {Job} */ job, /** @type {Step} */ step) {
       Covers: step.covers.join(", "),
       Cost: dollars(step.cost_usd),
       Lessons: step.lessons.join(", "),
-      Task: step.task && (job.node === state.status.node.id ? h("a", { href: link("tasks", step.task) }, "Watch it") : step.task.slice(0, 12)),
+      Task: step.task && (job.node === state.status.node.id ? h("a", { href: link("tasks", step.task) }, "Watch it") : shortId(step.task)),
     }),
     h("pre.command.prose", step.brief),
     step.checks.length + step.findings.length > 0 && h("ul.verdicts", step.checks.map(check), step.findings.map(finding)),
@@ -150,19 +150,19 @@ function jobDetail(id, part, chosen) {
   const /** @type {Fetched<Job>} */ { value: job, error } = current(`job ${id}`, path("jobs", id));
   if (!job) return detail({ key: id, title: "Job", close: "#/jobs" }, problem(error) ?? loading());
   const requests = listed().filter(({ item }) => job.inbox.includes(item.id));
-  const top = h("div.tools", badge(stateOf(job), colour(job)), meta(machineName(job), projectName(job), job.job.slice(0, 12)));
+  const top = h("div.tools", badge(stateOf(job), colour(job)), meta(machineName(job), projectName(job), shortId(job.job)));
   const shown = ["plan", "diff"].includes(part) ? part : "steps";
   const tab = (label, name, key) => [label, name === "steps" ? link("jobs", id) : link("jobs", id, name), shown === name, key];
   return detail({ key: id, title: job.title, close: "#/jobs", top },
     problem(error),
     job.text !== job.title && job.planned && h("details", h("summary", "The goal"), h("pre.command.prose", job.text)),
-    job.reason && !requests.length && h("p.banner", { class: colour(job) }, job.reason),
+    !requests.length && banner({ class: colour(job) }, job.reason, "This job needs your attention."),
     job.untrusted && h("p.banner.amber", `Untrusted text was read: ${job.untrusted.source}`),
     facts({
       Done: progress(job),
       Left: job.left_s != null && `about ${duration(job.left_s)}`,
       Cost: [job.cost_usd == null && job.tokens ? "unknown" : dollars(job.cost_usd ?? (job.budget_usd && 0)), dollars(job.budget_usd)].filter(Boolean).join(" of "),
-      Base: `${job.base.branch ?? job.base.commit.slice(0, 12)}${job.base.moved && job.state !== "accepted" ? ", which has moved" : ""}`,
+      Base: `${job.base.branch ?? shortId(job.base.commit)}${job.base.moved && job.state !== "accepted" ? ", which has moved" : ""}`,
       Round: job.round > 1 && String(job.round),
       "Pull requests": job.deliver === "pr" && pullRequests(job),
     }),

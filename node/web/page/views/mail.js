@@ -2,11 +2,11 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
-import { age, clock, cut, link, words } from "../format.js";
+import { age, clock, cut, link, shortId, words } from "../format.js";
 import { resource } from "../resource.js";
 import { away, drafts, may, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, field, form, heading, loading, matching, meta, paged, problem, search, table, tabs, unheard } from "../widgets.js";
-import { explained } from "../wording.js";
+import { banner, explained } from "../wording.js";
 
 const AGAIN_MS = 2000;
 const COLOURS = { waiting: "amber", arrived: "violet", shown: "green", taken: "green", done: "blue", expired: "red", refused: "red" };
@@ -61,9 +61,9 @@ function messageRow(message, chosen) {
 
 function messageDetail(message) {
   const at = (time) => time && clock(time);
-  const top = h("div.tools", badge(message.state, COLOURS[message.state]), meta(message.kind, message.project, message.message));
+  const top = h("div.tools", badge(message.state, COLOURS[message.state]), meta(message.kind, message.project, shortId(message.message)));
   return detail({ key: message.message, title: `From ${who(message.from)} on ${message.from.name} to ${to(message)}`, close: "#/mail", top },
-    message.reason && h("p.banner", { class: COLOURS[message.state] }, message.reason),
+    banner({ class: COLOURS[message.state] }, message.reason, "HiveMesh has advice on this message."),
     h("pre.command.prose", message.text),
     facts({ Sent: at(message.created_at), Arrived: at(message.arrived_at), Shown: at(message.shown_at), Taken: at(message.taken_at), Ended: at(message.ended_at), Reader: message.by && who(message.by) }),
     message.result && [h("h3", "Result"), h("pre.command.prose", message.result)],

@@ -6,6 +6,7 @@ import { compact, dayAndClock, dollars, spent } from "../format.js";
 import { resource } from "../resource.js";
 import { projectName } from "../state.js";
 import { choice, heading, loading, panel, problem, table } from "../widgets.js";
+import { banner, remark } from "../wording.js";
 import { bars, dayName, days, spendBy } from "./plot.js";
 
 const PERIODS = [7, 14, 30, 90].map((count) => [count, `${count} days`]);
@@ -50,7 +51,7 @@ function quotas() {
   const bar = ({ window, used_pct: used, resets_at: reset }) =>
     share([WINDOWS[window] ?? window, reset && h("span.dim", ` · resets ${dayAndClock(reset)}`)], `${used}%`, used / 100, used >= 80 ? "red" : "green");
   const login = (one) => panel(`Quota of ${one.title}`, h("span.line", [one.name, one.machines.join(", ")].filter(Boolean).join(" on ")), h("ul", one.windows.map(bar)));
-  return [problem(error), value?.logins.length > 0 && h("div.columns", value.logins.map(login)), value?.notes.map((note) => h("p.hint", note))];
+  return [problem(error), value?.logins.length > 0 && h("div.columns", value.logins.map(login)), value?.notes.map(remark)];
 }
 
 function report(spend) {
@@ -63,7 +64,7 @@ function report(spend) {
     ...spend.warnings,
   ];
   return [
-    doubts.map((text) => text && h("p.banner.amber", text)),
+    doubts.map((text) => banner({ class: "amber" }, text, "These figures may be wrong or incomplete.")),
     h("dl.figures",
       figure("Today", spent(rows.at(-1))),
       figure(`${period} days`, spent({ usd: spend.total_usd, approximate: spend.approximate })),

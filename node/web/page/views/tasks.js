@@ -2,11 +2,11 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
-import { counted, cut, dollars, duration, isOver, link, shardOf, taskTitle } from "../format.js";
+import { counted, cut, dollars, duration, isOver, link, shardOf, shortId, taskTitle } from "../format.js";
 import { resource } from "../resource.js";
 import { agentName, machineName, may, now, projectName, redraw, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
-import { remark } from "../wording.js";
+import { banner, remark } from "../wording.js";
 import { agentOutput } from "./agent_output.js";
 import { applyControls } from "./apply.js";
 import { listed, request } from "./inbox.js";
@@ -31,8 +31,14 @@ function about(/** @type {Task} */ task) {
     Result: result && (result.files_changed ? `${counted(result.files_changed, "file")}, +${result.insertions} −${result.deletions}` : "no change"),
     "Sent by": task.requester_name,
     Queue: task.ahead > 0 && `${counted(task.ahead, "task")} ahead`,
-    Continues: task.continues && h("a", { href: link("tasks", task.continues) }, task.continues.slice(0, 12)),
+    Continues: task.continues && h("a", { href: link("tasks", task.continues) }, shortId(task.continues)),
   });
+}
+
+/** The page's sentence in place of a detail that is meant for a shell. */
+function adviceOn(/** @type {Task} */ task) {
+  if (!task.detail?.includes("--auto-setup")) return "HiveMesh has advice on this task.";
+  return [`The task may lack tools or dependencies on ${machineName(task)}.`, may("terminal") && " To install them: New task, Dependencies, Ask again."];
 }
 
 function taskDetail(id, shown) {
@@ -44,13 +50,12 @@ function taskDetail(id, shown) {
   const cancelling = action(`cancel ${id}`);
   const cancel = () => confirm("End this task and all its processes?") && cancelling.run(() => post(path("tasks", id, "cancel")));
   const requests = listed().filter(({ item }) => [item.task, item.session].includes(id));
-  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(machineName(task), projectName(task), agentName(task), id.slice(0, 12), attemptWord(task)));
+  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(machineName(task), projectName(task), agentName(task), shortId(id), attemptWord(task)));
   const hasAgent = task.kind === "agent";
   const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
   return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },
     title.length > TITLE_CHARS && h("details", h("summary", "All of it"), h("pre", title)),
-    task.detail && task.state !== "done" && h("p.banner", { class: tone(task.state) }, task.detail,
-      task.detail.includes("--auto-setup") && may("terminal") && h("span.hint", "On this page: New task, Dependencies, Ask again.")),
+    task.state !== "done" && banner({ class: tone(task.state) }, task.detail, adviceOn(task)),
     !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
     (action("start task").result?.task === id ? action("start task").result.notes : []).map(remark),
     about(task),
