@@ -73,6 +73,11 @@ def rfc3339(wall_ms: int | None) -> str | None:
     return moment.strftime("%Y-%m-%dT%H:%M:%S.") + f"{wall_ms % 1000:03d}Z"
 
 
+def shown_time(at_ms: int) -> str:
+    """Write a time for a text that machines in other time zones show too."""
+    return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(at_ms // 1000))
+
+
 def parse_rfc3339_ms(text: str) -> int | None:
     """Parse an RFC 3339 time with a time zone; None for any other text, since transcripts contain anything."""
     try:

@@ -91,7 +91,9 @@ class PersonMail:
     def _decision(self, message: Message) -> Question:
         key, who, project = _key(message), name_of(message.sender), message.sender.project
         to = message.to.role or f"session {message.to.session[:8]}"
-        text = f"{message.text}\n\nThe whole text: hivemesh mail show {message.id}" if message.size else message.text
+        text, hint = message.text, f"To read all of it: hivemesh mail show {message.id}"
+        if message.size:
+            text += f"\n\nThis is only the start of the message.\n{hint}"
         if message.held == "loop":
             what = f"{who} and {to} exchanged {STREAK_MAX} messages without changing a file; their mail is held"
             return Question(
@@ -102,6 +104,7 @@ class PersonMail:
                 partial(self._decide, message),
                 ("go on", "stop"),
                 project,
+                hints=(hint,),
             )
         if message.held:
             asks = (
@@ -110,7 +113,8 @@ class PersonMail:
                 else f"{who} asks to send {message.kind}"
             )
             what = f"{asks} to {to}: {one_line(message.text, LINE_CHARS_MAX)}"
-            return Question(key, "question", what, text, partial(self._decide, message), ("send", "refuse"), project)
+            settle = partial(self._decide, message)
+            return Question(key, "question", what, text, settle, ("send", "refuse"), project, hints=(hint,))
         what = f"mail from {who}: {one_line(message.text, LINE_CHARS_MAX)}"
         return Question(
             key,
@@ -121,6 +125,7 @@ class PersonMail:
             _choices(message),
             project,
             session=message.sender.session,
+            hints=(hint,),
         )
 
     async def _decide(self, first: Message, option: str, words: str) -> str:

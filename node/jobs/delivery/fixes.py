@@ -149,7 +149,7 @@ async def _may_fix(look: Look, layer: Layer, cause: Cause, marks: list[str], det
     if left_usd is not None and any(one.fix for one in look.stack.layers):  # That one has the rest of the money.
         return False
     if cause == "ci" and layer.pushed in layer.marks:
-        why = "No fix has mended it."
+        why = "No attempt has fixed it."
     elif count >= most:
         why = f"It has had {count} of {most} such fix jobs (forge.{cause}_fix_max)."
     elif cause == "review" and layer.unchanged >= UNCHANGED_MAX:

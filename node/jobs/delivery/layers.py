@@ -117,7 +117,7 @@ async def _retarget(look: Look, layer: Layer, base: str, pull: Pull | None) -> N
 
 async def _may_pass(look: Look, layer: Layer) -> bool:
     text = (
-        f"{look.link(layer)}\n\nThe stages above it wait. Reopen it to go on. "
+        f"{look.link(layer)}\n\nThe stages above it wait. Reopen it to continue. "
         "`continue` puts its changes into the next pull request; `stop` ends the watching."
     )
     await look.questions.ask(
@@ -140,7 +140,7 @@ async def _may_ignore(look: Look, layer: Layer, checks: list[Check]) -> bool:
     text = (
         f"{look.link(layer)}\n\n{named([f'{one_line(one.name, 100)} ({one.state})' for one in stopped])}\n\n"
         "Run these checks again or approve them on the forge, and this item closes. Until then no stage above gets a "
-        "fix for its CI. `continue` goes on without these checks; `wait` leaves this to you."
+        "fix for its CI. `continue` skips these checks; `wait` leaves this to you."
     )
     name = f"stopped {layer.pushed} {max(one.run for one in stopped)}"
     what = f"pull request #{layer.number}: its CI has stopped without a result"

@@ -41,6 +41,7 @@ class Questions:
 
     Attributes:
         waiting: The questions of this look that are open, or that the person will deal with themselves.
+        accept_hint: A line for a question's text, which the page shows only on request.
     """
 
     def __init__(self, run: JobRun, decisions: NodeQuestions, commit: Callable[[], Awaitable[None]]) -> None:
@@ -48,6 +49,7 @@ class Questions:
         self._open: dict[str, Layer | Stack] = {}
         self._asked: set[str] = set()
         self.waiting: list[Question] = []
+        self.accept_hint = f"To take the work without the forge: hivemesh job accept {run.id[:12]}"
 
     def begin(self) -> None:
         """Begin a look."""
@@ -61,7 +63,7 @@ class Questions:
         """Tell of a trouble that a person has to end elsewhere; its item closes by itself then."""
         if layer.answers.get(name) == "retry":
             del layer.answers[name]
-        text += "\n\nThis item closes when that is mended. `retry` looks again now; `leave` leaves this to you."
+        text += "\n\nThis item closes when that is fixed. `retry` checks again now; `leave` leaves this to you."
         await self.ask(layer, Question(name, "problem", what, text, ("retry", "leave")))
 
     async def ask(self, layer: Layer | Stack, question: Question) -> None:
@@ -95,6 +97,7 @@ class Questions:
                 self._run.job.project,
                 passes_words=bool(question.signs),
                 effect=push_effect if question.kind == "gate" else job_effect,
+                hints=(self.accept_hint,),
             )
             self._run.items[key], self._open[key] = await self._decisions.ask_person(decision), layer
             self._asked.add(key)

@@ -248,7 +248,7 @@ class Watcher:
             if self._told is not None:
                 self.stack.answers = {}
             said = f"The forge says: {fault.said}" if isinstance(fault, Denied) and fault.said else ""
-            local = f"To take the work without the forge: hivemesh job accept {self._run.id[:12]}"
+            local = self.questions.accept_hint
             self._told = cause, fault.message, "\n\n".join(filter(None, (self.trouble, said, local)))
         what = f"its pull requests do not go on: {one_line(self._told[1], 200)}"
         self.questions.begin()

@@ -182,7 +182,7 @@ def _first(job: Job, plan: Plan, facts: Facts) -> list[str]:
     ]
     only = f" ({_line(listed(dict.fromkeys(wishes), 10))})" if wishes else ""
     budget_usd = job.budget_usd or plan.budget_usd
-    limit = f"at most ${budget_usd:.2f}" if budget_usd else "no budget (--budget-usd sets one)"
+    limit = f"at most ${budget_usd:.2f}" if budget_usd else "no budget"
     return [
         *_list("Protected paths", opened, 400)[:-1],
         *_list("Commands", list(dict.fromkeys(filter(None, commands))), 4096)[:-1],

@@ -585,7 +585,9 @@ class Jobs:
         if run.origin.approval and run.items:
             row["needs_person"] = True
         if run.stop:
-            ways = f"to go on here: hivemesh job resume {job.id[:12]}; to give it up: hivemesh job cancel {job.id[:12]}"
+            ways = (
+                f"to continue here: hivemesh job resume {job.id[:12]}; to give it up: hivemesh job cancel {job.id[:12]}"
+            )
             return row | {
                 "state": "held",
                 "reason": f"{run.stop}; {ways}",

@@ -42,6 +42,8 @@ from node.jobs.state.actions import (
 )
 from node.jobs.state.events import STOPPING, Answered, Done, Ended, Event, Rebased, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
+from node.jobs.steps.environment import SETUP_HINT
+from node.jobs.steps.escalation import REPLACE_HINT
 from node.jobs.work.ports import JobSite
 from node.jobs.work.submit import UNPROVED_NOTE
 from node.jobs.work.work import Work
@@ -223,6 +225,7 @@ class ActionRunner:
                     says=action.says,
                     effect=job_effect,
                     stops=STOPPING,
+                    hints=(SETUP_HINT, REPLACE_HINT),
                 )
             )
             self.changed()

@@ -141,7 +141,7 @@ def on_merge(job: Job, step: Step) -> None:
 
 
 def _ask(turn: Turn, obstacle: Obstacle) -> None:
-    meanings = "`retry` checks again.\n`accept` goes on, if the job itself is to repair this.\n`cancel` ends the job."
+    meanings = "`retry` checks again.\n`accept` continues, if the job itself is to repair this.\n`cancel` ends the job."
     turn.emit(
         Ask(
             id=turn.new_id("", "base"),

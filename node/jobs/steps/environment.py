@@ -17,9 +17,9 @@ from node.jobs.steps.turn import Turn, awaited, brief
 
 _REPORTED: Final = "reported"
 """The cause of a fault of which only a writer's words tell."""
+SETUP_HINT: Final = 'To correct it: hivemesh job profile edit setup "COMMAND"'
 _REMEDY: Final = (
-    "Repair the machine, or correct the repository's profile, which the job takes at once:\n"
-    '  hivemesh job profile edit setup "COMMAND"\n'
+    f"Repair the machine, or correct the repository's profile, which the job takes at once.\n{SETUP_HINT}\n"
     "Of what a setup writes into the home, agents get only the folders in the machine's setting tasks.keep."
 )
 

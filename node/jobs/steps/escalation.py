@@ -28,6 +28,7 @@ LOSSES_MAX: Final = 5
 WORDS_MAX: Final = 16_000
 RED_START: Final = "red-start"
 """The cause of the steps that stopped at failures from before the job, and the stage of their inbox item."""
+REPLACE_HINT: Final = "To send the changed plan: hivemesh job revise replace"
 _PAUSE_S: Final = {"lost": 0, "limited": 60}
 _GRANTS: Final = frozenset({"protected", "unowned", "control"})
 """Kinds of failure that a person can accept by themselves, so that the other checks still count."""
@@ -342,12 +343,12 @@ def _explain(step: Step, options: tuple[str, ...]) -> str:
     elif _kind(step) == "full":
         meanings |= {
             "retry": "`retry` has an agent fix it",
-            "accept": "`accept` goes on with the red check",
+            "accept": "`accept` continues although the check fails",
             "cancel": "`cancel` fails the job",
         }
     if cause_of(step):
-        meanings["retry"] = "`retry` goes on with all steps that this has stopped"
+        meanings["retry"] = "`retry` continues all steps that this has stopped"
     words = "" if step.plan.run else "\nOther words go to its next attempt."
     if is_halting(step):
-        words += "\nIf the change is meant, name the file in the step's `owns`\nand run `hivemesh job revise replace`."
+        words += f"\nIf the change is intended, add the file to the step's `owns` in the plan.\n{REPLACE_HINT}"
     return "\n".join(f"{meanings[one]}." for one in options) + words

@@ -138,7 +138,7 @@ def _add_fix(turn: Turn, bisect: Bisect, guilty: Step | None) -> Step:
 
 def _ask(turn: Turn, reason: str, tail: str) -> None:
     meanings = (
-        "`retry` checks again, `accept` goes on without a green check, `cancel` fails the job. "
+        "`retry` checks again, `accept` continues without a green check, `cancel` fails the job. "
         "Other words go to a new fix step."
     )
     text = "\n\n".join(filter(None, (reason, tail and prompts.quoted("the check", tail, 2000), meanings)))

@@ -72,13 +72,10 @@ class GateHandlers:
                 await self._set_mode(mode, "")
             return f"the gate's mode is {self.gate.default_mode()}"
 
-        text = (
-            f"A session on this machine asks for: "
-            f"hivemesh rule mode {mode}\nAccept it only if you typed /gate {mode} there."
-        )
-        proposal = Proposal(
-            "gate.mode", f"set this machine's gate to {mode}", text, settle, (call.agent and call.agent.project) or ""
-        )
+        hint = f"A yes does the same as: hivemesh rule mode {mode}"
+        text = f"A session on this machine asks for this. Accept it only if you typed /gate {mode} there.\n{hint}"
+        project = (call.agent and call.agent.project) or ""
+        proposal = Proposal("gate.mode", f"set this machine's gate to {mode}", text, settle, project, hints=(hint,))
         return {"mode": mode, "id": await self.proposals.ask_person(proposal)}
 
     async def _set_mode(self, mode: str | None, project: str) -> None:

@@ -189,7 +189,7 @@ class Receiver:
             f"sha256   {package.digest}",
             *(f"needs    {requirement}" for requirement in added),
             "This code will run as you, without a sandbox.",
-            f"Allow it only if you typed `hivemesh machine update` on {attempt.name}, which printed this sha256.",
+            f"Allow it only if you started this update on {attempt.name}, and it printed this sha256.",
         ]
         hint = "To take all updates of your machines unasked: hivemesh machine trust --updates mine"
         what = f"{attempt.name} offers to update this machine to {attempt.after}"

@@ -14,7 +14,7 @@ from functools import partial
 
 import trio
 
-from mesh.base.clock import rfc3339
+from mesh.base.clock import shown_time
 from mesh.base.errors import MeshError, write_fault
 from mesh.base.names import NodeId
 from node.base.messages.inbox import PROBLEM
@@ -140,7 +140,7 @@ class GivenUpTasks:
             lines += [f"and {others} more", hints[-1]]
         options: tuple[str, ...] = ("ok",)
         if count := sum(map(_can_retry, tasks)):
-            lines.append(f"`{RETRY}` sends the tasks again that never started ({count} of {len(tasks)})")
+            lines.append(f"{count} of {len(tasks)} never started; `{RETRY}` sends those again.")
             options = ("ok", RETRY, "dismiss")  # A denial means the last one.
         return Question(
             _KEY,
@@ -175,7 +175,7 @@ class GivenUpTasks:
             command = command_line(task.spec)
             if len(command) > COMMAND_CHARS_MAX:
                 command = f"{command[:COMMAND_CHARS_MAX]}…"
-            lines.append(f"  {command} (sent {rfc3339(task.created_ms)})")
+            lines.append(f"  {command} (sent {shown_time(task.created_ms)})")
         if len(group) > COMMANDS_MAX:
             lines.append(f"  and {len(group) - COMMANDS_MAX} more")
         ids = " ".join(task.text_id[:12] for task in group[:IDS_MAX])

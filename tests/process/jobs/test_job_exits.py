@@ -188,7 +188,7 @@ def test_red_ci_a_conflict_and_an_expired_token_are_items_with_a_way_on(scene):
     (one,) = scene.open(ONE)
     fleet.on(WRITER, CI).play("SAY The runner is broken.", "WRITE one.txt mended")
     server.set_check(name, one["pushed"], "unit", "failure", "3 tests failed")
-    item = stuck(scene, "its CI is red", "No fix has mended it", "unit: 3 tests failed", "The runner is broken.")
+    item = stuck(scene, "its CI is red", "No attempt has fixed it", "unit: 3 tests failed", "The runner is broken.")
     said(scene, "job", "pr", "comment", scene.job)
     assert "` is stuck" in str(server.comments(name, 1))
     assert "for fixes" in said(scene, "job", "show", scene.job)

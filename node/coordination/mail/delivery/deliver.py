@@ -416,12 +416,14 @@ def _not_woken(key: str, party: Party, *, ignored: bool) -> Question:
         f"mail waits for {party.role or f'session {party.session[:8]}'}, which does not "
         f"{'read it' if ignored else 'wake up'}"
     )
+    hint = f'To do that: hivemesh say {party.session} "Read your mail"'
     return Question(
         key,
         "problem",
         what,
-        f"{why} Ask session {party.session} on {party.name} to read its mail.",
+        f"{why} Ask session {party.session[:8]} on {party.name} to read its mail.\n{hint}",
         settle,
         ("ok",),
         party.project,
+        hints=(hint,),
     )

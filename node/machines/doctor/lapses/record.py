@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Sequence
 from typing import Any, Literal
 
 import msgspec
 from msgspec.structs import replace
 
+from mesh.base.clock import shown_time
 from node.base.agents.formats import sessions_of
 from node.base.agents.registry import get_agent, names_with, plugin_of, title_of
 from node.base.home.paths import Home
@@ -87,11 +87,6 @@ def dismissed(record: AgentRecord, running: Iterable[str], now_ms: int) -> Agent
 def worst(lapses: Sequence[Lapse]) -> Lapse:
     """Return the lapse that stands for all: the first denial that was ignored, or else the first."""
     return min(lapses, key=lambda lapse: lapse.kind != "disobeyed")
-
-
-def shown_time(at_ms: int) -> str:
-    """Write a time for a text that machines in other time zones show too."""
-    return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(at_ms // 1000))
 
 
 def likely_causes(agent: str) -> str:

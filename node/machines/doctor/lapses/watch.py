@@ -10,6 +10,7 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
+from mesh.base.clock import shown_time
 from mesh.base.crypto import digest
 from mesh.base.errors import OurFault
 from node.base.config.settings import Settings
@@ -30,7 +31,6 @@ from node.machines.doctor.lapses.record import (
     dismissed,
     likely_causes,
     open_records,
-    shown_time,
     with_lapse,
     worst,
 )
