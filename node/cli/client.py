@@ -245,7 +245,9 @@ def connect(home: Home) -> _socket.socket:
         uid, _ = peer_of(connection)
     except (FileNotFoundError, ConnectionRefusedError, NotADirectoryError):
         connection.close()
-        raise NotRunning(f"no node runs on {home.data_dir}", hint="hivemesh up -d") from None
+        raise NotRunning(
+            f"HiveMesh is not running (data folder: {home.data_dir})", hint="to start it: hivemesh up -d"
+        ) from None
     except OSError as error:
         connection.close()
         raise _cannot_connect(address, error) from None

@@ -82,6 +82,8 @@ class ArgumentParser(argparse.ArgumentParser):
         """Follows the hint of a usage error."""
         self.if_missing = ""
         """Replaces that hint if an operand is missing."""
+        self.needs = ""
+        """Names all operands for that error."""
 
     def add_subparsers(self, **options: Any) -> Any:
         """Add sub-commands."""
@@ -95,7 +97,7 @@ class ArgumentParser(argparse.ArgumentParser):
         """
         name = " ".join(shown_spelling(self.prog.split()[1:]))
         if self.if_missing and "arguments are required" in message:
-            raise Usage(f"{name}: {message}", hint=self.if_missing)
+            raise Usage(f"{name} needs {self.needs}", hint=self.if_missing)
         hint = f"{f'did you mean {meant}? ' if meant else ''}hivemesh {name} --help"
         raise Usage(f"{name}: {masked(message)}", hint=f"{hint}; {self.advice}" if self.advice else hint)
 

@@ -18,9 +18,20 @@ from mesh.records.kinds import SESSION, WAITING
 from mesh.replica.replica import Replica
 from node.base import replies
 from node.base.agents.plain_words import plain_reason
-from node.base.messages.inbox import DECISION, PERMISSION, QUESTION, QUESTIONS_MAX, SCREEN, THERE, Picks, SessionRequest
+from node.base.messages.inbox import (
+    DECISION,
+    PERMISSION,
+    PROPOSAL,
+    QUESTION,
+    QUESTIONS_MAX,
+    SCREEN,
+    THERE,
+    Picks,
+    SessionRequest,
+)
 from node.base.messages.tasks import GATE_ASKS, REASON_BYTES_MAX, RECORD_BYTES_MAX, WaitingBody
 from node.base.operations.call import Call
+from node.base.peers.machine_names import machine_labels, title
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.on_demand import whom_to_ask
 from node.inbox.check_answer import read_answer
@@ -227,7 +238,7 @@ class InboxHandlers:
             row["how"] = f"{row['name']} is unreachable, so this may be over already; answer it there"
         row["can_answer"] = row["obstacle"] is None
         own = self.open_items.find(item.body.request) if item.node == me.node else None
-        return with_offers(
+        row = with_offers(
             row,
             item.body.asked,
             quotes=own.quotes if own else (),
@@ -237,6 +248,17 @@ class InboxHandlers:
             no_lasting=_no_lasting(item.body, me, machine),
             no_rule=more.no_rule or bool(more.withheld),
         )
+        if more.mode == PROPOSAL:
+            row["title"] = self._with_label(str(row["title"]))
+        return row
+
+    def _with_label(self, question: str) -> str:
+        """Drop the key from the name of the machine that a question is about, unless another could be meant."""
+        members = [self.replica.me, *self.replica.members()]
+        labels = machine_labels(members)
+        for member in members:
+            question = question.replace(f"May {title(member)} ", f"May {labels[member.node]} ")
+        return question
 
     def _agents_row(self, call: Call, item: InboxItem) -> replies.InboxItem:
         """Return an item as an agent sees it: texts only of its own project, and never advice, secrets or the content

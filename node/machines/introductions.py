@@ -13,7 +13,7 @@ import trio
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Unreachable
-from mesh.base.names import NodeId, base32
+from mesh.base.names import NodeId, base32, suffix
 from mesh.base.ports import Member
 from mesh.records.kinds import DAY_MS, INTRODUCTION
 from node.base.features import Node
@@ -135,7 +135,7 @@ class Introductions:
 
 def describe(machine: Member, hosts: Mapping[tuple[str, ...], Sequence[str]]) -> str:
     """Say what an answer decides; ``hosts`` has the names of the machines by the rights that the new one inherits."""
-    lines = [f"{title(machine)} has joined your fleet.", SPEAK_WARNING]
+    lines = [f"{machine.name} has joined your fleet. Its key begins with {suffix(machine.node)}.", SPEAK_WARNING]
     lines += [inherited_text(rights, ", ".join(names)) for rights, names in hosts.items() if rights]
     return "\n".join(lines)
 

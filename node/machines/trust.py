@@ -247,12 +247,14 @@ class TrustHandlers:
         new = replace(me, node=NodeId(bytes(16)), roles=frozenset({"member"}), is_ephemeral=is_ephemeral)
         open_to_all = {node for node, access in self.fleet_access().items() if access.allow == "mine"}
         shells = [host.unique_name for host in self._own_workers() if host.node in open_to_all]
-        sentences = ["A member reads your sessions, lessons and spending."]
+        sentences = ["The new machine can read your sessions, lessons and spending."]
         if rights := self.inherited(new):
             sentences.append(f"On {me.unique_name} it may {in_words(rights)}.")
         if shells:
-            sentences.append(f"On {', '.join(shells)} it may {SHARED_RIGHTS['terminals']}, which gives all rights.")
-        return " ".join([*sentences, "On any machine, it has the rights that you gave to all your machines there."])
+            sentences.append(
+                f"On {', '.join(shells)} it may {SHARED_RIGHTS['terminals']}, which gives full access, as with ssh."
+            )
+        return " ".join([*sentences, "It also gets every right that you have given to all your machines."])
 
     def answers_for(self) -> list[Member]:
         """List the other machines that follow this one's answer about a new machine."""

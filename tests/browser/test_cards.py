@@ -15,12 +15,12 @@ from tests.browser.fleet import Agent, run_task
 from tests.browser.page import Page
 from tests.fakes.browser import needs_browser
 from tests.fakes.fleet_screen import app_of, on_asyncio, shows, state_of, text_of
-from tests.process.nodes import Node, until
+from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, answer, name_answerers, verb
 
 pytestmark = needs_browser
 
-FOR_A_SHELL = re.compile(r"hivemesh [a-z]|--[a-z]|/dev/|\b(?=[a-z]*\d)[a-z\d]{12,}|[\da-f]{8}-[\da-f]{4}")
+FOR_A_SHELL = re.compile(r"hivemesh [a-z]|--[a-z]|/dev/|\b(?=[a-z]*\d)[a-z\d]{12,}|[\da-f]{8}-[\da-f]{4}|\dT\d\d:")
 NOT_TRUSTED = "Answer this on mini, which accepts no approvals from here."
 LOGINS = {
     "computer": ("page", RIGHTS["page"]),
@@ -41,6 +41,15 @@ DRAW = """import('/page/state.js').then(({ state, redrawNow }) => {
     isTooWide: card.scrollWidth > card.clientWidth,
   }));
   return { cards, badge: Number(document.querySelector('nav .count')?.innerText ?? 0) };
+})"""
+WARN = """import('/page/state.js').then(({ state, redrawNow }) => {
+  const [text] = arguments;
+  state.status = { ...state.status, warnings: [text] };
+  state.tasks = state.tasks.map(task => ({ ...task, detail: text }));
+  state.sessions = state.sessions.map(row => ({ ...row, findings: [{ check: 'advice', text }] }));
+  redrawNow();
+  const banners = [...document.querySelectorAll('.banner')].filter(one => one.textContent.includes(text));
+  return { banners: banners.map(one => one.innerText), header: document.querySelector('.detail > header').innerText };
 })"""
 REFUSE = """Promise.all(['api', 'dom', 'widgets'].map(name => import(`/page/${name}.js`))).then(async ([api, dom, widgets]) => {
   const error = await api.post(api.path('inbox', arguments[0]), arguments[1]).then(() => null, error => error);
@@ -69,7 +78,7 @@ def items(machines: list[Node]) -> dict[str, Any]:
     [task] = until("the task waits", lambda: [row for row in verb(mini, "inbox") if row["kind"] == "task"])
     answer(mini, task, "deny")
     until("its refusal is listed", lambda: any(row["kind"] == "problem" for row in verb(laptop, "inbox")))
-    run_task(laptop, mini, "echo", "hello")
+    run_task(laptop, mini, "echo", "hello", cwd=repository(laptop))
     rows = until("all are listed", lambda: len(found := verb(laptop, "inbox")) >= 8 and found)
     prompt = next(row for row in rows if row["command"] == "make release")
     problem = next(row for row in rows if row["kind"] == "problem")
@@ -141,6 +150,46 @@ def test_refused_answers_name_no_command(items: dict[str, Any], page: Page):
         text = page.browser.evaluate(REFUSE, row["id"], {"answer": "allow", "digest": digest})
         assert text
         assert not FOR_A_SHELL.search(text), text
+
+
+@pytest.mark.usefixtures("items")
+@pytest.mark.parametrize(("place", "title"), [("tasks", "echo hello"), ("sessions", "Write the changelog")])
+def test_banners_keep_advice_for_a_shell_closed(page: Page, place: str, title: str):
+    page.browser.emulate(390, 844)
+    page.go(place)
+    page.click("a[data-row]", title)
+    page.find(".detail > header", title)
+    for text in (
+        "no rule applies to Codex: it has no hooks; to fix: hivemesh init",
+        "jest is not installed on mini; --auto-setup installs a project's dependencies first",
+        "the limit is reached; to allow more: hivemesh inbox",
+    ):
+        drawn = page.browser.evaluate(WARN, text)
+        assert len(drawn["banners"]) == 2
+        assert not FOR_A_SHELL.search(" ".join([*drawn["banners"], drawn["header"]])), drawn
+    quoted = "The check `pytest --lf` failed"
+    assert [quoted in one for one in page.browser.evaluate(WARN, quoted)["banners"]] == [True, True]
+
+
+def test_the_card_of_a_task_has_its_whole_description_on_request(items: dict[str, Any], page: Page):
+    [(title, task)] = [pair for pair in items.items() if pair[1]["kind"] == "task"]
+    assert title.startswith("laptop wants to run a command on mini with a copy of shop, for up to ")
+    page.go("inbox")
+    page.find(".request details", task["what"])
+
+
+@on_asyncio
+async def test_the_tui_first_says_where_to_answer(items: dict[str, Any]):
+    refused = [row for row in items.values() if row["obstacle"] and "made" not in row["id"]]
+    assert {row["obstacle"] for row in refused} == {"not_trusted", "secret", "requester"}
+    for item in refused:
+        refusal = item["actions"][0]["refused"]
+        assert re.match("answer (it )?on mini", refusal)
+        app = app_of(state_of(inbox=(item,)))
+        async with app.run_test(size=(80, 24)):
+            await shows(app, "Needs you", "1 waiting")
+            beside = "".join(line.partition("│")[2] for line in text_of(app).split("\n"))
+        assert refusal.replace(" ", "") in beside.replace(" ", ""), beside
 
 
 @on_asyncio

@@ -62,7 +62,7 @@ class UnusableSettings(Exception):
 
 def invalid_settings(path: str, cause: str) -> UnusableSettings:
     """Describe a file of settings that cannot be read."""
-    return UnusableSettings(f"its {os.path.basename(path)} {cause}, so its provider is unknown", "mend that file there")
+    return UnusableSettings(f"its {os.path.basename(path)} {cause}, so its provider is unknown", "fix that file there")
 
 
 @dataclass(frozen=True, slots=True)

@@ -139,6 +139,6 @@ def lost_warnings(home: Home) -> list[str]:
             )
             found.append(
                 f"{home.config_file} was emptied or deleted, and has lost: {', '.join(names)}; to fix: {back}; "
-                f"if that is meant: rm {copy}"
+                f"if that was intended: rm {copy}"
             )
     return found

@@ -66,10 +66,10 @@ def remote_error(reason: str, message: str) -> MeshError:
     return Usage(message) if reason == Usage.kind else Refused(message, reason=reason)
 
 
-def check_reachable(member: Member) -> None:
-    """Raise ``Unreachable`` if a machine is away."""
+def check_reachable(member: Member, outcome: str = "") -> None:
+    """Raise ``Unreachable`` if a machine is away; ``outcome`` ends the message."""
     if not is_reachable(member):
-        raise Unreachable(f"{member.label} is away", hint="see hivemesh machine list", node=member.node)
+        raise Unreachable(f"{member.label} is away{outcome}", hint="see hivemesh machine list", node=member.node)
 
 
 @asynccontextmanager

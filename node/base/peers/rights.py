@@ -28,7 +28,7 @@ RUN: Right = "run"
 INSTALL: Right = "install"
 """To update HiveMesh."""
 RIGHTS = (READ, BRAKE, SPEAK, RUN, INSTALL)
-SPEAK_WARNING = "A yes holds for the machine's phones too. Whoever answers agents can make them run commands as you."
+SPEAK_WARNING = "A yes also applies to the machine's phones. Whoever answers agents can make them run commands as you."
 SHARED_RIGHTS = {
     "runs": "run tasks",
     "terminals": "open terminals as you",

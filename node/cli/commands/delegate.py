@@ -22,6 +22,7 @@ def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of ``delegate``."""
     parser.advice = "a text that begins with - needs -- before it, and quotes"
     parser.advice = f"the machine or `any` comes before the prompt; {parser.advice}"
+    parser.needs = "a machine and a prompt"
     parser.if_missing = (
         'name a machine first, or `any`: hivemesh delegate any "PROMPT"; to list your machines: hivemesh machine list'
     )

@@ -142,7 +142,10 @@ def after_joining(console: Console) -> Iterator[None]:
 def announce(console: Console, *, to_inviter: bool) -> None:
     """Have the person's machines ask about this new one, as far as its inviter has not answered for them."""
     if call(console.home, "pair.introduce", {"inviter": to_inviter}, timeout_s=None):
-        console.warn("Machines for which you have not answered ask what this one may do on them, there: hivemesh inbox")
+        console.warn(
+            "Some of your other machines now ask whether this one may control their agents. "
+            "To answer, type there: hivemesh inbox"
+        )
 
 
 def _label(peer: replies.Peer) -> str:

@@ -140,10 +140,13 @@ def _upgrade_by_successor(plugin: Plugin) -> None:
 
 def check_reach(plugin: Plugin) -> Problem | None:
     """Check from the files alone that a plugin which was installed is in force."""
-    title, give_up = plugin.title, f"; if that is meant: hivemesh init --remove --agent {plugin.agent}"
+    title, give_up = (
+        plugin.title,
+        f"; to use it without HiveMesh instead: hivemesh init --remove --agent {plugin.agent}",
+    )
     if (other := plugin.other_home()) and plugin.receipt.since_ms:
         return Problem(
-            f"the rules of this home do not hold in {title}: its hooks report to {other}",
+            f"the rules of this home do not apply to {title}: its hooks report to {other}",
             f"remove them in that home, then: hivemesh init{give_up}",
         )
     if not plugin.is_installed():
@@ -151,9 +154,9 @@ def check_reach(plugin: Plugin) -> Problem | None:
     try:
         target = _target(plugin)
         if problem := _why_off(plugin, target):
-            return Problem(f"no rule holds in {title}: {problem.found}", problem.mend + give_up)
+            return Problem(f"no rule applies to {title}: {problem.found}", problem.mend + give_up)
         if changed := plugin.changed_file():
-            return Problem(f"rules may not hold in {title}: {changed} was deleted or changed", UPGRADE)
+            return Problem(f"rules may not apply to {title}: {changed} was deleted or changed", UPGRADE)
     except MeshError as error:
         return Problem(f"it is unknown whether {title} runs the hooks: {error.message}", "hivemesh init --check")
     if target and os.path.isfile(SCRIPT) and not _same(target.script, SCRIPT):
@@ -201,7 +204,7 @@ def ask_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Probl
         problem = plugin.part.check_consent(plugin.folder, environ, program)
     except MeshError as error:
         return Problem(f"{_UNKNOWN} {plugin.title} trusts the hooks: {error.message}", plugin.part.trust)
-    return problem and Problem(f"rules may not hold in {plugin.title}: {problem.found}", problem.mend)
+    return problem and Problem(f"rules may not apply to {plugin.title}: {problem.found}", problem.mend)
 
 
 def check_in_force(plugin: Plugin, environ: Mapping[str, str], program: str) -> Problem | None:

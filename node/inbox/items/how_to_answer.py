@@ -48,16 +48,21 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[str |
         return "not_trusted", f"to find the cause{there}: hivemesh doctor; to dismiss this{there}: {deny}"
     if request.mode == PROPOSAL and not here and not (named and (body.cause or request.takes_lasting)):
         others = " or on a machine that may answer its agents" if request.takes_lasting else ""
-        return "local_only", f"{deny}; to accept it on {machine.label}{others}, type there: hivemesh allow {short}"
+        return "local_only", (
+            f"you can accept it only on {machine.label}{others}; to deny it: {deny}; "
+            f"to accept it, type there: hivemesh allow {short}"
+        )
     if request.withheld:
         return (
             request.withheld,
-            f"{deny}; only {machine.label} can allow it: {WITHHELD.get(request.withheld, 'it is not shown in full')}",
+            f"answer it on {machine.label}: {WITHHELD.get(request.withheld, 'it is not shown in full')}; "
+            f"to deny it: {deny}",
         )
     if not named:
         return (
             "not_trusted",
-            f"{deny}; for other answers {machine.label} must name this machine, type there: {naming_command(me)}",
+            f"answer it on {machine.label}, or deny it: {deny}; "
+            f"for {machine.label} to accept approvals from this machine, type there: {naming_command(me)}",
         )
     if not body.complete:
         return None, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
@@ -88,10 +93,10 @@ def _how_to_choose(
 ) -> tuple[str | None, str]:
     short = base32(body.request)[:12]
     if not named:
-        way = f"on {machine.label}, type there: {request.opener}"
-        return "not_trusted", f"{way}; to answer from here, type there: {naming_command(me)}"
+        way = f"answer it in its terminal on {machine.label}; to open that, type there: {request.opener}"
+        return "not_trusted", f"{way}; to permit answers from this machine, type there: {naming_command(me)}"
     if request.withheld or not request.questions:
-        return "terminal", f"hivemesh deny {short} presses Escape; or enter it: {request.opener}"
+        return "terminal", f"answer it in its terminal: {request.opener}; to press Escape: hivemesh deny {short}"
     if not body.complete:
         return None, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
     ways = f"hivemesh inbox answer {short} NUMBER, or hivemesh deny {short} for Escape"
@@ -101,12 +106,14 @@ def _how_to_choose(
 def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[str | None, str]:
     short, options = base32(body.request)[:12], request.options
     if not may_deny(request, me, machine):
-        return "not_trusted", f"this machine may not answer for {machine.label}; type there: hivemesh inbox {short}"
+        return "not_trusted", (
+            f"answer it on {machine.label}, which takes no answers from here; type there: hivemesh inbox {short}"
+        )
     if request.withheld:
         return (
             request.withheld,
-            f"hivemesh deny {short}; for other answers go to {machine.label}: "
-            f"{WITHHELD.get(request.withheld, 'it is not shown in full')}",
+            f"answer it on {machine.label}: {WITHHELD.get(request.withheld, 'it is not shown in full')}; "
+            f"to deny it: hivemesh deny {short}",
         )
     if not body.complete:
         return None, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"

@@ -191,7 +191,7 @@ class Lines(StateFile[GateState]):
     def warnings(self) -> tuple[str, ...]:
         """Name a damaged file."""
         lost = (
-            f"{self.path} is damaged: accepted lines and the modes of projects are lost; to go on: "
+            f"{self.path} is damaged: accepted lines and the modes of projects are lost; to continue: "
             "hivemesh rule mode advise (or auto)"
         )
         return (lost,) if self.damaged else ()

@@ -150,7 +150,7 @@ class Proposer:
         places = [redact(folder.removesuffix("/.git")) for folder in one.repositories] or ["every project of that name"]
         reasons = [
             (lessons[0].lesson if lessons else "", "", one.why.rstrip(".")),
-            *(("", "", f"it holds in {place}") for place in places),
+            *(("", "", f"it applies to {place}") for place in places),
         ]
         advice = item_advice("none", lessons[0].score if lessons else 0, reasons)
         what = f"the gate proposes a line for the prompts in {one.project}"

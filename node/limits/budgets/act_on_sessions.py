@@ -83,7 +83,7 @@ class Acts:
         elif kind == "compact":
             done = await self.compact(subject)
         else:
-            done = f"{'paused' if kind == 'pause' else 'stopped'}; to go on: hivemesh inbox"
+            done = f"{'paused' if kind == 'pause' else 'stopped'}; to continue: hivemesh inbox"
         if done:
             self.announce(f"session.{kind}", f"{about}: {done}")
 

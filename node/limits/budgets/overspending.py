@@ -21,7 +21,7 @@ END = "end"
 LEAVE = "leave"
 _TEXT = (
     "Its tool calls are denied, but it still sends requests to its model.\n"
-    f"`{END}` ends the agent; its conversation can be resumed. `{LEAVE}` lets it go on, and does not ask again."
+    f"`{END}` ends the agent; its conversation can be resumed. `{LEAVE}` leaves it running, and does not ask again."
 )
 
 

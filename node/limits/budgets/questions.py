@@ -87,13 +87,13 @@ class Questions:
         else:
             what = f"a limit of {whom} cannot be checked: {standing.doubt}"
             yes = (
-                "takes the clock for right"
+                "accepts the clock as correct"
                 if standing.doubt == CLOCK_JUMPED
-                else "lets calls pass in spite of that; what is counted still holds"
+                else "allows tool calls anyway; the limit still applies to what can be counted"
             )
         if is_common:
             yes += f" to {whom}" if standing.scope else ""
-            yes += " on all machines where the one that answers may control sessions"
+            yes += " on every machine whose agents you can control from here"
         text = f"{line.in_words()}\nA yes {yes}.\n{_HINT}"
         label = "Continue"
         has_amount = standing.is_reached and line.measure != "quota"
@@ -157,7 +157,7 @@ class Questions:
                         f"{described({'agent': agent, 'session': session})}",
                     )
                     settle = partial(self._settle, key, partial(self._resume, agent, session, source))
-                    yield Proposal(key, what, f"{pause['reason']}\nA yes lets it go on.", settle, project=project or "")
+                    yield Proposal(key, what, f"{pause['reason']}\nA yes resumes it.", settle, project=project or "")
 
     async def _resume(self, agent: str, session: str, source: str) -> str:
         await self._pauses.resume(agent, session, source)

@@ -27,7 +27,7 @@ _WORDS = {
     NO_HOOKS: ("no hooks for sessions started by hand: {}", ADD_LOGINS),
     BROKEN_HOOKS: ("the hooks of {} do not work", "hivemesh doctor"),
     UNGUARDED: ("session {} runs without hooks; restart it", None),
-    OTHER_AGENT: ("{} takes no hooks of HiveMesh", None),
+    OTHER_AGENT: ("sessions of {} run without hooks, so HiveMesh cannot check their tool calls", None),
     COMMAND: ("task {} runs an agent without hooks; use delegate for it", None),
     OUTDATED: ("the rules for {} cannot be written", "hivemesh doctor"),
     UNCOUNTED: ("limits count the login {} only after a restart of HiveMesh", RESTART),

@@ -109,11 +109,11 @@ def question_of(turn: BrokenTurn, machine: str) -> Asked:
     if turn.cause == "refusal":
         lines.append("This is not tried again. Write to the session, or start a new one.")
         return Asked("\n".join(lines), (dismiss,))
-    lines.append("How should the work go on?")
+    lines.append("How should the work continue?")
     if turn.has_ended:
         go_on = Choice(CONTINUE, f"The session continues in a terminal on {machine}.")
     elif turn.cause in ("limit", "lost"):
-        go_on = Choice(CONTINUE, "It goes on with its work, within your limits.")
+        go_on = Choice(CONTINUE, "It continues its work, within your limits.")
     elif turn.cause == "outage":
         go_on = Choice(RETRY, "It tries again now, and then at growing intervals for up to a day.")
     else:

@@ -31,7 +31,7 @@ from node.machines.peer_clocks import measure_leads
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
 
-_OF_HOOKS = ("no rule holds in ", "rules may not hold in ")
+_OF_HOOKS = ("no rule applies to ", "rules may not apply to ")
 """Starts of the warnings for which the command has rows of its own."""
 
 

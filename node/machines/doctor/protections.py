@@ -54,7 +54,7 @@ def unhooked_warnings(home: Home, rules: Iterable[str], plugins: Sequence[Plugin
         return []
     titles = " and ".join(dict.fromkeys(plugin.title for plugin in used))
     return [
-        f"your rules do not hold in sessions of {titles} that you start yourself: no hooks are installed; to fix: "
+        f"your rules do not apply to sessions of {titles} that you start yourself: no hooks are installed; to fix: "
         "hivemesh init"
     ]
 

@@ -170,7 +170,7 @@ class ProtectionWatch:
         for agent in self._running_at_mend:
             if count := sum(state.body.agent == agent and self._is_outdated(state) for state in running):
                 found.append(
-                    f"the hooks of {title_of(agent)} were fixed, but no rule holds in sessions that ran before "
+                    f"the hooks of {title_of(agent)} were fixed, but no rule applies to sessions that ran before "
                     f"({count}); to fix: restart them"
                 )
         return found

@@ -36,7 +36,7 @@ _WHY_TEXT = {
     NOT_READY: "a draft or a menu was in the way",
     NOT_FULL: "this phone does not have full control",
     NO_CONSENT: "replies as prompts are off on its machine",
-    NO_MOD: "the HiveMesh mod does not run in this session",
+    NO_MOD: "this session has not loaded the part of HiveMesh that submits replies",
     "": "the session's machine runs an older version",
 }
 

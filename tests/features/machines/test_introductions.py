@@ -68,11 +68,13 @@ def test_only_a_person_who_has_a_shell_there_allows_it(nodes: list[Node]) -> Non
     for node in nodes:
         assert node.fault("allow", item["id"], code=5, CLAUDECODE="1")["reason"] == "agent_caller"
     assert speakers(mini) == {laptop.id}
+    assert item["title"].startswith(f"May {third.name} answer"), "no other machine has its name"
 
     third.run("config", "set", "name", "laptop")
     settle([*nodes, third])
     item = only_item(laptop, f"May laptop~{third.id[:4]}")
     assert item["can_answer"]
+    assert item["title"].startswith(f"May laptop~{third.id[:4]}")
     laptop.run("allow", item["id"])
     assert speakers(mini) == {laptop.id, third.id}
     assert speakers(laptop) == speakers(third) == set()

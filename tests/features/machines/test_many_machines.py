@@ -72,7 +72,7 @@ def test_a_typed_invite_for_many_makes_workers_and_a_script_is_told_the_rights(p
     assert "as member" in screen.text
     ran = laptop.run("invite", "--uses", "2", "--json")
     assert "On laptop it may run tasks, open terminals as you, approve tasks. On mini it may open" in ran.err
-    assert "terminals as you, which gives all rights." in ran.err
+    assert "terminals as you, which gives full access, as with ssh." in ran.err
     assert json.loads(ran.out)["roles"] == ["member", "relay", "worker"]
     assert not laptop.ask("inbox")
 

@@ -141,7 +141,7 @@ def test_make_builds_again_what_is_out_of_date_at_home_and_nothing_else(fleet: F
 
 
 def test_a_detached_run_outside_a_repository_says_that_it_sent_nothing(fleet: Fleet, person: Person):
-    assert "`--with .` sends it" in fleet.laptop.run("run", "mini", "-d", "--", "true").err
+    assert "to send your files, add `--with .`" in fleet.laptop.run("run", "mini", "-d", "--", "true").err
 
 
 def test_the_files_in_a_tools_folder_are_not_named_one_by_one(fleet: Fleet):

@@ -80,7 +80,7 @@ def until(true, what: str, deadline_s: float = 15) -> None:
 
 
 def test_a_node_from_its_first_start_to_its_end(machine):
-    assert machine("status", code=3).err.splitlines()[-1].strip() == "hivemesh up -d"
+    assert machine("status", code=3).err.splitlines()[-1].strip() == "to start it: hivemesh up -d"
     machine(*UP, "--name", "mini")
     status = machine.json("status")
     assert set(status) >= STATUS_KEYS

@@ -187,7 +187,7 @@ def test_remove_undoes_what_init_wrote_after_both_agents_used_it_and_keeps_the_r
 
     def doubts_hooks(node: Node) -> bool:
         return any(
-            re.search("not trusted yet|rules may not hold", warning) for warning in node.ask("status")["warnings"]
+            re.search("not trusted yet|rules may not apply", warning) for warning in node.ask("status")["warnings"]
         )
 
     with open_fleet(tmp_path, *machines(2), real=True) as fleet:

@@ -42,7 +42,7 @@ def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, m
     first = laptop.run("invite", "--ssh", "mini", timeout_s=180)
     assert first.out.startswith("mini~")
     rights, *lines = first.err.splitlines()
-    assert rights.startswith("A member reads")
+    assert rights.startswith("The new machine can read")
     steps = [line.split()[0] for line in lines if not line.startswith(" ")]
     assert steps == ["connecting", "it", "copying", "installing", "terminals", "starting", "joining", "tasks", "to"]
     until("the machines are linked", lambda: laptop.peer("mini").get("link") == "direct")

@@ -49,7 +49,7 @@ def test_hooks_are_mended_or_named(node: Node):
     assert not says(node, "Claude Code")
     assert hooks.read_text() == right
     hooks.unlink()
-    assert says(node, "no rule holds in Claude Code")
+    assert says(node, "no rule applies to Claude Code")
     assert not hooks.exists()
 
 

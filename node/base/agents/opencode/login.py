@@ -88,7 +88,7 @@ def _read_config(folders: Iterable[str], environ: Mapping[str, str]) -> dict[str
         config = merged_settings(config, read_json_settings(path, parse_settings))
     inline = parse_settings(os.fsencode(environ.get("OPENCODE_CONFIG_CONTENT") or "{}"))
     if not isinstance(inline, dict):
-        raise UnusableSettings("OPENCODE_CONFIG_CONTENT is not a valid JSON object", "mend that variable")
+        raise UnusableSettings("OPENCODE_CONFIG_CONTENT is not a valid JSON object", "fix that variable")
     return merged_settings(config, inline)
 
 

@@ -32,8 +32,10 @@ ITEMS_NAMED_MAX = 5
 def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     parser.add_argument("id", metavar="NAME", help="id from `hivemesh inbox`, or the session, task or job that asks")
+    parser.needs = "the id of a request"
     parser.if_missing = "to see what is waiting, and how to answer it: hivemesh inbox"
     if name == "answer":
+        parser.needs += ", and your answer"
         parser.add_argument("answer", metavar="allow|deny|TEXT", help="the answer; a text answers a question")
         parser.add_argument(
             "more", metavar="TEXT", nargs="*", default=[], help="the answers to the item's further questions"

@@ -461,8 +461,8 @@ def _print_state(console: Console, event: Mapping[str, object], name: str) -> No
     elif state == "asking":
         where = shown(name) or "the worker"
         console.note(
-            f"waiting for approval on {where}, or on another machine of its owner except this one; there: "
-            "hivemesh inbox"
+            f"waiting for approval on {where}; a machine cannot approve its own task. To answer, on {where} or "
+            "on a third machine of its owner, type there: hivemesh inbox"
         )
         if event.get("detail"):
             console.note(shown(event["detail"]))

@@ -248,7 +248,7 @@ def start_node(console: Console, *, names_service: bool = True) -> None:
     if lock_holder(console.home) is None:
         facts = start_in_background(console, {})
         note = f"started this machine's node in the background ({shown(facts['name'])}); `hivemesh down` stops it"
-        if names_service:
+        if names_service and not find_service(console.home, console.environ).file.exists():
             note += ", `hivemesh self service install` starts it at every login"
         console.note(note)
 

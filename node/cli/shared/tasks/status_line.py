@@ -55,7 +55,9 @@ def status_text(event: Mapping[str, object], name: str, install_line: str = "") 
 
 UNKNOWN_COLUMNS = 80
 """Width of the line if the terminal does not report its own."""
-NO_FILES = "no files were sent, because this directory is not in a git repository; `--with .` sends it"
+NO_FILES = (
+    "the task runs in an empty directory, because yours is not in a git repository; to send your files, add `--with .`"
+)
 UNHEARD_S = 10
 """Seconds for which a worker must be unreachable before it is shown."""
 

@@ -224,10 +224,10 @@ def test_with_the_node_down_every_command_says_so(tmp_path, words):
     ran = call_here(tmp_path, "--json", *shlex.split(words))
     (found,) = as_json(ran)
     assert found["error"]["kind"] == "not_running"
-    assert found["error"]["hint"] == "hivemesh up -d"
+    assert found["error"]["hint"] == "to start it: hivemesh up -d"
     assert ran.err == ""
     (found,) = as_json(call_here("/elsewhere", "--home", str(tmp_path), "--json", *shlex.split(words)))
-    assert found["error"]["hint"] == f"hivemesh --home {tmp_path} up -d", (
+    assert found["error"]["hint"] == f"to start it: hivemesh --home {tmp_path} up -d", (
         "the hint speaks of the home the command spoke of"
     )
 
@@ -850,7 +850,7 @@ def test_what_people_wait_for_brings_in_little(tmp_path):
     for words in (["status"], ["run", "mini", "--no-tree", "--", "true"]):
         command = [PROGRAM[0], "-X", "importtime", *PROGRAM[1:], *words]
         done = subprocess.run(command, env=environ_of(tmp_path), capture_output=True, text=True, check=False)
-        assert "no node runs" in done.stderr
+        assert "HiveMesh is not running" in done.stderr
         loaded = {
             line.rpartition("|")[2].strip() for line in done.stderr.splitlines() if line.startswith("import time:")
         }

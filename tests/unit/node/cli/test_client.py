@@ -53,7 +53,7 @@ def answering(home: Home, *answers: bytes) -> Iterator[list[bytes]]:
 def test_without_a_node_the_hint_starts_one(home, tmp_path):
     with pytest.raises(NotRunning) as error:
         call(home, "status")
-    assert error.value.hint == "hivemesh up -d"
+    assert error.value.hint == "to start it: hivemesh up -d"
     assert str(tmp_path) in error.value.message
 
 

@@ -474,7 +474,7 @@ async def test_no_size_breaks_it(size: tuple[int, int]):
 @on_asyncio
 async def test_warnings_stand_in_the_bottom_line():
     state = state_of(row("a"))
-    state.warnings = ["no rule holds in Codex"]
+    state.warnings = ["no rule applies to Codex"]
     async with screen(state) as app:
         app.client.answers["status"] = lambda _: {"warnings": ["one", "two"]}
         await shows(app, " 2 warnings (.) ")

@@ -57,4 +57,4 @@ def test_status_says_that_the_node_restarts_from_the_end_of_a_trial_until_it_run
 def test_a_note_of_a_restart_whose_process_is_gone_or_is_another_one_says_nothing(tmp_path: Path, note: str) -> None:
     (tmp_path / "run").mkdir()
     (tmp_path / "run/inherited").write_text(note)
-    assert "no node runs" in call_here(tmp_path, "status")[2]
+    assert "HiveMesh is not running" in call_here(tmp_path, "status")[2]

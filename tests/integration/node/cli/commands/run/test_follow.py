@@ -388,7 +388,10 @@ def test_a_machine_that_falls_silent_is_named_once_and_again_when_it_is_back(tmp
 
 
 def test_outside_a_repository_it_is_said_that_no_files_went_along(tmp_path):
-    said = "no files were sent, because this directory is not in a git repository; `--with .` sends it"
+    said = (
+        "the task runs in an empty directory, because yours is not in a git repository; "
+        "to send your files, add `--with .`"
+    )
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": TASK}):
         assert call_here(tmp_path, "run", "mini", "--", "x").err.splitlines() == [said]
         assert call_here(tmp_path, "run", "mini", "--no-tree", "--", "x").err == ""
@@ -430,7 +433,7 @@ def test_a_run_that_waits_for_a_yes_says_where_it_can_be_given(tmp_path):
 
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": asking}):
         err = call_here("/elsewhere", "--home", str(tmp_path), "run", "mini", "--", "x").err
-    assert "waiting for approval on mini, or on another machine of its owner" in err
+    assert "waiting for approval on mini; a machine cannot approve its own task. To answer, on mini or" in err
     assert "there: hivemesh inbox" in err, "not with the home of this machine"
 
 
