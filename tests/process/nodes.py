@@ -50,7 +50,7 @@ LISTS: dict[tuple[str, ...], tuple[str, dict[str, object]]] = {
     ("fleet", "--all"): ("fleet", {"all": True, "warnings": True}),
     ("hive", "lessons"): ("hive.lessons", {}),
     ("inbox",): ("inbox", {"whole_bytes": 1 << 31}),
-    ("peers",): ("peers", {}),
+    ("peers",): ("peers", {"load": True}),
     ("status",): ("status", {}),
     ("tasks",): ("tasks", {"all": False}),
     ("tasks", "--all"): ("tasks", {"all": True}),
