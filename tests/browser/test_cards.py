@@ -176,6 +176,16 @@ def test_the_card_of_a_task_has_its_whole_description_on_request(items: dict[str
     assert title.startswith("laptop wants to run a command on mini with a copy of shop, for up to ")
     page.go("inbox")
     page.find(".request details", task["what"])
+    [card] = draw(page, [task], "computer")["cards"]
+    assert card["text"].startswith("laptop wants"), "a machine's name gets no capital"
+
+
+@pytest.mark.usefixtures("items")
+def test_a_limit_and_the_session_that_it_paused_are_shown_in_words(page: Page):
+    page.go("sessions")
+    page.find("a.row .says", "Paused")
+    page.go("spend")
+    page.find(".panel li", "Cost per session")
 
 
 @on_asyncio

@@ -40,6 +40,7 @@ _OF_TASK = {
     r", with --auto\b": ", without prompts, with the sender's permissions and the project's hooks and MCP servers",
 }
 """The ids and options in the description of a task, and the words that stand for them."""
+_OF_THIS_MACHINE = "a limit of this machine "
 _PATCHED = re.compile(r"^\s{0,80}\*\*\* (Add|Update|Delete|Move) (?:File|to): (.+)", re.MULTILINE)
 _WORD = re.compile(r"\w[\w.+-]{0,23}", re.ASCII)
 _BY_TOOL = {
@@ -86,6 +87,8 @@ def card_title(row: replies.InboxItem) -> str:
     if row["kind"] == "task":
         for pattern, words in _OF_TASK.items():
             title = re.sub(pattern, words, title, count=1)
+    if title.startswith(_OF_THIS_MACHINE):  # Other machines show it too.
+        return f"a limit on {row['name']} {title.removeprefix(_OF_THIS_MACHINE)}"
     return title
 
 

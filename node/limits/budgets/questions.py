@@ -136,7 +136,7 @@ class Questions:
         note = await self._meter.go_on(standing)
         if self._is_common(standing):
             await self._share(standing)
-            return f"{note}, here and on the machines where this one may control sessions"
+            return f"{note}, also on the other machines whose agents you can control from here"
         return note
 
     def _of_pauses(self, listed: Iterable[Subject]) -> Iterable[Proposal]:

@@ -38,8 +38,10 @@ export const isAnswerable = (/** @type {InboxItem} */ item) => item.actions.some
 /** The one count of all that waits for the person. A phone counts only what it can answer. */
 export function waitingCount() {
   if (!state.inbox) return 0;
-  if (state.me?.kind === "device") return state.inbox.filter(isAnswerable).length + state.ready.length;
-  return state.inbox.length + state.ready.length;
+  if (state.me?.kind !== "device") return state.inbox.length + state.ready.length;
+  const answerable = state.inbox.filter(isAnswerable).length;
+  if (may("always")) return answerable + state.ready.length;
+  return answerable;
 }
 
 export const may = (right) => Boolean(state.me?.rights.includes(right));

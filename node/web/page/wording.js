@@ -1,6 +1,7 @@
 // The page's own words for the node's reasons. The node writes for a shell, so its text goes into a part that the reader opens.
 
 import { h } from "./dom.js";
+import { state } from "./state.js";
 
 /** A command of ours, a device, or an option that is given as advice. An option inside a quoted command is none. */
 const COMMAND = /\bhivemesh [a-z]|\/dev\/(pts|tty)|(^|[;:] |[(`]|\b(add|use|with|without) )--[a-z]/;
@@ -16,6 +17,15 @@ const ERRORS = {
   incomplete: "This is too long to show here. Answer it on your computer.",
 };
 
+/** The reasons of tasks whose detail can name a command. */
+const TASK_REASONS = {
+  disk_full: "has too little free disk space.",
+  policy: "has settings that do not allow this task.",
+  sandbox: "cannot run this task with the sandbox settings that it needs.",
+  hold: "is on hold, and starts no task.",
+  limit: "starts no task, because a spending limit is reached.",
+};
+
 /** What a phone may not do, by the right that it lacks. */
 const RIGHTS = {
   say: "write to agents",
@@ -27,30 +37,39 @@ const RIGHTS = {
 
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
+/** The class of a text that begins with a machine's name, which gets no capital. */
+export const named = (text) => [state.status?.node, ...(state.peers ?? [])].some((machine) => text.startsWith(`${machine?.name} `)) && "named";
+
 export const details = (...texts) => h("details.more-text", h("summary", "Details"), texts.map((text) => text && h("p", text)));
 
 /** A sentence of the page, above the node's own text about the same thing. */
-export const explained = (sentence, ...texts) => h("div.explained-text", h("p.hint", sentence), details(...texts));
+export const explained = (ours, ...texts) => h("div.explained-text", h("p.hint", ours), details(...texts));
 
 /** A further remark of the node. One that is meant for a shell stays closed. */
 export function remark(text) {
   if (!text) return null;
-  return COMMAND.test(text) ? details(text) : h("p.hint.sentence", text);
+  return COMMAND.test(text) ? details(text) : h("p.hint.sentence", { class: named(text) }, text);
 }
 
 /** A text of the node. If it is meant for a shell, it stays closed below a sentence of the page. */
-export function worded(text, sentence) {
+export function worded(text, ours) {
   if (text.endsWith(": hivemesh inbox")) return ["A request in the inbox needs an answer.", details(text)];
-  if (COMMAND.test(text)) return [sentence, details(text)];
-  return text;
+  if (COMMAND.test(text)) return [ours, details(text)];
+  return h("div.sentence", { class: named(text) }, text);
 }
 
-export const banner = (props, text, sentence) => text && h("div.banner.sentence", props, worded(text, sentence));
+export const banner = (props, text, ours) => text && h("div.banner", props, worded(text, ours));
+
+/** Say why a task has failed or waits. */
+export function aboutTask(reason, machine) {
+  if (Object.hasOwn(TASK_REASONS, reason)) return `${machine} ${TASK_REASONS[reason]}`;
+  return "HiveMesh has advice on this task.";
+}
 
 export function errorText({ kind, reason, message, hint }) {
   const known = [reason, kind].find((code) => Object.hasOwn(ERRORS, code));
   if (known && COMMAND.test(message)) return [h("p", ERRORS[known]), details(message, hint)];
-  return [h("p.sentence", message), remark(hint)];
+  return [h("p.sentence", { class: named(message) }, message), remark(hint)];
 }
 
 /** Say where an item must be answered. For an unknown obstacle there is no sentence. */

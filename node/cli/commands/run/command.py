@@ -12,6 +12,7 @@ from node.cli.client import call, stream
 from node.cli.commands.run.follow import end, follow, note_arguments
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
+from node.cli.parser import ArgumentParser
 from node.cli.shared.tasks.status_line import NO_FILES, LiveLine
 from node.cli.tree_questions import (
     add_setup_options,
@@ -34,8 +35,10 @@ _NAMES_MAX = 1_000
 _OF_PLACE = ("PATH", "PWD", "TZ", "TERM", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV")
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of ``run``."""
+    parser.needs = "a machine and a command"
+    parser.if_missing = "for example: hivemesh run any -- make test; to list your machines: hivemesh machine list"
     parser.add_argument(
         "node", metavar="MACHINE", help="name or fingerprint of a machine, several with commas, or `any`"
     )

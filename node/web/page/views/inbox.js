@@ -7,7 +7,7 @@ import { age, counted, cut, duration, link, sessionLink, sessionTitle, shortId, 
 import { disarm, isArmed } from "../guard.js";
 import { agentName, away, drafts, isAnswerable, machineName, may, now, redraw, redrawNow, state, waitingCount } from "../state.js";
 import { action, badge, button, dot, draft, empty, field, heading, lazy, loading, meta, paged, problem, unheard } from "../widgets.js";
-import { capitalized, details, explained, remark, whereToAnswer } from "../wording.js";
+import { capitalized, details, explained, named, remark, whereToAnswer } from "../wording.js";
 import { readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
@@ -223,6 +223,9 @@ function furtherLabel(/** @type {InboxItem} */ item, /** @type {ItemAction} */ {
   return send.mode === "accept-edits" ? "Approve, auto-accept edits" : `Approve, ${send.mode} mode`;
 }
 
+const unconfirmed = (error) => error?.kind === "unreachable" &&
+  h("div.problem", { role: "alert" }, h("p", "Your answer may not have arrived. Check this request again."), details(error.message, error.hint));
+
 function controls(/** @type {InboxItem} */ item, answering, box) {
   const [allow, answer, deny] = ["allow", "answer", "deny"].map((name) => possible(item, name));
   const choices = pickedOf(item).map((numbers) => numbers.join(","));
@@ -250,14 +253,14 @@ function controls(/** @type {InboxItem} */ item, answering, box) {
       deny && !deniesByChoice && denial(item, deny, box),
       !(unread && isPlan(item)) && further.map((one) => guardedButton(item, one.label, furtherLabel(item, one), () => perform(one),
         { class: one.send.mode === "accept-edits" ? "edits" : "quiet", unready: unread }))),
-    problem(secret ? { message: answering.error.message } : answering.error),
+    unconfirmed(answering.error) || problem(secret ? { message: answering.error.message } : answering.error),
     secret && h("div", guardedButton(item, "secret", "Send it anyway", () => send(item, { ...answering.sent.body, secret: true }, answering.sent.done, answering.sent.box))),
   ];
 }
 
 function outcome({ result, busy, error, sent }) {
   if (busy) return "Sending…";
-  if (!result) return h("div", h("p", "No longer waiting"), remark(error?.message));
+  if (!result) return h("div", h("p", "No longer waiting"), unconfirmed(error) || remark(error?.message));
   return h("div", h("p", capitalized(sent.done)), remark(result.line), remark(result.note));
 }
 
@@ -285,7 +288,7 @@ export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item
   const content = text(item);
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header", dot(isAnswerable(item) ? "needs_you" : ""), h(level, item.title), readOn || h("span.dim.number", age(item.since))),
+    h("header", dot(isAnswerable(item) ? "needs_you" : ""), h(level, { class: named(item.title) }, item.title), readOn || h("span.dim.number", age(item.since))),
     !isDocked && source(item),
     item.subagent && h("p.source", `Asked by the sub-agent “${item.subagent}”`),
     h("div.asked", isDocked && { key: `${item.digest} ${Boolean(drawnTexts.get(item))}`, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, content),

@@ -7,7 +7,11 @@ import { state } from "../state.js";
 import { action, button, heading, loading, problem } from "../widgets.js";
 import { phoneState, setPhoneWish } from "./phone_upkeep.js";
 
-const WISHES = [["", "Never"], ["needs", "When an agent needs me"], ["finished", "When an agent needs me or has finished"]];
+const WISHES = [
+  ["", "Never"],
+  ["needs", "Requests", "When an agent needs me"],
+  ["finished", "Requests and results", "Also when an agent has finished"],
+];
 const NO_PUSH = "This browser cannot get notifications from this page. On an iPhone, choose Share and Add to Home Screen, " +
   "and open HiveMesh from there within 10 minutes. It will be logged in. The page also needs a certificate that the phone trusts, which pairing with --lan does not give.";
 let changes = 0;
@@ -26,7 +30,7 @@ function wishes(chosen, set) {
   });
   return [
     h("div.tools.options.explained", { role: "group", "aria-label": "Notify me" },
-      WISHES.map(([wish, label]) => button(label, () => choose(wish), { "aria-pressed": String(wish === chosen), "aria-disabled": String(setting.blocked) }))),
+      WISHES.map(([wish, label, about]) => button([h("span", label), about && h("span.hint", about)], () => choose(wish), { "aria-pressed": String(wish === chosen), "aria-disabled": String(setting.blocked) }))),
     setting.busy && h("p.dim", { role: "status" }, "Waiting for the browser…"),
     problem(setting.error),
   ];

@@ -3,7 +3,7 @@
 import { get, path } from "../api.js";
 import { briefCall } from "../calls.js";
 import { h } from "../dom.js";
-import { age, dollars, hasOwnChanges, healthOf, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
+import { age, dollars, hasOwnChanges, healthOf, isPaused, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
 import { resource } from "../resource.js";
 import { agentName, away, belongsTo, byUrgency, machineName, may, projectName, redraw, state, successorOf, waitingCount } from "../state.js";
 import { BOLD } from "../text.js";
@@ -40,6 +40,8 @@ function says(/** @type {Session & {item?: InboxItem}} */ row) {
   if (row.item) return row.item.kind === "question" ? row.item.summary : row.item.title;
   const call = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing;
   if (call) return row.waiting_for?.startsWith("question") ? call : briefCall(call);
+  // Its last words mostly repeat the denial, which was written for the model.
+  if (isPaused(row)) return "Paused";
   return row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
 }
 

@@ -6,7 +6,7 @@ import { compact, dayAndClock, dollars, spent } from "../format.js";
 import { resource } from "../resource.js";
 import { projectName } from "../state.js";
 import { choice, heading, loading, panel, problem, table } from "../widgets.js";
-import { banner, remark } from "../wording.js";
+import { banner, worded } from "../wording.js";
 import { bars, dayName, days, spendBy } from "./plot.js";
 
 const PERIODS = [7, 14, 30, 90].map((count) => [count, `${count} days`]);
@@ -39,9 +39,18 @@ function shares(title, by) {
     rows.length ? h("ul", rows.map((row) => share(row.key, spent(row), row.usd / value.total_usd, "amber"))) : h("p.legend", value ? "No use." : "Loading…"));
 }
 
+const MEASURES = { usd: "Cost", tokens: "Tokens", quota: "Quota" };
+
+/** Name a limit by its rule, such as "Cost per day · shop". */
+function limitName(rule) {
+  const pairs = Object.fromEntries(rule.split(" ").map((pair) => pair.split("=")));
+  const measure = Object.keys(MEASURES).find((name) => pairs[name]);
+  return [[MEASURES[measure], pairs.per].filter(Boolean).join(" per "), pairs.project, pairs.agent].filter(Boolean).join(" · ") || rule;
+}
+
 function limits(all) {
   const used = (limit) => (limit.limit_usd == null ? `${Math.round(limit.used_pct ?? 0)}%` : `${dollars(limit.used_usd)} of ${dollars(limit.limit_usd)}`);
-  return all.length > 0 && panel("Limits", null, h("ul", all.map((limit) => share(limit.rule, used(limit), limit.used_pct / 100, limit.used_pct >= 80 ? "red" : "green"))));
+  return all.length > 0 && panel("Limits", null, h("ul", all.map((limit) => share(limitName(limit.rule), used(limit), limit.used_pct / 100, limit.used_pct >= 80 ? "red" : "green"))));
 }
 
 const WINDOWS = { "5h": "5 hours", "7d": "Week" };
@@ -51,7 +60,7 @@ function quotas() {
   const bar = ({ window, used_pct: used, resets_at: reset }) =>
     share([WINDOWS[window] ?? window, reset && h("span.dim", ` · resets ${dayAndClock(reset)}`)], `${used}%`, used / 100, used >= 80 ? "red" : "green");
   const login = (one) => panel(`Quota of ${one.title}`, h("span.line", [one.name, one.machines.join(", ")].filter(Boolean).join(" on ")), h("ul", one.windows.map(bar)));
-  return [problem(error), value?.logins.length > 0 && h("div.columns", value.logins.map(login)), value?.notes.map(remark)];
+  return [problem(error), value?.logins.length > 0 && h("div.columns", value.logins.map(login)), value?.notes.map((note) => h("div.hint", worded(note, "An agent has reported no quota yet.")))];
 }
 
 function report(spend) {

@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { isPaused } from "../format.js";
 import { may, redraw, state } from "../state.js";
 import { action, button, icon, problem } from "../widgets.js";
-import { details, explained, worded } from "../wording.js";
+import { details, explained, named, worded } from "../wording.js";
 
 const KEYS = { stop: "Z", resume: "C" };
 const NOW = { now: true };
@@ -87,7 +87,8 @@ export const resumeAllButton = () =>
   control("Resume all", path("resume"), "Resume all sessions, and let tasks start?", { "data-key": "U" });
 
 function outcomeLine(line) {
-  if (!line.includes(": kill -TERM ")) return h("p.sentence", line);
+  if (/^session \S+ on \S+ is paused(,|$)/.test(line)) return explained("The session is paused.", line);
+  if (!line.includes(": kill -TERM ")) return h("p.sentence", { class: named(line) }, line);
   // The session's own view has the button "End command…".
   return !may("manage") && details(line);
 }

@@ -6,7 +6,7 @@ import { counted, cut, dollars, duration, isOver, link, shardOf, shortId, taskTi
 import { resource } from "../resource.js";
 import { agentName, machineName, may, now, projectName, redraw, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
-import { banner, remark } from "../wording.js";
+import { aboutTask, banner, explained, remark } from "../wording.js";
 import { agentOutput } from "./agent_output.js";
 import { applyControls } from "./apply.js";
 import { listed, request } from "./inbox.js";
@@ -32,12 +32,13 @@ function about(/** @type {Task} */ task) {
     "Sent by": task.requester_name,
     Queue: task.ahead > 0 && `${counted(task.ahead, "task")} ahead`,
     Continues: task.continues && h("a", { href: link("tasks", task.continues) }, shortId(task.continues)),
+    Id: shortId(task.task),
   });
 }
 
 /** The page's sentence in place of a detail that is meant for a shell. */
 function adviceOn(/** @type {Task} */ task) {
-  if (!task.detail?.includes("--auto-setup")) return "HiveMesh has advice on this task.";
+  if (!task.detail?.includes("--auto-setup")) return aboutTask(task.reason, machineName(task));
   return [`The task may lack tools or dependencies on ${machineName(task)}.`, may("terminal") && " To install them: New task, Dependencies, Ask again."];
 }
 
@@ -50,7 +51,7 @@ function taskDetail(id, shown) {
   const cancelling = action(`cancel ${id}`);
   const cancel = () => confirm("End this task and all its processes?") && cancelling.run(() => post(path("tasks", id, "cancel")));
   const requests = listed().filter(({ item }) => [item.task, item.session].includes(id));
-  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(machineName(task), projectName(task), agentName(task), shortId(id), attemptWord(task)));
+  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(machineName(task), projectName(task), agentName(task), attemptWord(task)));
   const hasAgent = task.kind === "agent";
   const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
   return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },
@@ -73,6 +74,7 @@ function taskDetail(id, shown) {
       !isOver(task) && (task.job || task.kind === "terminal" || !may("manage")) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
     problem(cancelling.error),
     task.side === "requested" && !task.job && task.result?.files_changed > 0 && applyControls(id, task.applied_in),
+    !may("always") && state.ready.some((work) => work.id === id) && explained(`Apply these changes on ${state.status.node.name}.`, `hivemesh apply ${id.slice(0, 12)}`),
     shown === "diff" ? diffView(to, path("tasks", id, "diff"), `${task.attempt} ${task.state}`) : [
       hasAgent && shown !== "raw" ? agentOutput(task) : outputView(task),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),

@@ -737,10 +737,7 @@ def test_short_options_may_be_one_word(homes):
     assert call_here(homes["empty"], "-vq", "fleet") == (0, "", "")
     assert call_here(homes["many"], "logs", "a", "-fq").code == 0
     assert call_here(homes["many"], "-vx", "fleet").code == 2
-    assert (
-        call_here(homes["many"], "run").err.splitlines()[0]
-        == "hivemesh: run: the following arguments are required: MACHINE"
-    )
+    assert call_here(homes["many"], "run").err.splitlines()[0] == "hivemesh: run needs a machine and a command"
 
 
 def test_a_missing_operand_leads_to_its_list(homes):
