@@ -139,6 +139,12 @@ class Discovery:
         """
         return self._state
 
+    @property
+    def addresses(self) -> tuple[tuple[str, int], ...]:
+        """The addresses and port that are announced now; empty if nothing is announced."""
+        announced = self._announced
+        return tuple((host, announced.port) for host in announced.addresses) if announced else ()
+
     def current(self) -> list[Sighting]:
         """List the machines whose announcement arrived within the last 90 s, newest first; at most 256."""
         return self._book.current(read_clock().steady_s)

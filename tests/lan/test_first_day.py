@@ -138,7 +138,7 @@ def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(mach
     here.keys("c")
     find(here, "New terminal")
     here.keys("Tab", "Right", "Enter")
-    find(here, r"\S+[#$] shell .*mini.* waits")
+    find(here, r"\S+[#$] shell .*mini.* 0 waiting")
     press_until(here, ("C-u", "echo =$((6 * 7))=", "Enter"), lambda: "=42=" in here.text())
 
 
