@@ -147,7 +147,7 @@ def in_words(rights: Sequence[str]) -> str:
 
 def inherited_text(rights: Sequence[str], host: str) -> str:
     """Return the sentence that goes with the question about a new machine that has some of SHARED_RIGHTS."""
-    return f"On {host} it may already {in_words(rights)}. After a no, it must ask."
+    return f"On {host} it may already {in_words(rights)}. A no ends that, and it must then ask."
 
 
 def speak_question(guest: str, host: str) -> str:

@@ -93,7 +93,7 @@ class Questions:
             )
         if is_common:
             yes += f" to {whom}" if standing.scope else ""
-            yes += " on every machine whose agents you can control from here"
+            yes += " in total, on all machines whose agents you can control from here"
         text = f"{line.in_words()}\nA yes {yes}.\n{_HINT}"
         label = "Continue"
         has_amount = standing.is_reached and line.measure != "quota"

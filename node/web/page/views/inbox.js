@@ -83,7 +83,7 @@ function takesOneTap(/** @type {InboxItem} */ item) {
   return item.kind !== "proposal" && item.mode !== "screen" && !item.starts && !item.dangerous && !isBegun && !unreadText(item);
 }
 
-/** The node names the lines of its own text that are advice for a shell. They stand under "Commands". */
+/** The node names the lines of its own text that are advice for a shell. They stand under "Shell commands". */
 const withoutHints = (/** @type {InboxItem} */ item, text) => text.split("\n").filter((line) => !item.hints?.includes(line)).join("\n");
 
 function question(/** @type {InboxItem} */ item, /** @type {ItemQuestion} */ { text: asked, several, words, choices }, at) {
@@ -292,7 +292,7 @@ export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item
     !isDocked && source(item),
     item.subagent && h("p.source", `Asked by the sub-agent “${item.subagent}”`),
     h("div.asked", isDocked && { key: `${item.digest} ${Boolean(drawnTexts.get(item))}`, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, content),
-    item.hints?.length > 0 && h("details.more-text", h("summary", "Commands"), h("p", item.hints.join("\n"))),
+    item.hints?.length > 0 && h("details.more-text", h("summary", "Shell commands"), h("p", item.hints.join("\n"))),
     item.kind === "task" && item.title !== item.what && details(item.what),
     isAnswerable(item) && item.effect && h("p", item.effect),
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
