@@ -153,12 +153,20 @@ def test_refused_answers_name_no_command(items: dict[str, Any], page: Page):
 
 
 @pytest.mark.usefixtures("items")
-@pytest.mark.parametrize(("place", "title"), [("tasks", "echo hello"), ("sessions", "Write the changelog")])
-def test_banners_keep_advice_for_a_shell_closed(page: Page, place: str, title: str):
+def test_a_finding_shows_the_agents_command_whatever_its_options(page: Page):
+    page.go("sessions")
+    page.click("a[data-row]", "Write the changelog")
+    page.find(".detail > header", "Write the changelog")
+    finding = "`yarn add --dev left-pad` failed 6 times with the same error"
+    assert finding in page.browser.evaluate(WARN, finding)["banners"]
+
+
+@pytest.mark.usefixtures("items")
+def test_banners_keep_advice_for_a_shell_closed(page: Page):
     page.browser.emulate(390, 844)
-    page.go(place)
-    page.click("a[data-row]", title)
-    page.find(".detail > header", title)
+    page.go("tasks")
+    page.click("a[data-row]", "echo hello")
+    page.find(".detail > header", "echo hello")
     for text in (
         "no rule applies to Codex: it has no hooks; to fix: hivemesh init",
         "jest is not installed on mini; --auto-setup installs a project's dependencies first",

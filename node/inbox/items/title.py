@@ -37,7 +37,9 @@ _OF_TASK = {
     r"after its setup script [\da-f]{12}": "after its setup script",
     r"of job [a-z2-7]{12} in": "of a job in",
     r"in a sandbox \((bwrap|sandbox-exec), ": "in a sandbox (",
-    r", with --auto\b": ", without prompts, with the sender's permissions and the project's hooks and MCP servers",
+    r"(?<=[)\d]), with --auto(?=,|$)": (
+        ", without prompts, with the sender's permissions and the project's hooks and MCP servers"
+    ),
 }
 """The ids and options in the description of a task, and the words that stand for them."""
 _OF_THIS_MACHINE = "a limit of this machine "

@@ -8,7 +8,7 @@ from functools import partial
 
 import trio
 
-from mesh.base.clock import shown_time
+from mesh.base.clock import rfc3339
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
 from node.hooks.protocol import AFTER_CALL, PRE_TOOL_USE
@@ -48,7 +48,7 @@ class UnsavedWork:
                     else f"{len(notes)} calls of agents discarded work that was not saved"
                 )
                 text = "\n".join(
-                    f"{shown_time(note['at_ms'])}: {text_of(note, 'text')[:_LINE_CHARS_MAX]}" for note in notes
+                    f"{rfc3339(note['at_ms'])} {text_of(note, 'text')[:_LINE_CHARS_MAX]}" for note in notes
                 )
                 await self._questions.ask_person(
                     Question(_KEY, "problem", what, text, partial(self._settle, self._shown), ("ok",))

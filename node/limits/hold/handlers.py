@@ -261,10 +261,8 @@ class HoldHandlers:
                 await self.holds.add(SESSION, target, "", by_agent=False)
             return f"to continue: hivemesh session resume {session[:13]}" if yes else ""
 
-        command = f"hivemesh session pause {session}"
-        text = f"A yes pauses session {session[:8]} until you resume it.\n{command}"
         await self.proposals.ask_person(
-            Proposal("hold", "an agent asks to pause a session", text, settle, hints=(command,))
+            Proposal("hold", "an agent asks to pause a session", f"hivemesh session pause {session}", settle)
         )
         hint = "your user was asked in the inbox, or can run"
         raise Refused("an agent pauses only the sessions that it started", reason="agent_caller", hint=hint)

@@ -151,7 +151,10 @@ class SayHandlers:
         return [_row(message, member) for message in reply.messages]
 
     async def _ask_other(self, member: Member, request: Request) -> wire.MessageStates:
-        check_reachable(member, ", so nothing was sent")
+        if isinstance(request, wire.Say):
+            check_reachable(member, ", so nothing was sent")
+        else:
+            check_reachable(member)
         data = None
         with trio.move_on_after(REPLY_S + link_s(member)):
             async with open_channel(

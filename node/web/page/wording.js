@@ -3,8 +3,10 @@
 import { h } from "./dom.js";
 import { state } from "./state.js";
 
-/** A command of ours, a device, or an option that is given as advice. An option inside a quoted command is none. */
+/** A command of ours, a device, or an option that is given as advice. */
 const COMMAND = /\bhivemesh [a-z]|\/dev\/(pts|tty)|(^|[;:] |[(`]|\b(add|use|with|without) )--[a-z]/;
+
+const IN_THE_INBOX = /^(waits for approval on \S+|the limit .*; to allow more): hivemesh inbox$/;
 
 /** The reasons or kinds of errors whose message can name a command. */
 const ERRORS = {
@@ -53,7 +55,7 @@ export function remark(text) {
 
 /** A text of the node. If it is meant for a shell, it stays closed below a sentence of the page. */
 export function worded(text, ours) {
-  if (text.endsWith(": hivemesh inbox")) return ["A request in the inbox needs an answer.", details(text)];
+  if (IN_THE_INBOX.test(text)) return ["A request in the inbox needs an answer.", details(text)];
   if (COMMAND.test(text)) return [ours, details(text)];
   return h("div.sentence", { class: named(text) }, text);
 }

@@ -6,7 +6,7 @@ import { age, clock, compact, dollars, duration, hasOwnChanges, healthOf, isPaus
 import { resource } from "../resource.js";
 import { agentName, belongsTo, byUrgency, machineName, may, projectName, redraw, successorOf } from "../state.js";
 import { action, badge, button, changedLines, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
-import { banner, details, explained, remark } from "../wording.js";
+import { details, explained, remark } from "../wording.js";
 import { applyControls, branchButton } from "./apply.js";
 import { conversation } from "./conversation.js";
 import { listed, request } from "./inbox.js";
@@ -115,7 +115,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   ];
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top, look: "of-session" },
     row.stale && h("p.banner.grey", `${row.name} was last seen ${duration(row.age_s)} ago. It may be asleep or offline.`),
-    !row.stale && (row.findings ?? []).map((finding) => banner(row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text, "HiveMesh has advice on this session.")),
+    !row.stale && (row.findings ?? []).map((finding) => h("div.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, h("div.sentence", finding.text))),
     row.no_hooks === "setup" && !requests.some(({ item }) => item.kind === "problem") && h("p.banner.amber", "Restart this session: it was open during the setup, so it cannot be answered or stopped from here."),
     row.session && backgroundLine(row),
     started?.terminal === id && started.notes.map(remark),

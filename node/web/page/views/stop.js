@@ -9,6 +9,8 @@ import { details, explained, named, worded } from "../wording.js";
 
 const KEYS = { stop: "Z", resume: "C" };
 const NOW = { now: true };
+/** The whole line, since other lines quote an agent's command. */
+const HOW_TO_KILL = /^((session|terminal) \S+ on \S+: )?to end it, type on \S+: kill -TERM -?\d+$/;
 /** The name of the request whose outcome is shown. */
 let shown = null;
 let wasHeld = false;
@@ -88,7 +90,7 @@ export const resumeAllButton = () =>
 
 function outcomeLine(line) {
   if (/^session \S+ on \S+ is paused(,|$)/.test(line)) return explained("The session is paused.", line);
-  if (!line.includes(": kill -TERM ")) return h("p.sentence", { class: named(line) }, line);
+  if (!HOW_TO_KILL.test(line)) return h("p.sentence", { class: named(line) }, line);
   // The session's own view has the button "End command…".
   return !may("manage") && details(line);
 }
