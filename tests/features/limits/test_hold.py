@@ -128,6 +128,8 @@ def test_a_hold_stops_an_offer_that_awaits_its_link(fleet, monkeypatch):
     with monkeypatch.context() as patch:
         # The link stays for the records; only the offer finds none.
         patch.setattr(TaskTracker, "_is_linked", lambda *_: not waits)
+        # Without a link, mini could not confirm the hold either. Once it has, the offer may leave.
+        patch.setattr("node.limits.hold.service.has_taken", lambda *_: False)
 
         async def open_late(channels, node, purpose, request, *, bulk=False, real=OnDemandChannels.open_channel):
             if purpose == PURPOSE_OFFER.number:
