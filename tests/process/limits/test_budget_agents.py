@@ -163,6 +163,11 @@ def test_a_looping_session_is_ended_in_a_persons_own_terminal(pair: list[Machine
 def test_a_line_compacts_an_owned_session_and_no_screen_is_open(pair: list[Machine], agent: str):
     laptop = pair[0]
     terminal = owned(laptop, agent, f"full-{agent}")
+    # Codex starts its session with the first prompt, so a line could fire before the node knows its terminal.
+    greeting = f"full-{agent} is ready"
+    laptop.prompt(terminal, f"SAY {greeting}")
+    laptop.until(terminal, "it has answered", lambda: row_of(laptop.node, terminal)["last_words"] == greeting)
+    until("it is idle", lambda: row_of(laptop.node, terminal)["status"] == "your_turn")
     with rules(laptop.node, f"when status=working project=full-{agent} times=1 then=compact"):
         laptop.prompt(terminal, f"HOLD full-{agent}", f"SAY filled {agent}")
         until(
