@@ -66,7 +66,8 @@ def test_a_claimed_field_of_any_type_breaks_no_view(tmp_path):
         for value in values
     ]
     found = list(decisions_in(write_journal(tmp_path / "journal.db", rows), DecisionFilter()))
-    assert all(line.isprintable() for line in (*_lines(found), *markdown_lines(found), *scorecard(impact(found))))
+    lines = (*_lines(found, with_reasons=True), *markdown_lines(found), *scorecard(impact(found)))
+    assert all(line.isprintable() for line in lines)
     assert json.dumps(
         [learning(found), accuracy(found), accuracy(found, ("project", "severity", "confidence")), times(found)]
     )
