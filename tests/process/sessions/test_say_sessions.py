@@ -14,6 +14,7 @@ from node.base.home.paths import find_home
 from node.cli.client import call
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
+from tests.process.settle import settle
 
 pytestmark = needs("claude", "codex", "tmux")
 
@@ -125,6 +126,7 @@ def test_a_session_works_while_its_command_or_a_foreign_stop_hook_runs_and_takes
     (folder / "slow").touch()
     assert scene.say(row["session"], "SAY taken")["state"] == "delivered"
     until("the other hook runs", lambda: (folder / "in-hook").exists() and rows(last_words="taken"))
+    settle([scene.mini])  # The whole turn can fit between two readings of the agent's status file.
     assert [(row["status"], row.get("background")) for row in rows()] == [("working", None)]
     (folder / "hook-done").touch()
     until("only its command runs again", lambda: rows(status="working", background=True))
