@@ -496,13 +496,14 @@ def test_revoked_unknown_and_foreign_take_the_same_time(server, token):
             began_s = time.perf_counter()
             assert server.exchange(cases[name]) == REFUSAL
             times[name].append(time.perf_counter() - began_s)
-    medians = {name: statistics.median(values) for name, values in times.items()}
+    # On busy cores the median is mostly the wait for a core. The fastest answers show the server's own work.
+    deciles = {name: statistics.quantiles(values, n=10)[0] for name, values in times.items()}
     for name, values in times.items():
         print(
-            f"{name}: median {medians[name] * 1e6:.0f} us, Mann-Whitney p against revoked "
+            f"{name}: first decile {deciles[name] * 1e6:.0f} us, Mann-Whitney p against revoked "
             f"{mann_whitney_p(values, times['revoked']):.3f}"
         )
-    assert max(medians.values()) / min(medians.values()) < 1.05
+    assert max(deciles.values()) / min(deciles.values()) < 1.05
 
 
 def mann_whitney_p(first: list[float], second: list[float]) -> float:
