@@ -5,6 +5,7 @@ opens.
 from __future__ import annotations
 
 import html
+import itertools
 import json
 import random
 import re
@@ -496,14 +497,17 @@ def test_revoked_unknown_and_foreign_take_the_same_time(server, token):
             began_s = time.perf_counter()
             assert server.exchange(cases[name]) == REFUSAL
             times[name].append(time.perf_counter() - began_s)
-    # On busy cores the median is mostly the wait for a core. The fastest answers show the server's own work.
-    deciles = {name: statistics.quantiles(values, n=10)[0] for name, values in times.items()}
     for name, values in times.items():
         print(
-            f"{name}: first decile {deciles[name] * 1e6:.0f} us, Mann-Whitney p against revoked "
+            f"{name}: median {statistics.median(values) * 1e6:.0f} us, Mann-Whitney p against revoked "
             f"{mann_whitney_p(values, times['revoked']):.3f}"
         )
-    assert max(deciles.values()) / min(deciles.values()) < 1.05
+    # On busy cores a case's own median is mostly the wait for a core. In the ratios of each round, the waits cancel.
+    for first, second in itertools.permutations(cases, 2):
+        ratios = [one / other for one, other in zip(times[first], times[second], strict=True)]
+        assert statistics.median(ratios) < 1.05, (first, second)
+    deciles = [statistics.quantiles(values, n=10)[0] for values in times.values()]
+    assert max(deciles) / min(deciles) < 1.05
 
 
 def mann_whitney_p(first: list[float], second: list[float]) -> float:
