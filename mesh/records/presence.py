@@ -22,9 +22,9 @@ from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.records.record import Record
 
-REVISION = 9
-"""Revision of the record formats that this version reads. 1 adds encrypted names in grants, 2 adds pages of lessons, 3
-terminals.
+REVISION = 10
+"""Revision of the protocol. Machines work together only at the same one, so each release that changes a message
+raises it.
 """
 PERIOD_S_MIN = 30.0
 """The shortest interval between two regular presence records of a machine; larger meshes use a longer one."""

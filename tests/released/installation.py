@@ -29,7 +29,7 @@ RELEASED = sorted(
     Path(__file__).parent.glob("*/*.whl"), key=lambda wheel: [int(number) for number in version_of(wheel).split(".")]
 )
 """The released versions, oldest first, each in a folder that is named by its commit."""
-V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_5_0, V0_6_0, V0_7_0, V0_8_0 = RELEASED[:8]
+V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_5_0, V0_6_0, V0_7_0, V0_8_0, V0_9_0 = RELEASED[:9]
 """For tests of what one version has or lacks."""
 
 
