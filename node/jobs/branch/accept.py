@@ -23,16 +23,16 @@ from node.base.git.repository import Repository, find_repository
 from node.jobs.branch.base import named
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.checkout import Checkout
-from node.jobs.branch.commits import Commits, Delivery, Trees, staged_tree, update_index
-from node.jobs.branch.objects import Change, Objects, Signature, open_scratch
 from node.jobs.branch.refs import JobRefs
 from node.jobs.branch.skipped_hooks import find_skipped
 from node.jobs.branch.target import Target, branch_tip, check_tip, find_target, publishing_commands
 from node.jobs.state.update import Update
 from node.tasks.apply.apply import on_disk
 from node.tasks.apply.change import Written
+from node.tasks.apply.commits import Commits, Delivery, Trees, staged_tree, update_index
 from node.tasks.apply.ignored_at_home import move_away_hint, save_endangered
 from node.tasks.apply.merge import TreeMerge
+from node.tasks.apply.objects import Change, Objects, Signature, open_scratch
 from node.tasks.apply.plan import MergePlan, runs_later
 
 PathCheck = Callable[[Sequence[str]], Awaitable[None]]

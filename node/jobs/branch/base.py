@@ -19,10 +19,10 @@ from node.base.git.repository import NO_TREE, Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.projects.identity import identity_of_roots, joined, quick_identity, valid_marks
 from node.base.projects.work_tree import TreeFinder, resolved
-from node.jobs.branch.objects import open_scratch
 from node.jobs.branch.refs import JobRefs
 from node.jobs.state.job import Job
 from node.tasks.apply.merge import MERGE_SINCE
+from node.tasks.apply.objects import open_scratch
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext
 

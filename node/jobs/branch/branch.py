@@ -16,13 +16,13 @@ from mesh.base.errors import MeshError, Refused
 from node.jobs.branch.base import HEADS, Base, as_text
 from node.jobs.branch.control_run import Control, make_control
 from node.jobs.branch.inspection import inspect_result, listed
-from node.jobs.branch.objects import Entry, Objects, Signature, open_scratch
 from node.jobs.branch.refs import JobRefs
-from node.jobs.branch.target import is_ancestor
 from node.jobs.plan.patterns import matches_any
 from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
+from node.tasks.apply.commits import is_ancestor
 from node.tasks.apply.merge import line_count
+from node.tasks.apply.objects import Entry, Objects, Signature, open_scratch
 from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
 from node.undo.loss import Loss

@@ -19,9 +19,9 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.bare import make_bare
 from node.base.git.repository import Repository
 from node.jobs.branch.branch import JobBranch
-from node.jobs.branch.objects import Entry, Objects, Signature, conflict_paths
 from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge
+from node.tasks.apply.objects import Entry, Objects, Signature, conflict_paths
 from node.tasks.requester.received_objects import copy_missing
 
 _HALF_WRITTEN = re.compile(r"(.*/)?\.hivemesh-[0-9a-f]{16}", re.DOTALL)

@@ -17,11 +17,11 @@ import trio
 
 from node.jobs.branch.aliases import Links, folded
 from node.jobs.branch.manifests import is_manifest, restore_checks_untrusted
-from node.jobs.branch.objects import LINK, Change, Entry, Objects
 from node.jobs.branch.weakened_tests import rust_tests
 from node.jobs.plan.command_files import command_files, only_reads
 from node.jobs.plan.file_kinds import TEST_SETTINGS, is_test
 from node.jobs.state.actions import Merge
+from node.tasks.apply.objects import LINK, Change, Entry, Objects
 
 DEPTH_MAX = 4
 """Levels of scripts that call scripts; deeper ones are not followed."""

@@ -12,7 +12,6 @@ import trio
 from node.base.messages.tasks import SETUP_PATH
 from node.jobs.branch.aliases import Links, folded
 from node.jobs.branch.base import as_text, named
-from node.jobs.branch.objects import LINK, Change, Entry, Objects
 from node.jobs.branch.tests_only import write_tests_only
 from node.jobs.branch.weakened_tests import changed_lines, find_weakened
 from node.jobs.plan.command_files import find_pinned
@@ -21,6 +20,7 @@ from node.jobs.plan.patterns import matches_any, names_exactly
 from node.jobs.plan.protected import PROTECTED
 from node.jobs.state.actions import Inspect
 from node.jobs.state.events import Inspected
+from node.tasks.apply.objects import LINK, Change, Entry, Objects
 
 PATHS_MAX = 5_000
 """Paths in one list of an event; all are judged, and further ones are left out of the list."""

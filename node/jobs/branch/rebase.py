@@ -8,9 +8,9 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import take_snapshot
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.inspection import listed
-from node.jobs.branch.objects import Entry, Objects, Signature, conflict_paths, open_scratch
 from node.jobs.branch.target import Target, find_target
 from node.jobs.state.update import Update
+from node.tasks.apply.objects import Entry, Objects, Signature, conflict_paths, open_scratch
 from node.tasks.requester.received_objects import copy_missing
 
 

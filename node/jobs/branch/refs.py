@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from node.base.git.command import Git, GitFailed
-from node.jobs.branch.objects import DURABLE
+from node.tasks.apply.objects import DURABLE
 from node.tasks.state.result import REFS, ref_of
 
 _RESULT = re.compile(rf"{REFS}[a-z2-7]+(-\d+)?")

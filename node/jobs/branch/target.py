@@ -96,16 +96,6 @@ async def branch_tip(git: Git, top: Path, branch: str) -> str:
     return (await JobRefs(git, top, "").read(HEADS + branch)).get(HEADS + branch, "")
 
 
-async def is_ancestor(git: Git, top: Path, commit: str, tip: str) -> bool:
-    """Return whether a commit is in the history of another one; False if that one is empty."""
-    try:
-        return bool(tip) and await git.run(["merge-base", "--is-ancestor", commit, tip], cwd=top) == b""
-    except GitFailed as failed:
-        if failed.code != 1:
-            raise
-        return False
-
-
 async def publishing_commands(git: Git, top: Path, base: Base, branch: str) -> list[str]:
     """Return the command lines that push a branch and open a pull request for it."""
     stated = dict(await read_config(git, top, r"^(remote\..*\.url|remote\.pushdefault|branch\..*\.remote)$"))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
-from node.jobs.branch.objects import LINK, Change, Entry, Objects
 from node.jobs.branch.weakened_tests import rust_tests
 from node.jobs.plan.file_kinds import is_source, is_test, lists_dependencies
 from node.jobs.state.actions import Inspect
+from node.tasks.apply.objects import LINK, Change, Entry, Objects
 
 _RUST_MODULE = re.compile(
     r"^(?:#\[cfg[^\n]{0,200}\n){0,4}(?:pub(?:\([^)\n]{0,100}\))? )?mod (\w{1,200});", re.MULTILINE

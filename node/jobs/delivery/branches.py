@@ -12,13 +12,13 @@ from mesh.base.printable import one_line
 from node.base.git.command import GitFailed, last_line
 from node.jobs.branch.base import HEADS, named
 from node.jobs.branch.branch import JobBranch
-from node.jobs.branch.objects import Signature, conflict_paths
-from node.jobs.branch.target import is_ancestor
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.remote import RemoteGit
 from node.jobs.delivery.signing import BECAME, Signer
 from node.jobs.delivery.transports import read_token
 from node.jobs.state.stack import Site
+from node.tasks.apply.commits import is_ancestor
+from node.tasks.apply.objects import Signature, conflict_paths
 
 _SEEN, _OWN = "seen/", "own/"
 """Below the job's refs: the remote's branches, and the commits that the job made beside its own branch."""

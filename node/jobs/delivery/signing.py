@@ -15,8 +15,8 @@ from pathlib import Path
 import trio
 
 from node.jobs.branch.branch import JobBranch
-from node.jobs.branch.objects import DURABLE
 from node.jobs.delivery.remote import RemoteGit
+from node.tasks.apply.objects import DURABLE
 
 BECAME = "became/"
 _PROGRAM = re.compile(r"gpg\.(.*\.)?(program|defaultkeycommand)", re.DOTALL)

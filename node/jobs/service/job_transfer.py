@@ -41,7 +41,6 @@ from node.base.system.remove import remove_folder
 from node.jobs.branch.base import Base, updated_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.inspection import PATHS_MAX
-from node.jobs.branch.objects import open_scratch
 from node.jobs.branch.refs import JobRefs
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.render import to_toml
@@ -53,6 +52,7 @@ from node.jobs.state.events import Order
 from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.tasks import policy as policy
+from node.tasks.apply.objects import open_scratch
 from node.tasks.requester.agent_config import older_version_line
 from node.tasks.requester.received_objects import check_origin, copy_missing
 from node.tasks.requester.send_pack import write_pack

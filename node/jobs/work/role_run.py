@@ -13,13 +13,13 @@ import trio
 from mesh.base.errors import MeshError, Unreachable
 from node.base.git.command import GitFailed, last_line
 from node.coordination.mail.message import ENDS, Message
-from node.jobs.branch.objects import Objects, open_scratch
 from node.jobs.state.actions import Offer, RunAgent
 from node.jobs.state.events import Ended, Started
 from node.jobs.work.content import mail_text
 from node.jobs.work.ports import JobSite, LoadRoleMail, RoleMail
 from node.jobs.work.run import CANCELLED
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
+from node.tasks.apply.objects import Objects, open_scratch
 from node.tasks.state.context import TaskContext
 
 TAKE_S = 300

@@ -7,10 +7,10 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.git.repository import find_repository
 from node.jobs.branch.checkout import Checkout
-from node.jobs.branch.commits import staged_tree
-from node.jobs.branch.objects import conflict_paths
 from node.jobs.branch.refs import JobRefs
 from node.jobs.branch.target import branch_tip
+from node.tasks.apply.commits import staged_tree
+from node.tasks.apply.objects import conflict_paths
 from tests.fakes.job_lines import JobLine, make_context
 from tests.fakes.trees import git, make_repository, write
 

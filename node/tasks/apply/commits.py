@@ -15,8 +15,7 @@ from pathlib import Path
 from mesh.base.errors import Refused
 from node.base.git.command import Git, GitFailed
 from node.base.git.repository import Repository
-from node.jobs.branch.objects import GITLINK, Entry, Objects, Signature, conflict_paths, index_info
-from node.jobs.branch.target import is_ancestor
+from node.tasks.apply.objects import GITLINK, Entry, Objects, Signature, conflict_paths, index_info
 
 ROUNDS_MAX = 4
 """Times that further files are held back; if conflicts remain, they are reported."""
@@ -161,6 +160,16 @@ class Commits:
         )
         fields = os.fsdecode(output).split("\0")
         return found | {path for path, value in zip(fields[0::3], fields[2::3], strict=False) if value in drivers}
+
+
+async def is_ancestor(git: Git, top: Path, commit: str, tip: str) -> bool:
+    """Return whether a commit is in the history of another one; False if that one is empty."""
+    try:
+        return bool(tip) and await git.run(["merge-base", "--is-ancestor", commit, tip], cwd=top) == b""
+    except GitFailed as failed:
+        if failed.code != 1:
+            raise
+        return False
 
 
 async def staged_tree(git: Git, checkout: Repository, scratch: Path) -> str:
