@@ -74,10 +74,8 @@ def test_a_released_machine_joins_through_the_relay_and_stays(
         return all(old.link_to(other) == other.link_to(old) == "circuit" for other in (laptop, mini))
 
     until("it has its circuits", is_relayed, WAIT_S)
-    check_run(old, mini)
     old.end()
     old.up(*RUNS)
     until("it is back by itself", is_relayed, WAIT_S)
-    check_run(laptop, old)
     assert old.peer(vps)["addresses"] == [URL, f"{vps.address}:{PORT}"]
     old.end()

@@ -26,7 +26,6 @@ from tests.lan.internet import Host, Internet, open_internet
 from tests.lan.test_phone_ways import LIFE_S, fingerprint, listening, start_pebble, visitor
 from tests.process.nodes import git, until
 from tests.process.query.test_mcp import FACT, QUESTION
-from tests.released.installation import V0_7_0, Installation
 
 pytestmark = pytest.mark.skipif(not all(map(shutil.which, ("pebble", "certutil"))), reason="needs pebble and certutil")
 
@@ -272,17 +271,3 @@ def test_only_a_mere_relay_agrees_unasked_and_only_to_an_admin(world: World) -> 
             terminal.say("y\n")
         assert terminal.end(120) == 0, terminal.text
     assert world.status_of(link_in(terminal.text)) == 200
-
-
-def test_no_certificate_is_ordered_beside_the_phones_of_a_version_that_takes_their_cookie(world: World) -> None:
-    laptop, vps, old = world.laptop, world.vps, world.net.host("old")
-    old.settings = vps.settings
-    old.environ["SSL_CERT_FILE"] = vps.environ["SSL_CERT_FILE"]
-    Installation(old.user / "released", V0_7_0).given_to(old)
-    old.up().ask("join", laptop.ask("invite")["link"])
-    until("it is linked", lambda: old.sees(vps) and vps.sees(old))
-    phone = visitor(old.ask("dashboard", "phone", "--via", "vps")["url"], world.partner, world.root).login()
-    refusal = laptop.fault(*VIA, "--yes", code=5, cwd=laptop.user / "kettle")
-    assert (refusal["reason"], world.orders()) == ("old_phones", 1)
-    laptop.run(*VIA, "--yes", "--self-signed")
-    assert phone.ask("/api/inbox")[0] == 200

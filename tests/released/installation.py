@@ -17,7 +17,7 @@ import pytest
 
 from tests import effort
 from tests.once import made_once
-from tests.process.nodes import ROOT, Node
+from tests.process.nodes import PROGRAM, PYTHONPATH, ROOT, Node
 
 
 def version_of(wheel: Path) -> str:
@@ -68,6 +68,14 @@ def _build(folder: Path) -> None:
         check=True,
         capture_output=True,
     )
+
+
+def restart_updated(node: Node, *options: str) -> Node:
+    """Stop a machine, and start the checkout's program on its home and at its address."""
+    node.end()
+    node.program = PROGRAM
+    node.environ["PYTHONPATH"] = PYTHONPATH
+    return node.up(*options, listen=node.facts["listen"][0])
 
 
 class Installation:

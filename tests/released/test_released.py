@@ -1,5 +1,4 @@
-"""The promise to people who run a released version: their homes open whole, and their machines stay one fleet through
-an update.
+"""The promise to people who run a released version: their homes open whole, and their tasks outlive an update.
 
 ``laptop`` and ``mini`` begin with the released program and make something of everything that lasts. Then the laptop
 goes on with the checkout's program on the same home, while mini stays behind; at the end the installed program itself
@@ -9,6 +8,7 @@ is updated under mini's tasks.
 from __future__ import annotations
 
 import json
+import shutil
 import sqlite3
 import time
 from collections.abc import Iterator
@@ -20,14 +20,11 @@ from typing import Any
 import pytest
 
 from mesh.base.db import check_readable, read_schema_version
-from mesh.base.errors import MeshError
-from node.base.home.paths import find_home
-from node.cli.client import call
 from node.sessions.sample import write_sample
 from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, ROOT, Network, Node, git, open_network, repository, until
 from tests.released.comparison import lost
-from tests.released.installation import RELEASED, V0_1_0, V0_3_0, V0_4_0, Installation, build, chosen
+from tests.released.installation import RELEASED, V0_1_0, Installation, build, chosen
 
 AGENT = """#!/bin/sh
 # Stands in for Claude Code: it keeps its conversation where that does, and says all of it.
@@ -73,11 +70,6 @@ class Fleet:
     said: dict[str, Any]
     token: str
     formats: dict[str, int]
-
-
-def is_at_least(fleet: Fleet, wheel: Path) -> bool:
-    """A later version has options which those before it must refuse."""
-    return RELEASED.index(fleet.wheel) >= RELEASED.index(wheel)
 
 
 def changes(node: Node, other: Node, script: str, shop: Path, code: int = 0) -> str:
@@ -231,11 +223,6 @@ def test_a_result_from_before_is_shown_applied_and_taken_back(fleet: Fleet) -> N
     assert laptop.ask("task", fleet.tasks["done"])["applied_in"] == str(shop)
 
 
-def test_a_conversation_from_before_goes_on(fleet: Fleet) -> None:
-    assert "remember this" in fleet.laptop.run("say", fleet.tasks["agent"], "and this").out
-    assert fleet.laptop.ask("tasks")[0]["continues"] == fleet.tasks["agent"]
-
-
 def test_an_outsiders_token_from_before_opens_what_it_did(fleet: Fleet) -> None:
     server = fleet.laptop.begin("--json", "query", "serve", "--listen", "127.0.0.1:0")
     try:
@@ -250,10 +237,7 @@ def test_an_outsiders_token_from_before_opens_what_it_did(fleet: Fleet) -> None:
         server.communicate(timeout=20)
 
 
-def test_released_and_new_machines_are_one_fleet(fleet: Fleet) -> None:
-    """Whoever is new and whoever is not: each lets the other in, runs its trees, sees its sessions and knows its
-    lessons.
-    """
+def test_a_released_machine_joins_and_its_records_are_read(fleet: Fleet) -> None:
     laptop, mini = fleet.laptop, fleet.mini
     attic = fleet.released.given_to(fleet.network.node("attic"))
     write_sample(attic.user / ".claude", attic.user / ".codex", int(time.time() * 1000))
@@ -262,142 +246,9 @@ def test_released_and_new_machines_are_one_fleet(fleet: Fleet) -> None:
     own = decisions(attic)
     fleet.network.pair(laptop, attic)
     until("all see each other", lambda: attic.sees(mini, fleet.tower) and fleet.tower.sees(laptop, mini, attic))
-    for asking, working in ((mini, laptop), (laptop, mini)):
-        folder = repository(asking, "both")
-        (folder / "a.txt").write_text("not committed\n")
-        task = changes(asking, working, "cat a.txt; echo changed > a.txt", folder)
-        assert asking.run("logs", task).out == "not committed\n"
-        asking.ask("apply", task)
-        assert (folder / "a.txt").read_text() == "changed\n"
-        asking.ask("apply", task, "--undo")
-        assert (folder / "a.txt").read_text() == "not committed\n"
-    for other in (laptop, mini):
-        until("its sessions are seen", lambda: sessions(laptop, other) == sessions(mini, other) != {})
-    for node in (laptop, mini, fleet.tower, attic):
+    until("its sessions are seen", lambda: sessions(laptop, mini) == sessions(mini, mini) != {})
+    for node in (laptop, fleet.tower):
         until("the lessons of all are known", lambda: decisions(node) == 4 * own)
-
-
-def test_what_came_with_0_2_0_is_refused_for_0_1_0_and_works_from_then_on(fleet: Fleet) -> None:
-    laptop, mini = fleet.laptop, fleet.mini
-    until("they are linked", lambda: laptop.sees(mini))
-    if fleet.wheel != V0_1_0:
-        assert laptop.run("run", "-i", "mini", "--no-tree", "--", "cat", stdin="x").out == "x"
-        laptop.ask("mesh", "promote", "mini", "--yes")
-        until(
-            "mini is an admin",
-            lambda: "admin" in laptop.peer(mini)["roles"] and (mini.home / "identity" / "owner.key").exists(),
-        )
-        return
-    refused = laptop.run("--json", "run", "-i", "mini", "--", "cat", code=125, stdin="x").out
-    assert '"reason":"kind"' in refused
-    assert "update hivemesh there" in refused
-    assert laptop.fault("mesh", "promote", "mini", "--yes", code=5)["hint"] == "update hivemesh there"
-    assert "admin" not in laptop.peer(mini)["roles"]
-    assert not (mini.home / "identity" / "owner.key").exists()
-    with pytest.raises(MeshError, match="mini runs a version without messages"):
-        call(
-            find_home(str(laptop.home), {}),
-            "session.say",
-            {"node": "mini", "agent": "claude", "session": "s", "text": "go on"},
-        )
-    assert laptop.ask("say", "list") == []
-
-
-def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fleet: Fleet) -> None:
-    laptop, shop = fleet.laptop, repository(fleet.laptop, "with-a-lock-file")
-    (shop / "go.mod").write_text("module shop\n")
-    until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_at_least(fleet, V0_3_0):
-        laptop.run("run", "mini", "--auto-setup", "--", "true", cwd=shop)
-        assert laptop.ask("tasks")[0]["auto_setup"]
-        return
-    assert laptop.fault("run", "mini", "--auto-setup", "--", "true", cwd=shop, code=125)["reason"] == "version"
-    notes: list[Any] = []
-    asked = {"node": "mini", "argv": ["cat", "go.mod"], "cwd": str(shop), "tree": True, "may_install": True}
-    task: Any = call(find_home(str(laptop.home), {}), "run", asked, timeout_s=None, on_event=notes.append)
-    assert (task["state"], task["auto_setup"], "so the task runs without them" in str(notes)) == ("done", None, True)
-
-
-def test_a_released_worker_runs_warm_in_a_new_checkout_and_is_refused_for_fresh(fleet: Fleet) -> None:
-    laptop, shop = fleet.laptop, repository(fleet.laptop, "without-a-workspace")
-    until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_at_least(fleet, V0_3_0):
-        for flag, workspace in (("--fresh", "fresh"), ("--warm", "warm")):
-            assert laptop.ask("run", "mini", flag, "--", "true", cwd=shop)["workspace"] == workspace
-        return
-    assert "keeps no workspace" in laptop.run("run", "mini", "--warm", "--", "true", cwd=shop).err
-    assert laptop.ask("tasks")[0]["workspace"] == "fresh"
-    assert laptop.fault("run", "mini", "--fresh", "--", "true", cwd=shop, code=125)["reason"] == "version"
-
-
-def test_a_released_worker_gets_no_login_or_options_that_it_would_ignore(fleet: Fleet) -> None:
-    laptop = fleet.laptop
-    until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_at_least(fleet, V0_3_0):  # It knows the option, and lacks that login.
-        task = laptop.ask("delegate", "mini", "--agent", "claude", "--login", "absent", "--no-tree", "Work.", code=125)
-        assert "absent" in task["detail"]
-        return
-    for code, *words in (
-        (125, "delegate", "mini", "--agent", "claude", "--login", "work", "--no-tree", "Work."),
-        (5, "new", "mini", "--login", "work"),
-        (5, "new", "mini", "--", "--bare"),
-    ):
-        assert laptop.fault(*words, code=code)["reason"] == "version"
-
-
-def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored_answer(fleet: Fleet) -> None:
-    laptop, shop = fleet.laptop, repository(fleet.laptop, "answered-with-m")
-    until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_at_least(fleet, V0_4_0):
-        assert laptop.ask("run", "mini", "--keep-dirty", "--with=a.txt", "--", "true", cwd=shop)["state"] == "done"
-        return
-    for flag in ("--as-me", "--isolated", "--gpu", "--reach=5432", "--with=a.txt", "--keep-dirty"):
-        assert laptop.fault("run", "mini", flag, "--", "true", cwd=shop, code=125)["reason"] == "version"
-    notes: list[Any] = []
-    asked = {"node": "mini", "argv": ["A=1", "printenv", "A"], "cwd": str(shop), "tree": True}
-    asked |= {"may_install": True, "always_as_me": True}
-    task: Any = call(find_home(str(laptop.home), {}), "run", asked, timeout_s=None, on_event=notes.append)
-    assert (task["state"], task["as_me"], "without this clone's usual --as-me" in str(notes)) == ("done", False, True)
-
-
-def test_a_released_worker_takes_no_settings_for_its_agent_and_the_start_line_says_so(fleet: Fleet) -> None:
-    laptop, words = fleet.laptop, ("delegate", "mini", "--agent", "claude", "--no-tree", "Work.")
-    until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_at_least(fleet, V0_4_0):
-        assert "older version" not in laptop.run(*words).err
-        return
-    assert "left out, because mini runs an older version: your deny permissions" in laptop.run(*words).err
-    for flag in ("--auto", f"--with={fleet.shop}/a.txt"):
-        assert laptop.fault(*words, flag, code=125)["reason"] == "version"
-    if is_at_least(fleet, V0_3_0):
-        job = ("job", "start", "--auto", "--on", "mini", "Work.")
-        assert laptop.fault(*job, cwd=fleet.shop, code=5)["reason"] == "version"
-
-
-def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(fleet: Fleet) -> None:
-    laptop, mini, line = fleet.laptop, fleet.mini, ("spend", "limit", "900", "--per", "week")
-    until("they are linked", lambda: laptop.sees(mini))
-    ran = laptop.run(*line)
-    if is_at_least(fleet, V0_4_0):
-        assert "on mini:\n  no hooks for sessions started by hand" in ran.err
-    elif is_at_least(fleet, V0_3_0):
-        assert "on mini:\n  it runs 0.3.0" in ran.err
-    else:
-        assert "not applied on mini: it is too old" in ran.err
-    assert laptop.run("run", "mini", "--no-tree", "--", "echo", "free").out == "free\n"
-    laptop.run("spend", "limit", "--remove", "--per", "week")
-
-
-def test_a_released_worker_takes_a_tree_without_history_but_not_a_shortened_one(fleet: Fleet) -> None:
-    laptop, shop = fleet.laptop, repository(fleet.laptop, "with-history")
-    git(laptop, shop, "commit", "-q", "--allow-empty", "-m", "two")
-    until("they are linked", lambda: laptop.sees(fleet.mini))
-    count = ("--", "git", "rev-list", "--count", "HEAD")
-    assert laptop.run("run", "mini", "--history", "none", *count, cwd=shop).out == "1\n"
-    if is_at_least(fleet, V0_3_0):
-        assert laptop.run("run", "mini", "--history", "1", *count, cwd=shop).out == "1\n"
-        return
-    assert "too old for --history N" in laptop.run("run", "mini", "--history", "1", *count, cwd=shop, code=125).err
 
 
 def marked(node: Node, mark: str) -> Path:
@@ -409,26 +260,32 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
     """Of the first release's one is lost that is still in its set-up in a sandbox: its machine says so, and how to run
     it again.
     """
-    laptop, mini, shop = fleet.laptop, fleet.mini, fleet.shop
+    laptop, mini = fleet.laptop, fleet.mini
+    desk = fleet.released.given_to(fleet.network.node("desk")).up()
+    fleet.network.pair(laptop, desk)
+    until("they are linked", lambda: desk.sees(mini))
+    shop = shutil.copytree(fleet.shop, desk.user / "shop")
     mini.ask("config", "set", "tasks.sandbox", "auto")
     script = "echo before; touch running; until [ -e go ]; do sleep 0.1; done; echo after; echo more > more.txt"
-    running = laptop.ask("run", "mini", "--detach", "--", "sh", "-c", script, cwd=shop)["task"]
+    running = desk.ask("run", "mini", "--detach", "--", "sh", "-c", script, cwd=shop)["task"]
     in_command = marked(mini, "running")
     (shop / "slow").touch()
-    preparing = laptop.ask("run", "mini", "--detach", "--", "echo", "ready", cwd=shop)["task"]
+    preparing = desk.ask("run", "mini", "--detach", "--", "echo", "ready", cwd=shop)["task"]
     in_setup = marked(mini, "preparing")
 
     fleet.released.install(build(tmp_path))
     mini.end()
     mini.up("--runs", "mine")
+    desk.end()
+    desk.up()
     in_command.with_name("go").touch()
-    laptop.run("wait", running)
-    assert laptop.run("logs", running).out == "before\nafter\n"
-    assert "+more\n" in laptop.run("diff", running).out
+    desk.run("wait", running)
+    assert desk.run("logs", running).out == "before\nafter\n"
+    assert "+more\n" in desk.run("diff", running).out
     if fleet.wheel == V0_1_0 and mini.ask("status")["sandbox"] != "none":
-        assert laptop.run("wait", preparing, code=125).err.endswith(f" retry {preparing[:12]}\n")
+        assert desk.run("wait", preparing, code=125).err.endswith(f" retry {preparing[:12]}\n")
         until("its tree is removed", lambda: not in_setup.exists())
-        preparing = laptop.ask("retry", preparing)["task"]
+        preparing = desk.ask("retry", preparing)["task"]
         in_setup = marked(mini, "preparing")
 
     # An executor of this version needs no file of the installation, whatever it has yet to start.
@@ -439,5 +296,10 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
     until("the task has ended", (in_setup.parents[1] / "exit").exists)
     removed.rename(package)
     mini.up("--runs", "mine")
-    laptop.run("wait", preparing)
-    assert laptop.run("logs", preparing).out == "ready\n"
+    desk.run("wait", preparing)
+    assert desk.run("logs", preparing).out == "ready\n"
+
+    # The conversation from before both updates goes on.
+    until("they are linked", lambda: laptop.sees(mini))
+    assert "remember this" in laptop.run("say", fleet.tasks["agent"], "and this").out
+    assert laptop.ask("tasks")[0]["continues"] == fleet.tasks["agent"]

@@ -12,7 +12,7 @@ from node.undo.deleted import list_deleted
 from tests.fakes.destroyed import shell
 from tests.process.nodes import PROGRAM, PYTHONPATH, Network, Node, git, open_network, repository, until
 from tests.process.troubles import set_clock
-from tests.released.installation import V0_4_0, V0_5_0, Installation
+from tests.released.installation import V0_4_0, V0_5_0, Installation, restart_updated
 
 UNHURRIED = """import sys
 from node.hooks import program, save_before_call as save, watchdog
@@ -23,7 +23,7 @@ program.Hook(sys.argv[1:]).run()
 
 def fill_home(network: Network, old: Installation) -> tuple[Node, Node, Path, dict[Path, bytes]]:
     """Let an old worker save output and deleted files; returns the nodes, the built project and those files."""
-    laptop, mini = network.node("laptop").up(), old.given_to(network.node("mini")).up("--runs", "mine")
+    laptop, mini = old.given_to(network.node("laptop")).up(), old.given_to(network.node("mini")).up("--runs", "mine")
     network.pair(laptop, mini)
     built, shop = repository(laptop, "built"), repository(mini, "shop")
     (built / ".gitignore").write_text("dist/\n")
@@ -89,6 +89,7 @@ def test_copies_of_0_5_0_restore_and_its_saved_output_outlasts_a_later_run(tmp_p
         mini.program, mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH
         mini.up("--runs", "mine")
         assert [row["id"] for row in mini.ask("undo", "--all")] == [row["id"] for row in before]
+        restart_updated(laptop)
         until("they are linked", lambda: laptop.sees(mini))
         third, second, _ = (row["task"] for row in laptop.ask("task", "list", "--all"))
         [saved] = laptop.ask("run", "mini", "--fresh", "--yes", "--", "true", cwd=built)["output_set_aside"]

@@ -1,4 +1,4 @@
-"""Agents' instruction files in an index of 0.6.0 stop reaching outsiders with the update, also on an old host."""
+"""Agents' instruction files in an index of 0.6.0 stop reaching outsiders with the update, also on their host."""
 
 from __future__ import annotations
 
@@ -71,6 +71,8 @@ def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
         assert "faked" in laptop.run("share", "index", "ask", "shop", "export").out
         until("the update says so", lambda: "no longer serve agents' instruction files" in warnings())
         assert "mini may still serve agents' instruction files" in warnings()
+        mini.program = PROGRAM
+        mini.environ["PYTHONPATH"] = PYTHONPATH
         mini.up(listen=mini.facts["listen"][0])
         until("mini has the new index", lambda: "mini may still" not in warnings())
         assert b"fake" not in (mini.home / "index/shop.db").read_bytes()

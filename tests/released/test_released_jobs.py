@@ -1,6 +1,4 @@
-"""Released versions and jobs: 0.1.0 takes none but answers their items; 0.2.0 takes steps, and its own jobs outlive an
-update.
-"""
+"""The jobs of 0.2.0 outlive an update."""
 
 from __future__ import annotations
 
@@ -11,29 +9,7 @@ from pathlib import Path
 
 from tests.process.jobs import REVIEWER, WRITER, Fleet, done, job_models, kill_tasks, verdict, with_agents
 from tests.process.nodes import PROGRAM, git, open_network, repository, until
-from tests.process.terminals import ask
-from tests.released.installation import V0_1_0, V0_2_0, Installation
-
-
-def test_a_machine_of_0_1_0_is_not_harmed_by_jobs(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop = network.node("laptop").up("--runs", "mine")
-        old = Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up("--runs", "mine")
-        network.pair(laptop, old)
-        shop, plan = repository(laptop), tmp_path / "tasks.toml"
-        plan.write_text(f'[[task]]\nname = "one"\nrun = "test -e {tmp_path}/mended"\nmax_retries = 0\n')
-        assert "too old for jobs" in laptop.fault("job", "run", str(plan), "--on", "old", code=2, cwd=shop)["message"]
-        job = laptop.ask("job", "run", str(plan), "--detach", cwd=shop)["job"]
-        (item,) = until("the old machine lists the item", lambda: old.ask("inbox"))
-        assert (item["kind"], job[:12] in old.run("inbox").out, ask(laptop, "job.list")["unreachable"]) == (
-            "problem",
-            True,
-            [],
-        )
-        (tmp_path / "mended").touch()
-        old.run("allow", item["id"])
-        assert ask(laptop, "job.follow", job=job, through=True)["state"] == "ready"
-
+from tests.released.installation import V0_2_0, Installation
 
 FILES = {"check.sh": '#!/bin/sh\nfor one in tests/*.sh; do sh "$one" || exit 1; done\n', "tests/old.sh": "true\n"}
 TASK_FILE = """
@@ -64,24 +40,17 @@ PROVED = ["red", "prove", "check", "review"]
 
 
 @contextmanager
-def open_mixed_fleet(folder: Path, *names: str) -> Iterator[Fleet]:
-    """Start machines of which only the last runs tasks; it is of version 0.2.0."""
+def open_old_fleet(folder: Path) -> Iterator[Fleet]:
+    """Start one machine of version 0.2.0, which runs its own tasks."""
     with job_models() as models, open_network(folder) as network:
-        nodes = [network.node(name) for name in names]
-        Installation(folder / "installed", V0_2_0).given_to(nodes[-1])
+        node = Installation(folder / "installed", V0_2_0).given_to(network.node("laptop"))
         try:
-            for node in nodes:
-                runs = "mine" if node is nodes[-1] else "off"
-                node.settings = f'runs = "{runs}"\ntasks.slots = 3\ntasks.network_allow = ["{models.address}"]\n'
-                node.environ = with_agents(node.environ, node.user / "bin", models, ("claude", "codex"), real=False)
-                node.up()
-            for node in nodes[1:]:
-                network.pair(nodes[0], node)
-            yield Fleet(network, nodes, models, repository(nodes[0]))
+            node.settings = f'runs = "mine"\ntasks.slots = 3\ntasks.network_allow = ["{models.address}"]\n'
+            node.environ = with_agents(node.environ, node.user / "bin", models, ("claude", "codex"), real=False)
+            yield Fleet(network, [node.up()], models, repository(node))
         finally:
             network.close()
-            for node in nodes:
-                kill_tasks(node.home)
+            kill_tasks(node.home)
 
 
 def start_plan(fleet: Fleet, name: str) -> str:
@@ -98,7 +67,7 @@ def passed(fleet: Fleet, job: str) -> list[str]:
 
 
 def test_jobs_of_0_2_0_go_on_after_an_update(tmp_path: Path) -> None:
-    with open_mixed_fleet(tmp_path, "laptop") as fleet:
+    with open_old_fleet(tmp_path) as fleet:
         fleet.on(WRITER, "Write written.").play(f"HOLD writer\n{TEST_FIRST}")
         fleet.on(WRITER, "Write reviewed.").play(TEST_FIRST)
         fleet.on(REVIEWER, "Write reviewed.").play(f"HOLD reviewer\n{verdict('approve')}")
@@ -112,12 +81,3 @@ def test_jobs_of_0_2_0_go_on_after_an_update(tmp_path: Path) -> None:
         assert [passed(fleet, job) for job in jobs] == [["run"], PROVED, PROVED]
         assert git(fleet.home, fleet.shop, "show", f"{fleet.show(jobs[0])['line']}:b.txt") == "written\n"
         assert (len(fleet.prompts(WRITER)), len(fleet.prompts(REVIEWER))) == (3, 2)
-
-
-def test_a_worker_of_0_2_0_takes_the_steps_of_a_job(tmp_path: Path) -> None:
-    with open_mixed_fleet(tmp_path, "laptop", "mini") as fleet:
-        fleet.on(WRITER, "Write there.").play(TEST_FIRST)
-        fleet.release("file")
-        jobs = [fleet.start(TASK_FILE), start_plan(fleet, "there")]
-        assert [passed(fleet, job) for job in jobs] == [["run"], PROVED]
-        assert {task["name"] for job in jobs for task in fleet.tasks(job)} == {"mini"}

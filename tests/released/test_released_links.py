@@ -1,4 +1,4 @@
-"""A link that 0.7.0 gave out answers after the update, and ``--via`` names a host that is too old."""
+"""A link that 0.7.0 gave out answers after the update."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from tests.released.installation import V0_7_0, Installation
 def test_the_pin_and_the_token_of_an_old_link_still_work(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         old = Installation(tmp_path / "released", V0_7_0)
-        laptop, mini = (old.given_to(network.node(name)).up() for name in ("laptop", "mini"))
-        network.pair(laptop, mini)
+        laptop = old.given_to(network.node("laptop")).up()
         shop = repository(laptop)
         (shop / "README.md").write_text("# Shop\n\n## Get started\n\nPlug it in.\n")
         git(laptop, shop, "add", "-A")
@@ -35,7 +34,3 @@ def test_the_pin_and_the_token_of_an_old_link_still_work(tmp_path: Path) -> None
         command = ["sh", "-c", f"{given['curl']} --noproxy '*'"]
         until("it answers", lambda: b"Plug it in." in subprocess.run(command, capture_output=True).stdout)
         assert laptop.ask("share", "add", "shop", "--outsider")["page"] == given["page"], "the same fingerprint"
-
-        until("they are linked", lambda: laptop.sees(mini))
-        refusal = laptop.fault("share", "add", "shop", "--outsider", "--via", "mini", "--yes", code=5)
-        assert (refusal["reason"], refusal["hint"].endswith("update mini")) == ("version", True)

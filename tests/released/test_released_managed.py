@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.features.machines.test_fleet_changes import id_of, join, runs_unasked, wait_for_link
-from tests.process.nodes import PROGRAM, open_network, until
+from tests.process.nodes import open_network, until
 from tests.process.terminals import ask
-from tests.released.installation import V0_8_0, Installation
+from tests.released.installation import V0_8_0, Installation, restart_updated
 
 
 @pytest.mark.parametrize(
@@ -17,19 +17,16 @@ from tests.released.installation import V0_8_0, Installation
 )
 def test_after_the_update(tmp_path: Path, past: str, keeps_rights: bool, warns: bool) -> None:
     with open_network(tmp_path) as network:
-        admin, box = network.node("ana").up(), network.node("box")
-        environ = dict(box.environ)
-        Installation(tmp_path / "installed", V0_8_0).given_to(box).up()
+        old = Installation(tmp_path / "installed", V0_8_0)
+        admin, box = (old.given_to(network.node(name)).up() for name in ("ana", "box"))
         join(box, admin, "--managed")
         if past == "removed":
             admin.run("machine", "remove", id_of(box), "--yes")
             until("it knows", lambda: "expelled" in " ".join(ask(box, "status")["warnings"]))
         if past != "joined":
-            admin = network.node("ben").up()
+            admin = old.given_to(network.node("ben")).up()
             join(box, admin)
             assert runs_unasked(admin, box, "--as-me")
-        box.end()
-        box.program, box.environ = PROGRAM, environ
-        wait_for_link(box.up(), admin)
+        wait_for_link(restart_updated(box), restart_updated(admin))
         assert runs_unasked(admin, box, "--as-me") == keeps_rights
         assert ("earlier fleet" in " ".join(ask(box, "status")["warnings"])) == warns

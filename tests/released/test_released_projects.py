@@ -6,14 +6,14 @@ from pathlib import Path
 
 from tests.features.sessions.test_projects import make, questions
 from tests.process.coordination import operate
-from tests.process.nodes import PROGRAM, PYTHONPATH, open_network, until
-from tests.released.installation import V0_3_0, Installation
+from tests.process.nodes import open_network, until
+from tests.released.installation import V0_3_0, Installation, restart_updated
 
 
 def test_carried_files_and_lessons_outlast_the_update_and_a_namesake_gets_neither(tmp_path: Path):
     with open_network(tmp_path) as network:
-        laptop = network.node("laptop")
-        mini = Installation(tmp_path / "installed", V0_3_0).given_to(network.node("mini"))
+        old = Installation(tmp_path / "installed", V0_3_0)
+        laptop, mini = (old.given_to(network.node(name)) for name in ("laptop", "mini"))
         network.pair(laptop.up(), mini.up("--runs", "mine"))
         client, public = make(laptop, "client/api"), make(laptop, "public/api")
         (mini.home / "carry/api").mkdir(parents=True)
@@ -26,16 +26,13 @@ def test_carried_files_and_lessons_outlast_the_update_and_a_namesake_gets_neithe
             return "walrus" in carried, "walrus" in operate(mini, "hive.curriculum", cwd=str(folder))["text"]
 
         assert gets(client) == (True, True)
+        restart_updated(laptop)
         laptop.run("lesson", "add", "Prices are cents.", "--project", "api", cwd=client)
         until("the old version reads a lesson with a repository", lambda: "cents" in str(operate(mini, "hive.lessons")))
         laptop.run("rule", "add", "--everywhere", 'deny project=api command="touch *"', cwd=client)
         until("and a line with one", lambda: "touch" in mini.run("rule", "list").out)
-        said = laptop.run("rule", "add", "--everywhere", "deny tool=Bash agent=copilot").err
-        assert "not applied on mini: it is too old" in said
 
-        mini.end()
-        mini.program, mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH
-        mini.up("--runs", "mine", listen=mini.facts["listen"][0])
+        restart_updated(mini, "--runs", "mine")
         until("they are linked", lambda: laptop.sees(mini))
         stored = mini.home / "gate/projects.json"
         until("both have their repository", lambda: stored.exists() and '"lessons"' in stored.read_text())

@@ -19,7 +19,7 @@ def warnings(node: Node, text: str) -> list[str]:
 
 
 def states(node: Node) -> dict[str, str]:
-    return {one["name"]: "too old" if one["too_old"] else one["state"] for one in ask(node, "hold.status")["machines"]}
+    return {one["name"]: one["state"] for one in ask(node, "hold.status")["machines"]}
 
 
 def test_a_worker_that_got_the_key_is_named_and_the_advice_takes_the_key_away(tmp_path: Path) -> None:
@@ -49,8 +49,3 @@ def test_a_worker_that_got_the_key_is_named_and_the_advice_takes_the_key_away(tm
         )
         until("the worker obeys again", lambda: states(laptop) == {"laptop": "held", "box": "held", "mini": "held"})
         assert (warnings(laptop, "the key"), warnings(box, "the key"), ask(box, "fleet", all=True)) == ([], [], [])
-        ci = old.given_to(network.node("ci")).up("--runs", "mine")
-        network.pair(laptop, ci, "--role", "worker")
-        until("an old worker without the key is named", lambda: states(laptop)["ci"] == "too old")
-        laptop.ask("hold", "off")
-        assert laptop.run("run", "ci", "--no-tree", "--", "echo", "ran").out == "ran\n"

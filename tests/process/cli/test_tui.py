@@ -271,7 +271,9 @@ def test_an_older_node_is_named_and_the_fewer_fields_of_an_agent_are_shown(tmp_p
         write_sample(desk.user / ".claude", desk.user / ".codex", int(time.time() * 1000))
         words = ["env", *["CLAUDECODE=1"] * (case == "agent"), f"PYTHONPATH={ROOT}", *desk.words("tui")]
         if case == "older node":
-            Installation(tmp_path / "old", V0_1_0).given_to(desk)
+            old = Installation(tmp_path / "old", V0_1_0)
+            old.given_to(desk)
+            old.given_to(other)
         network.pair(desk.up(), other.up())
         other.run("run", "desk", "--no-tree", "--detach", "--", "true")
         until("all is listed", lambda: ask(desk, "inbox") and ask(desk, "fleet"))

@@ -10,14 +10,12 @@ from pathlib import Path
 import apsw
 import pytest
 
-from mesh.records.kinds import KEEPER, PRESENCE
-from node.coordination.claims.exclusive.records import PAGE_MAX, PAGES_MAX
+from mesh.records.kinds import PRESENCE
 from tests.effort import soak_only
 from tests.features.coordination.test_exclusive import _numbers, clones, free, race, take
 from tests.process.coordination import Fleet, Session, machines, open_fleet, operate
 from tests.process.machines.test_backup import SEALED
-from tests.process.nodes import Node, open_network, until
-from tests.released.installation import V0_1_0, Installation
+from tests.process.nodes import Node, until
 
 
 @pytest.fixture(scope="module")
@@ -215,26 +213,6 @@ def _records(node: Node) -> set[tuple[bytes, int]]:
     with closing(apsw.Connection(str(node.home / "mesh.db"), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
         connection.set_busy_timeout(5_000)
         return set(connection.execute("SELECT id, kind FROM record WHERE kind <> ?", (PRESENCE,)))
-
-
-def test_a_released_machine_takes_no_part_and_all_lanes_become_level(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, mini = network.mesh("laptop", "mini")
-        old = Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up()
-        network.pair(laptop, old)
-        until("all see each other", lambda: laptop.sees(mini, old) and mini.sees(laptop, old))
-        for _ in range(PAGE_MAX * PAGES_MAX + 1):
-            here, there = clones(laptop, mini)
-            take(laptop, here, "db", life_s=8 * 3600)
-        assert mini.fault("claim", "keeper", "old", code=5, cwd=there)["reason"] == "machine"
-        until("the old machine has all pages", lambda: sum(kind == KEEPER for _, kind in _records(old)) == PAGES_MAX)
-        until("all are level", lambda: _records(laptop) == _records(mini) == _records(old))
-        assert mini.ask("claim", "keeper", "mini", cwd=there)["waits_for"] == ["laptop"]
-        until(
-            "the old machine has the new keeper's page",
-            lambda: sum(kind == KEEPER for _, kind in _records(old)) == PAGES_MAX + 1,
-        )
-        until("all are level again", lambda: _records(laptop) == _records(mini) == _records(old))
 
 
 def test_the_hook_denies_a_claim_that_has_run_out_while_its_node_is_still_frozen(fleet: Fleet) -> None:

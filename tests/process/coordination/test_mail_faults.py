@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -10,11 +9,9 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
-from node.sessions.sample import write_sample
 from tests.effort import soak_only
 from tests.process.coordination import open_fleet, operate
 from tests.process.nodes import Node, repository, until
-from tests.released.installation import V0_1_0, Installation
 
 COMMITTED = "node.coordination.mail.database:MailDatabase.announce"
 CRASHES = (
@@ -115,18 +112,3 @@ def test_mail_survives_new_keys_of_both_machines(tmp_path):
         reader.call("mail.ack", message=sent["message"], result="after")
         until("the result is back", lambda: operate(mini, "mail.show", message=sent["message"])["result"] == "after")
         assert not (laptop.home / "mail.db").exists()
-
-
-def test_a_session_on_a_released_machine_is_refused_with_the_way_to_update(tmp_path):
-    with open_fleet(tmp_path, "laptop") as fleet:
-        (laptop,), mini = fleet.nodes, Installation(tmp_path / "installed", V0_1_0).given_to(fleet.network.node("mini"))
-        write_sample(mini.user / ".claude", mini.user / ".codex", int(time.time() * 1000))
-        fleet.network.pair(laptop, mini.up("--runs", "mine"))
-        session = until("its sessions are seen", lambda: laptop.ask("fleet", "--all"))[0]["session"]
-        refusal = laptop.fault("send", session, "hi", code=5)
-        assert (refusal["message"], refusal["hint"].split()[-2:]) == (
-            "mini runs a version without mail",
-            ["update", "mini"],
-        )
-        assert laptop.ask("send", "impl", "hi", "--any")["reason"] == "nobody is impl"
-        assert laptop.run("mail").err == ""

@@ -4,7 +4,6 @@ old.
 
 from __future__ import annotations
 
-import shutil
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,18 +17,8 @@ from node.coordination.handoffs.last_handoff import LastHandoffs
 from node.coordination.handoffs.service import Handoffs
 from node.tasks.agent.task_gate import has_tools
 from tests.process.coordination import Session, operate
-from tests.process.coordination.test_work import (
-    add_worker,
-    ended,
-    letter,
-    new_session,
-    open_workers,
-    program,
-    said,
-    submit,
-)
+from tests.process.coordination.test_work import letter, new_session, open_workers, program, said, submit
 from tests.process.nodes import Node, repository, until
-from tests.released.installation import V0_1_0, Installation
 from tests.unit.node.coordination.mail.machines import Machine, level
 from tests.unit.node.coordination.mail.machines import session as session_on
 
@@ -192,27 +181,3 @@ def test_a_step_goes_to_an_agent_when_its_session_dies(tmp_path: Path):
         session.kill()
         until("the job is ready", lambda: operate(laptop, "job.show", job=job)["state"] == "ready", 180)
         assert "the session that took it has ended" in laptop.run("job", "show", job, "--log").out
-
-
-def test_a_released_worker_runs_the_task_of_a_session(tmp_path: Path):
-    with open_workers(tmp_path, "laptop") as fleet:
-        laptop, mini, session = fleet.nodes[0], add_worker(fleet, "mini"), new_session(fleet)
-        mini.first_line()
-        mini.end()
-        shutil.rmtree(mini.home)
-        fleet.network.pair(laptop, Installation(tmp_path / "installed", V0_1_0).given_to(mini).up())
-        session.call("role.bind", role="impl")
-        session.run("claim", "a.txt")
-        session.run("claim", "b.txt", "--mode", "exclusive")
-        until("it lists the session", lambda: [row for row in mini.ask("fleet") if row["session"] == session.id])
-        id_ = submit(session, 'write("old.txt", "x")', on="mini")
-        assert said(session, id_) == []
-        assert session.call("work.task", id=id_, part="apply")["files"] == [{"path": "old.txt", "change": "A"}]
-        id_ = submit(session, "time.sleep(600)", on="mini")
-        until("it runs", lambda: operate(laptop, "task", task=id_)["state"] == "running")
-        assert (
-            session.refused("mail.send", to=id_, kind="stop", text="x")["message"] == "mini runs a version without mail"
-        )
-        session.run("cancel", id_)
-        assert ended(session, id_)["state"] == "cancelled"
-        assert sorted(one["paths"] for one in laptop.ask("claim", "list")) == [["a.txt"], ["b.txt"]]

@@ -11,14 +11,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from node.base.agents.say_label import DENIED
 from node.base.home.paths import find_home
 from node.cli.shared.right_questions import settle_answer_from
 from tests.fakes.screens import Terminal
 from tests.features.inbox.test_inbox import ALLOWED, refusal, rows, start_nodes
 from tests.process.nodes import Node, open_network, repository, until
-from tests.process.prompts import NOWHERE, Session, answer, name_answerers, reply, verb
-from tests.released.installation import V0_1_0, Installation
+from tests.process.prompts import NOWHERE, Session, answer, reply, verb
 
 
 @pytest.fixture(scope="module")
@@ -80,31 +78,6 @@ def test_items_of_an_unreachable_machine_say_so_and_die_with_its_restart(nodes: 
     laptop.up("--advertise", NOWHERE)
     session.wait_empty(between)
     assert "node of its machine stopped" in refusal(between, item, "deny").message
-
-
-def test_a_released_machine_answers_by_the_same_rules(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, old = (
-            network.node("laptop").up(),
-            Installation(tmp_path / "released", V0_1_0).given_to(network.node("old")).up(),
-        )
-        network.pair(laptop, old)
-        session = Session(laptop, repository(laptop))
-        hook = session.prompt(command="make")
-        item = session.item(old)
-        assert f"in shop ({session.cwd})\n    $ make\n" in old.run("inbox").out
-        assert "machine trust old~" in old.run("allow", item["id"], code=5).err
-        old.run("deny", item["id"], "--reason", "run ./x")
-        assert reply(hook)["message"] == DENIED
-        name_answerers(laptop, old)
-        hook = session.prompt(command="make all")
-        old.run("allow", "--always", session.item(old, command="make all")["id"])
-        assert reply(hook) == ALLOWED
-        old.run("allow", session.item(old, kind="proposal")["id"], code=5)
-        assert laptop.ask("config", "get", "rules")["value"] == []
-        session.prompt(command="echo " + "long " * 500)
-        assert "not shown in full" in old.run("allow", session.item(old, complete=False)["id"], code=5).err
-        until("it counts as a machine without hooks", lambda: verb(laptop, "inbox.hooks")[1]["hooks"] is False)
 
 
 def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:

@@ -18,7 +18,6 @@ from tests.fakes import asking_server
 from tests.fakes.agents import DIALOG, Agents, Terminal, needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
-from tests.released.installation import V0_1_0, Installation
 
 pytestmark = needs("claude", "codex", "tmux")
 
@@ -369,18 +368,6 @@ def test_a_session_without_hooks_is_listed_with_its_prompt_and_as_a_problem(desk
     until("the prompt is gone", lambda: not desk.items(shop, mode="there"))
     answer(desk.tower, desk.item(shop, claude, kind="problem"), "deny")
     until("nothing is left", lambda: not desk.items(shop))
-
-
-def test_a_prompt_on_a_released_machine_is_listed(desk: Desk, tmp_path: Path) -> None:
-    network = desk.laptop.network
-    old = Installation(tmp_path / "released", V0_1_0).given_to(network.node("old"))
-    with open_agents(old) as agents:
-        network.pair(desk.laptop, old.up())
-        shop = repository(old, "behind")
-        claude = agents.terminal("claude", shop)
-        claude.prompt("DO touch made")
-        item = desk.item(shop, claude, mode="there")
-        assert "answer it there, on old" in desk.tower.run("allow", item["id"], code=5).err
 
 
 def test_an_agent_applies_only_what_it_may_edit_and_reads_only_its_project(desk: Desk) -> None:

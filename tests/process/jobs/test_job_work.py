@@ -9,7 +9,6 @@ from pathlib import Path
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.process.jobs import REVIEWER, VERIFIER, WRITER, done, open_job_fleet, verdict
 from tests.process.nodes import git, until
-from tests.released.installation import V0_1_0, Installation
 
 
 def test_one_machine_with_default_settings_writes_verifies_and_shows_its_workers(tmp_path: Path):
@@ -82,15 +81,3 @@ def test_a_step_at_its_quota_starts_on_the_fallback_and_its_reviewer_is_another_
         said = " ".join(fleet.home.run("job", "show", f"{job}/t1").out.split())
         assert "runs with its fallback codex:gpt-5.5" in said
         assert "with another model" in said
-
-
-def test_a_machine_with_a_released_version_gets_no_step_and_still_runs_tasks(tmp_path: Path):
-    with open_job_fleet(tmp_path) as fleet:
-        old = fleet.network.node("old")
-        Installation(tmp_path / "installed", V0_1_0).given_to(old)
-        fleet.network.pair(fleet.home, old.up("--runs", "mine"))
-        job = fleet.run("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\n' for at in range(4)))
-        assert (job["state"], {step["name"] for step in job["steps"]}) == ("ready", {"laptop"})
-        [step] = fleet.run('[[task]]\nname = "s"\nrun = "true"\non = "old"\n')["steps"]
-        assert "old (too old for jobs; update hivemesh there)" in step["reason"]
-        assert fleet.home.run("run", "any", "--", "cat", "a.txt", cwd=fleet.shop).out == "one\n"

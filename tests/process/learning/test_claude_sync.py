@@ -10,14 +10,12 @@ import pytest
 from tests.fakes.agents import needs, open_agents
 from tests.features.learning.test_claude_sync import item, save
 from tests.process.nodes import open_network, repository, until
-from tests.released.installation import V0_1_0, Installation
 
 
 def test_an_offer_survives_a_kill_and_only_a_person_there_accepts_those_bytes(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
         network.pair(laptop, network.node("ben").up(), "--for", "ben")
-        network.pair(laptop, Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up())
         settings = save(mini, "settings.json", '{"model": "x"}')
         save(laptop, "settings.json", '{"permissions": {"allow": ["Read"]}}')
         for name in ("SKILL.md", "more.md"):
@@ -26,7 +24,7 @@ def test_an_offer_survives_a_kill_and_only_a_person_there_accepts_those_bytes(tm
         def sync() -> dict[str, str]:
             return {row["name"]: row["state"] for row in laptop.ask("hive", "sync", "--mine")["machines"]}
 
-        assert sync() == {"mini": "reached", "old": "too_old"}
+        assert sync() == {"mini": "reached"}
         laptop.fault("hive", "sync", "--mine", "--to", "ben", code=5)
         first = item(mini, "+allow Read")
         save(laptop, "settings.json", '{"permissions": {"allow": ["Read", "Bash(*)"]}}')

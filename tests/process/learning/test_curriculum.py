@@ -22,7 +22,6 @@ from tests.process.lessons import (
 )
 from tests.process.nodes import Network, Node, git, open_network, repository, until
 from tests.process.prompts import name_answerers, verb
-from tests.released.installation import V0_1_0, Installation
 
 AGENT = """#!/bin/sh
 [ "$1" = -p ] || exit 0
@@ -150,16 +149,3 @@ def test_a_task_gets_the_lessons_of_its_files_and_credits_them(pair: tuple[Node,
     assert delegated(laptop, tower, shop, "x" * PROMPT_BYTES_MAX).endswith("</hivemesh-lessons>")
     verb(tower, "config.set", key="hive.lessons", value="off")
     assert delegated(laptop, tower, shop, "change a.txt\n") == "change a.txt\n"
-
-
-def test_released_workers_and_requesters_work_beside_lessons(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        old, new = worker(network, "old"), worker(network, "new")
-        Installation(tmp_path / "installed", V0_1_0).given_to(old)
-        network.pair(old.up("--runs", "mine"), new.up("--runs", "mine"))
-        verb(new, "hive.teach", text="Prices are cents.", project="shop")
-        shop = repository(new)
-        git(old, old.user, "clone", "-q", str(shop))
-        assert delegated(new, old, shop, "tidy up") == "tidy up"
-        assert "Prices are cents." in delegated(old, new, old.user / "shop", "tidy up")
-        assert old.ask("tasks")[0]["prompt"] == "tidy up"

@@ -114,7 +114,7 @@ def test_neither_a_backup_nor_a_new_key_revives_or_doubles_anything(tmp_path: Pa
         until("all is counted once", lambda: counts(mini) == counts(laptop) == expected)
 
 
-def test_a_released_machine_sees_only_permissions_and_forgets_once_it_is_updated(tmp_path: Path) -> None:
+def test_a_released_machine_forgets_once_it_is_updated(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.node("laptop").up(), with_sessions(network.node("mini"))
         program, environ = mini.program, dict(mini.environ)
@@ -126,8 +126,7 @@ def test_a_released_machine_sees_only_permissions_and_forgets_once_it_is_updated
         laptop.ask("hive", "forget", gone["lesson"])
         laptop.ask("hive", "learn", CANARY)
         laptop.ask("hive", "learn", "--deny", "Bash", "make old", "--language", "rust")
-        name = laptop.ask("hive", "learn", "--deny", "Bash", "make new")["lesson"]
-        until("the released one has the permission", lambda: counts(mini) == before | {name: (0, 1)})
+        laptop.ask("hive", "learn", "--deny", "Bash", "make new")
         mini.end()
         mini.program, mini.environ = program, environ
         mini.up()

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -13,8 +11,7 @@ from node.hooks.client import NodeClient
 from node.hooks.protocol import hooks_address
 from tests.features.learning.test_gate import ALLOWED, by_hand, start_nodes, write_yeses
 from tests.process.nodes import NEAR_S, Node, open_network, repository, until
-from tests.process.prompts import Session, answer, decisions, name_answerers, proposals, reply, verb
-from tests.released.installation import V0_1_0, Installation
+from tests.process.prompts import Session, answer, decisions, proposals, reply, verb
 
 
 @pytest.fixture(scope="module")
@@ -66,35 +63,6 @@ def test_modes_and_lines_outlive_a_kill_and_leave_the_rules_alone(nodes: list[No
     assert by_hand(session, "pytest -q")["advice"] is None
     assert reply(session.hook("PreToolUse", command="git push --force"))["permissionDecision"] == "ask"
     verb(tower, "gate.mode", mode="advise")
-
-
-def test_a_released_machine_lists_advised_prompts_and_can_only_deny_a_proposal(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, old = (
-            network.node("laptop").up(),
-            Installation(tmp_path / "released", V0_1_0).given_to(network.node("old")).up(),
-        )
-        network.pair(laptop, old)
-        name_answerers(laptop, old)
-        session = Session(laptop, repository(laptop))
-        write_yeses(session, "make lint", 10)
-        (item,) = until("a line is proposed", lambda: verb(old, "inbox"))
-        assert "proposes a line" in old.run("inbox").out
-        assert "only on laptop" in old.run("allow", item["id"], code=5).err
-        laptop.kill()
-        laptop.up()
-        until(
-            "it is proposed again",
-            lambda: (
-                [(one["id"], one["digest"] != item["digest"]) for one in verb(old, "inbox")] == [(item["id"], True)]
-            ),
-        )
-        hook = session.prompt(command="make lint")
-        assert "approved this" in json.dumps(session.item(laptop))
-        old.run("allow", session.item(old)["id"])
-        assert reply(hook) == ALLOWED
-        old.run("deny", item["id"])
-        assert (laptop.ask("gate")["proposed"], laptop.ask("gate", "lines")) == (0, [])
 
 
 @pytest.mark.parametrize("end", ["PostToolUseFailure", "Stop"])

@@ -57,20 +57,6 @@ def test_a_released_node_of_a_third_person_carries_lessons_and_their_end_while_t
     wait_for(desk)
 
 
-def test_an_own_released_node_gets_permissions_until_a_setting_excludes_them(network: Network, tmp_path: Path) -> None:
-    laptop, old = (
-        network.node("laptop").up(),
-        Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up(),
-    )
-    lesson = teach(laptop, "first")
-    teach(laptop, "language", project=None, language="python")
-    network.pair(laptop, old)
-    wait_for(old, lesson)
-    for tools, expected in (("bash", ()), ("Write", (lesson,))):
-        laptop.run("config", "set", "hive.exclude_tools", tools)
-        wait_for(old, *expected)
-
-
 @pytest.mark.parametrize("files", [("mesh.db", "hive.db"), ("mesh.db", "hive.db", "hivemesh.mark")])
 def test_a_restored_backup_does_not_share_again(network: Network, tmp_path: Path, files: tuple[str, ...]) -> None:
     laptop, desk = two_people(network)

@@ -22,7 +22,6 @@ from node.tasks.state.run_times import RunTimes
 from tests.features.limits.test_hold import AGENT, linked, mesh, reaches, states, submit, up
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.terminals import ask, open_terminal_network
-from tests.released.installation import V0_1_0, Installation
 
 
 @pytest.fixture(scope="module")
@@ -228,34 +227,3 @@ def _records(node: Node) -> set[bytes]:
     with closing(apsw.Connection(str(node.home / "mesh.db"), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
         connection.set_busy_timeout(5_000)
         return {id_ for (id_,) in connection.execute("SELECT id FROM record WHERE kind <> ?", (PRESENCE,))}
-
-
-def test_a_released_machine_is_named_gets_no_task_and_its_lanes_stay_level(network):
-    laptop, mini = mesh(network, "laptop", "mini")
-    old = Installation(network.folder / "installed", V0_1_0).given_to(network.node("old"))
-    up(old)
-    network.pair(laptop, old)
-    linked(laptop, mini, old)
-    ran = laptop.run("hold", "on")
-    assert "old cannot hold" in ran.err
-    assert "too old for holds" in mini.run("hold", "status").out
-    with pytest.raises(MeshError, match="no room"):
-        [ask(laptop, "hold.on", project=f"{number:064}") for number in range(99)]
-    ask(laptop, "hold.off", project=f"{0:064}")
-    until("mini has confirmed", lambda: states(laptop) == {"laptop": "held", "mini": "held", "old": "unheard"})
-    tasks = {node: submit(node, old) for node in (laptop, mini)}
-    for node, task in tasks.items():
-        assert "too old" in reaches(node, task, "queued", "hold")["detail"]
-    of_old = old.ask("run", "mini", "--no-tree", "--detach", "--", "true")["task"]
-    until("old is told why", lambda: old.ask("task", of_old)["reason"] == "hold")
-    assert len(old.ask("tasks")) == 1
-    until("all are level", lambda: _records(laptop) == _records(mini) == _records(old))
-    ask(mini, "hold.off")
-    for node, task in tasks.items():
-        reaches(node, task, "done")
-    old.run("wait", of_old)
-    ask(mini, "hold.off")
-    until(
-        "all are level again",
-        lambda: not ask(laptop, "hold.status")["holds"] and _records(laptop) == _records(mini) == _records(old),
-    )

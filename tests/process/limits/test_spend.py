@@ -32,7 +32,7 @@ def test_counts_outlive_restarts_and_deleted_transcripts(fleet: tuple[Node, Node
     assert "future" in mini.fault("spend", "--since", "2999-01-01", code=2)["message"]
 
 
-def test_a_released_machine_is_named_and_counts_after_its_update(tmp_path: Path) -> None:
+def test_a_released_machine_counts_after_its_update(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, attic = (
             network.node("laptop"),
@@ -42,11 +42,7 @@ def test_a_released_machine_is_named_and_counts_after_its_update(tmp_path: Path)
             spend(laptop, f"s{day}", "shop", 1, hours_ago=24 * day + 0.01)
         spend(attic, "old", "blog", 2)
         network.pair(laptop.up(), attic.up())
-        until(
-            "attic is named",
-            lambda: verb(laptop, "spend")["too_old"] == ["attic"] and rows(laptop, since_ms=0) == {"shop": 10},
-        )
-        assert "not counted: attic; update hivemesh there" in laptop.run("spend").err
+        until("the laptop counts its own", lambda: rows(laptop, since_ms=0) == {"shop": 10})
         tower = network.node("tower").up()
         network.pair(laptop, tower)
         until("tower has it all", lambda: rows(tower, since_ms=0) == {"shop": 10})

@@ -29,7 +29,6 @@ from tests.features.sessions.test_fleet import (
     write_session,
 )
 from tests.process.nodes import ROOT, Node, open_network, repository, until
-from tests.released.installation import V0_1_0, Installation
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -93,25 +92,6 @@ def test_wait_after_say_returns_only_when_the_turn_for_the_message_is_over(world
     agent.hook("UserPromptSubmit", prompt="count the files")
     agent.hook("Stop", last_assistant_message="seven")
     assert json.loads(laptop.finish(waiting).out)["last_words"] == "seven"
-
-
-def test_a_released_machine_carries_the_look_and_its_sessions_are_shown_as_published(
-    world: World, tmp_path: Path
-) -> None:
-    laptop = world.laptop
-    old = laptop.network.node("old")
-    Installation(tmp_path / "installed", V0_1_0).given_to(old)
-    agent = Agent(old, "released", repository(old), "old times")
-    on_terminal(laptop, "fleet")
-    laptop.network.pair(laptop, old.up())
-    until("its session", lambda: statuses(laptop).get(agent.name) == "your_turn")
-    shown = laptop.run("session", "show", agent.name)
-    assert ("about old times" in shown.out, "update hivemesh there" in shown.err) == (True, True), shown
-    assert laptop.ask("session", "show", agent.name)["recent"] is None
-    assert laptop.fault("session", "show", agent.name, "--turns", code=5)["reason"] == "version"
-    assert laptop.run("wait", agent.name).out == "your_turn\n"
-    until("it has the look", lambda: b"\x44look" in old.bytes_at_rest())
-    old.end()
 
 
 def test_after_a_weekend_the_table_goes_back_to_friday(tmp_path: Path) -> None:

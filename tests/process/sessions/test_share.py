@@ -167,12 +167,11 @@ def test_a_relay_sees_nothing_a_namesake_gets_nothing_and_expulsion_ends_it(fres
     assert canaries([op(desk, "fleet"), asked(desk)]) == set()
 
 
-def test_a_released_version_is_named_and_carries_the_end_of_a_share(fresh: World, tmp_path: Path) -> None:
+def test_a_released_version_carries_the_end_of_a_share(fresh: World, tmp_path: Path) -> None:
     laptop, old = fresh.laptop, fresh.laptop.network.node("old")
     Installation(tmp_path / "installed", V0_1_0).given_to(old)
     laptop.network.pair(laptop, old.up())
-    assert "an older version runs on old" in laptop.run("share", PROJECT, "--with", "ben").err
-    assert laptop.fault("query", "ask", PROJECT, QUESTION, "--node", "old", code=5)["reason"] == "version"
+    laptop.run("share", PROJECT, "--with", "ben")
     assert canaries(fleet(fresh.desk)) == STATUS
     until("it lists the grant, and no share", lambda: grants(old) == [("(encrypted)", "", "active")])
     for node in (fresh.desk, fresh.mini, laptop):

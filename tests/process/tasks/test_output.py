@@ -16,7 +16,6 @@ import pytest
 from tests.fakes.agents import needs
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, open_network, repository, until
-from tests.released.installation import V0_3_0, Installation
 
 TRAIN = "mkdir -p out __pycache__; printf x >>out/model.pt; touch __pycache__/a.pyc; cat out/model.pt"
 
@@ -146,19 +145,3 @@ def test_as_me_resumes_and_returns_only_what_it_wrote(project: Project):
     assert project.run(TRAIN, "--as-me", "--artifact", "out", "--apply").out == "xx"
     assert {one.name: one.read_text() for one in (project.top / "out").iterdir()} == {"model.pt": "xx"}
     assert "no file that this task wrote" in project.run("true", "--as-me", "--artifact", "out").err
-
-
-def test_an_older_worker_gives_only_the_files_of_its_result(tmp_path: Path):
-    with open_network(tmp_path) as network:
-        laptop, mini = network.node("laptop"), network.node("mini")
-        Installation(tmp_path / "installed", V0_3_0).given_to(mini)
-        laptop.up()
-        mini.up("--runs", "mine")
-        network.pair(laptop, mini)
-        project = Project(laptop, mini, repository(laptop, "shop"))
-        (project.top / ".gitignore").write_text("out*/\n__pycache__/\n")
-        project.run(f"{TRAIN}; cp -r out out2", "--artifact", "out", "--apply")
-        assert (project.top / "out/model.pt").read_text() == "x"
-        task = laptop.ask("tasks")[0]["task"]
-        for words in (("apply", task, "--artifact", "out2"), ("open", task, "--port", str(free_port()))):
-            assert laptop.fault(*words, cwd=project.top, code=5)["reason"] == "version"

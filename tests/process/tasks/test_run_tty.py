@@ -16,7 +16,6 @@ from node.cli.client import call
 from tests.fakes.agents import needs
 from tests.fakes.windows import Window, open_window
 from tests.process.nodes import Node, git, open_network, repository, until
-from tests.released.installation import V0_1_0, Installation
 
 
 @dataclass
@@ -151,15 +150,3 @@ def test_tree_setup_script_and_result_are_those_of_any_run(either: Fleet, tmp_pa
         window.wait("one\r\n")
         assert window.end("\x15typed\r") == 0
     assert "+typed" in either.laptop.run("diff", either.laptop.ask("tasks")[0]["task"]).out
-
-
-def test_a_released_worker_refuses_clearly(tmp_path: Path):
-    with open_network(tmp_path) as network:
-        laptop, mini = (
-            network.node("laptop").up(),
-            Installation(tmp_path / "installed", V0_1_0).given_to(network.node("mini")),
-        )
-        network.pair(laptop, mini.up("--runs", "mine"))
-        with Fleet(laptop, mini).run("true") as window:
-            assert window.end() == 125
-            assert "update hivemesh there" in " ".join(window.shown.decode().split())

@@ -29,7 +29,6 @@ from tests.fakes.transcripts import Claude, fake_uuid, process_note, start_of
 from tests.fakes.windows import PLAIN, UserTmux, Window, open_user_tmux, open_window
 from tests.process.nodes import Node, repository, until
 from tests.process.terminals import open_terminal_network
-from tests.released.installation import V0_1_0, Installation
 
 pytestmark = needs("tmux")
 HOSTILE = 'x" & do shell script "touch canary\'; touch canary; $(touch canary) `touch canary` #(touch canary)  \\'
@@ -394,13 +393,3 @@ def test_a_node_stops_cleanly_under_open_connections(stopped: str, tmp_path: Pat
             for end in (near, far):
                 with pytest.raises(ConnectionResetError):
                     end.recv(1)
-
-
-def test_a_session_of_a_released_machine_is_reached_by_ssh(tmp_path: Path):
-    with open_terminal_network(tmp_path) as network, open_window(["cat"]) as window:
-        mini = Installation(tmp_path / "installed", V0_1_0).given_to(network.node("mini"))
-        (mini.user / ".claude/sessions").mkdir(parents=True)
-        network.pair(laptop := network.node("laptop").up(), mini.up())
-        session = Fleet(laptop, mini, "", UserTmux("", {})).session("old", window.process.pid)
-        assert re.fullmatch(rf"ssh -t -- mini '.* claude --resume {session}'\n", laptop.run("open", session).out)
-        assert laptop.fault("put", session, __file__, code=5)["hint"] == "update hivemesh there"

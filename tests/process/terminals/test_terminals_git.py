@@ -24,7 +24,6 @@ from tests.fakes.transcripts import Claude, process_note, start_of
 from tests.process.lessons import hook
 from tests.process.nodes import NEAR_S, Node, git, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture, row_of
-from tests.released.installation import V0_1_0, Installation
 
 pytestmark = needs("tmux")
 Row = dict[str, Any]
@@ -329,21 +328,3 @@ def test_an_agent_in_a_work_tree_is_addressed_by_its_terminals_name(with_agents:
     assert [(one["id"], one["did"]) for one in laptop.ask("stop", "api")] == [(terminal, "paused")]
     assert [one["session"] for one in laptop.ask("hold", "off", "--session", "desk:api")["ended"]] == [session]
     desk.run("rm", "api", "--worktree")
-
-
-def test_a_released_machine_has_no_git_state_and_stays_in_the_fleet(tmp_path: Path) -> None:
-    with open_terminal_network(tmp_path) as network:
-        desk, old = (
-            network.node("desk").up(),
-            Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up(),
-        )
-        network.pair(desk, old)
-        sessions = {session_in(node, repository(node)): node for node in (desk, old)}
-        for node in (desk, old):
-            until(
-                "both are listed",
-                lambda node=node: {row["session"] for row in ask(node, "fleet", all=True)} == sessions.keys(),
-            )
-        for session, node in sessions.items():
-            shows(desk, ("main", None, None, 0, 0, 0) if node is desk else None, session=session)
-        assert (old.sees(desk), old.ask("status")["warnings"]) == (True, [])

@@ -1,4 +1,4 @@
-"""Typed runs with ignored files give the result from home with version 0.8.0 at either end, and after a crash."""
+"""Typed runs with ignored files give the result from home, also after a crash."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ from node.tasks.launcher.kill import kill_processes
 from node.tasks.state.ignored_files import SETTLED_NS
 from tests.fakes.trees import write
 from tests.process.nodes import Node, git, open_network, repository, until
-from tests.released.installation import V0_8_0, Installation
 
 BUILD = "test built -nt source && cat built || cat source"
 
@@ -26,13 +25,9 @@ BUILD = "test built -nt source && cat built || cat source"
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Node]]:
     folder = tmp_path_factory.mktemp("in-place")
     with open_network(folder) as network:
-        laptop, mini, old = (network.node(name) for name in ("laptop", "mini", "old"))
-        Installation(folder / "installed", V0_8_0).given_to(old)
-        for node in (laptop, mini, old):
-            node.up("--runs", "mine")
-        for node in (mini, old):
-            network.pair(laptop, node)
-        yield {"laptop": laptop, "mini": mini, "old": old}
+        laptop, mini = (network.node(name).up("--runs", "mine") for name in ("laptop", "mini"))
+        network.pair(laptop, mini)
+        yield {"laptop": laptop, "mini": mini}
 
 
 def typed(node: Node, top: Path, *words: str) -> str:
@@ -64,14 +59,13 @@ def project(node: Node, name: str) -> Path:
     return top
 
 
-@pytest.mark.parametrize(("requester", "worker"), [("laptop", "old"), ("old", "laptop")])
-def test_an_edit_is_newer_than_the_build(nodes: dict[str, Node], requester: str, worker: str):
-    home = nodes[requester]
+def test_an_edit_is_newer_than_the_build(nodes: dict[str, Node]):
+    home = nodes["laptop"]
     top = project(home, "edit")
-    assert "version-built" in typed(home, top, "run", worker, "--", "sh", "-c", BUILD)
+    assert "version-built" in typed(home, top, "run", "mini", "--", "sh", "-c", BUILD)
     write(top, {"source": "version-2"})
     for options in ((), ("--fresh",)):
-        assert "version-2" in typed(home, top, "run", worker, *options, "--", "sh", "-c", BUILD)
+        assert "version-2" in typed(home, top, "run", "mini", *options, "--", "sh", "-c", BUILD)
 
 
 @pytest.mark.parametrize("kills_task", [False, True])
