@@ -308,7 +308,6 @@ class TaskHandlers:
             takes_input=takes_input,
             by_agent=call.agent is not None,
             login=agent.login if agent else "",
-            new_option="--with" if call.args.get("with") else "",
             access=_access(call),
             asks_all=asks_all,
         )

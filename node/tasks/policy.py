@@ -301,7 +301,7 @@ def _check_task(settings: RunSettings, me: Member, spec: TaskSpec, caps: TaskCap
     if (settings.sandbox == "require" or caps.sandbox) and not sandbox:
         return Deny("sandbox", f"{me.name} runs this task only in a sandbox and has none; there: hivemesh doctor")
     if spec.kind not in (KIND_RUN, KIND_AGENT, *INPUT_KINDS):
-        return Deny("kind", f"{me.name} does not know this kind of task; update hivemesh there")
+        return Deny("kind", f"{me.name} does not know this kind of task")
     if spec.agent is not None and sandbox and caps.network_of(settings.network) == "off":
         hint = "to change that, set tasks.network there, or network=on in the policy line for the task"
         return Deny(

@@ -13,6 +13,7 @@ from mesh.base.crypto import SigningKey
 from mesh.base.db import Database
 from mesh.base.names import MeshId, node_id
 from mesh.base.ports import Channels, Member
+from mesh.records.presence import REVISION
 from node.base.config.policy_rules import read_line
 from node.base.config.run_settings import RunSettings
 from node.base.journal import store as journal_store
@@ -72,7 +73,7 @@ class Machine(FakeNode):
         self.state = "live"
         self.sandbox = NO_SANDBOX
         self.ended: Callable[[Task], None] = lambda _: None
-        self.revision: int | None = None
+        self.revision = REVISION
         fleet.mesh.nodes.append(self)
 
     def member(self, seen_by: FakeNode) -> Member:

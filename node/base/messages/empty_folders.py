@@ -6,8 +6,6 @@ from collections.abc import Sequence
 
 EMPTY_FOLDERS_BYTES_MAX = 4_096
 """Bytes of the paths of a tree's empty folders together; further folders are not created, and a note names them."""
-EMPTY_FOLDERS_REVISION = 6
-"""Revision in the presence of workers that create them."""
 
 
 def pack_folders(folders: Sequence[bytes], bytes_max: int) -> tuple[bytes, list[bytes]]:

@@ -20,9 +20,7 @@ EXTRA_BYTES_MAX = 1 << 30
 EXTRA_FILES_MAX = 100_000
 """Number of those files; more are refused."""
 NEWER_BYTES_MAX = 4_096
-"""Bytes of the paths that keep their order in time on a worker of version 0.7.0; the newest files come first."""
-WHOLE_FOLDER_REVISION = 8
-"""First presence revision of machines that know ``is_whole`` and ``has_times``."""
+"""Bytes of the paths that keep their order in time in a task of version 0.7.0; the newest files come first."""
 CHANGED_TIMES_REVISION = 9
 """First presence revision of machines that know ``changed_times``."""
 CHANGED_TIMES_BYTES_MAX = 4_096
@@ -51,9 +49,9 @@ class ExtraFiles:
         commit: Commit without parents that holds the files; empty if the tree has them all.
         is_plain_folder: The tree itself comes from a folder without git.
         lasting: Positions of the paths that the clone's answer sends. In a kept workspace, a task's changes to them
-            stay until another version is sent. Version 0.4.0 ignores this, and says that it takes the changes away.
+            stay until another version is sent.
         newer: Files of the tree that were written after those that may be built from them, each path with a final
-            NUL. Only version 0.7.0 sends and needs this.
+            NUL. Only tasks that earlier versions stored have this.
         is_whole: The path ``.`` stands for those ignored files that the clone's answer for the folder sends.
         has_times: The commit has the folder TIMES.
         changed_times: Lines as in TIMES, for the files of the tree that are new or were written since the commit was

@@ -10,10 +10,6 @@ from node.base.messages.transfer import ARTIFACTS_MAX
 
 OUTPUT_REVISION = 5
 """First presence revision of machines that know these messages."""
-RUNNING_REVISION = 8
-"""First presence revision of machines that send the files of a running task."""
-WRITTEN_REVISION = 9
-"""First presence revision of machines that wait for ``are_written`` before they count files as fetched."""
 NAMED_MAX = 8
 """Entries of each list in a report."""
 NAME_BYTES_MAX = 256

@@ -10,8 +10,6 @@ from collections.abc import Mapping
 
 PRIVATE_PATHS_BYTES_MAX = 16_384
 """Bytes of the paths of a tree's private files and folders together; further ones get the usual modes."""
-PRIVATE_PATHS_REVISION = 7
-"""Revision in the presence of workers that know the field."""
 USUAL_UMASK = 0o022
 SHARED_RIGHTS = 0o055
 """The rights that a checkout gives to group and others."""

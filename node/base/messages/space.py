@@ -18,8 +18,6 @@ TEXT_BYTES_MAX = 1_024
 PATH_BYTES_MAX = 4_096
 IDENTITY_REVISION = 7
 """Revision in the presence of machines that know the identity of the repository in :class:`DeleteFile`."""
-DROP_REVISION = 9
-"""The same for :class:`DropSent`."""
 
 _Number = Annotated[int, Range(0, (1 << 63) - 1)]
 _Word = Annotated[str, Size(0, 32)]

@@ -42,8 +42,6 @@ ARGUMENTS_MAX = 1024
 """Arguments of a command; one with more is a usage error."""
 RIGHTS_REVISION = 4
 """Revision in the presence of machines that give a worker only what its tasks need, and that take this from a task."""
-MOVE_REVISION = 9
-"""Revision in the presence of workers that know :class:`Withdraw`, and whose capacity names a limit that is reached."""
 LESSONS_BYTES_MAX = 8_000
 """Bytes of the lessons that go with a task; longer ones stay behind."""
 ARGV_BYTES_MAX = 48 * 1024
@@ -617,7 +615,6 @@ class Input:
     attempt: Attempt
 
 
-DIRECTIONS_REVISION = 9
 DIRECTIONS_BYTES_MAX = 48 * 1024
 
 

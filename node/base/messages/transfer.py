@@ -16,8 +16,6 @@ KNOWN_COMMITS_MAX = 256
 BOUNDARY_MAX = 100
 """Commits at which ``--history N`` may cut a history, one for each merged branch; with more the task is refused."""
 Boundary = Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(BOUNDARY_MAX)]
-BOUNDARY = "boundary"
-"""Word in :attr:`WantPack.understood` of a worker that takes a shortened history."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +25,7 @@ class WantPack:
 
     Attributes:
         known: Commits that the worker has, with all their ancestors, newest first; only newer objects are needed.
-        understood: Optional parts of the offer that the worker will carry out; an older one ignores them and names
-            none.
+        understood: Unused.
         kept_bytes: Size of the start of a pack that the worker has kept from a broken transfer of this tree.
         kept_hash: SHA-256 of these bytes.
         of_extra_files: The request is for the commit of ``--with``; that for the tree follows.

@@ -7,11 +7,6 @@ from typing import Annotated
 
 from mesh.base.codec import Size
 
-WORKSPACE_REVISION = 4
-"""First presence revision of machines that keep workspaces."""
-WORKSPACE = "workspace"
-"""Word by which a worker confirms that it understood this part of an offer."""
-
 
 @dataclass(frozen=True, slots=True)
 class WorkspaceSpec:

@@ -32,7 +32,6 @@ from node.base.git.bare import make_bare
 from node.base.git.command import GitFailed
 from node.base.git.tree_check import is_commit_id
 from node.base.git.unpack import count_tree, index_pack, read_chunks
-from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.agents import AgentSpec
 from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobEnd
 from node.base.messages.prompt import PROMPT_BYTES_MAX
@@ -53,7 +52,6 @@ from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.tasks import policy as policy
 from node.tasks.apply.objects import open_scratch
-from node.tasks.requester.agent_config import older_version_line
 from node.tasks.requester.received_objects import check_origin, copy_missing
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
@@ -79,7 +77,7 @@ def parse_job_transfer_untrusted(args: Json) -> JobTransfer:
     try:
         transfer = msgspec.convert(args, JobTransfer)
     except (msgspec.MsgspecError, RecursionError):
-        raise Malformed("this is no job; update hivemesh on both machines") from None
+        raise Malformed("this is no job") from None
     base, plan = transfer.base, transfer.brief.plan
     is_named = (
         base.project.isprintable()
@@ -119,14 +117,10 @@ class Handover:
 
     async def give(self, request: StartRequest, member: Member) -> replies.Job:
         """Start a job on another machine; returns it with ``notes`` for the person."""
-        is_older = member.revision is not None and member.revision < ACCESS_REVISION
-        if is_older and request.settings.is_auto:
-            message = f"{member.label} runs a version that would ignore --auto"
-            raise Refused(message, reason="version", hint=f"hivemesh machine update {member.unique_name}")
         id_, base, notes = await self.jobs.prepare(request)
         if request.plan is None or any(step.prompt for step in request.plan.steps):
             there = f"the agents get your personal files and permissions of {member.label}, not those of this machine"
-            notes = (*notes, older_version_line(member.name) if is_older else there)
+            notes = (*notes, there)
         brief, is_sent = request.brief(), False
         transfer = JobTransfer(id_, brief, msgspec.structs.replace(base, top="", objects=""))
         try:
@@ -183,9 +177,7 @@ class Handover:
             try:
                 job = msgspec.convert(await receive_reply(channel, member.name), Job)
             except msgspec.MsgspecError:
-                raise Malformed(
-                    f"the job from {member.label} cannot be read; update hivemesh on both machines"
-                ) from None
+                raise Malformed(f"the job from {member.label} cannot be read") from None
             # Only a base that this machine has sent counts, or the other could name any commit of the repository.
             if f"sent/{job.head}-{job.base}" in await refs.own("sent"):
                 base = updated_base(base, job)

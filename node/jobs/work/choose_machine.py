@@ -135,18 +135,12 @@ def _judge(
 def _why_not(offer: Offer, placement: Placement, requirements: Sequence[Requirement]) -> str:
     capacity = offer.capacity
     assert capacity is not None, "a machine without an answer has a reason"
-    if capacity.verdict != "deny" and not capacity.platform:
-        return "too old for jobs; update hivemesh there"
     if why := why_unfit(Candidate(offer.node, offer.name, capacity), requirements):
         return why
     if SANDBOX in placement.where and not capacity.has_sandbox:
         return "no sandbox"
     if INSTALLS in placement.where and not capacity.has_auto_setup:
-        return (
-            "its sandbox runs no setup"
-            if capacity.system == "macos" and capacity.has_sandbox
-            else ("too old to install the project's dependencies; update hivemesh there")
-        )
+        return "its sandbox runs no setup"
     if placement.platforms and {capacity.platform, capacity.system, base32(offer.node)}.isdisjoint(placement.platforms):
         return "the repository's check was not proved there"
     return ""

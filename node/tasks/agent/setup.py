@@ -268,7 +268,7 @@ def why_unavailable(
     if it can.
     """
     if (known := find_agent(agent)) is None:
-        return "no_agent", f"{machine} does not know the agent {agent}; update hivemesh there"
+        return "no_agent", f"{machine} does not know the agent {agent}"
     if find_program(program or agent, own) is None:
         if program not in ("", agent):  # The path stays on this machine.
             return (
@@ -284,7 +284,7 @@ def why_unavailable(
             )
         return "no_agent", f"{known.title} is not installed on {machine}; there: {known.install}"
     if (part := known.task) is None:
-        return "no_agent", f"{known.title} cannot run as a task on {machine}; update hivemesh there"
+        return "no_agent", f"{known.title} cannot run as a task on {machine}"
     login = login_of(agent, own, now_ms, token_file)
     why_not = login.why_not
     if login.remedy:

@@ -27,7 +27,6 @@ from node.base.agents.prompt_text import as_written
 from node.base.git.bare import update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
-from node.base.messages.output import RUNNING_REVISION
 from node.base.messages.tasks import is_from_plain_folder
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
@@ -150,7 +149,7 @@ class Results:
             )
         if may_run and task.state == "running" and task.spec.agent is None and not task.spec.cluster:
             worker = self._context.directory.member(task.worker)
-            if worker and worker.mine and (worker.revision or 0) >= RUNNING_REVISION:
+            if worker and worker.mine:
                 return task
         if not task.final:
             raise Usage(f"that task has not ended yet: it is {task.state}", hint=f"hivemesh wait {task.text_id[:12]}")

@@ -18,7 +18,6 @@ from node.base.git.tree_check import is_git_name
 from node.base.messages.output import (
     FILES_MAX,
     OUTPUT_MESSAGES,
-    WRITTEN_REVISION,
     DeletedOutput,
     FileChunk,
     FilesEnd,
@@ -112,14 +111,11 @@ async def confirm_written(context: TaskContext, task: Task, received: Received) 
 
     A confirmation that does not arrive only costs the worker a copy.
     """
-    worker = context.directory.member(task.worker)
-    if worker is None or (worker.revision or 0) < WRITTEN_REVISION:
-        return
     if not (task.final and task.spec.place.is_detached and received.patterns) or received.left_out:
         return
     request = WantFiles(task.key.task, task.key.attempt, received.patterns, are_written=True)
     with trio.move_on_after(CONFIRM_S), suppress(MeshError):
-        await ask(context.channels, worker.node, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, FilesEnd)
+        await ask(context.channels, task.worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, FilesEnd)
 
 
 async def _receive_file(conversation: Conversation, worker: str, start: FileStart, copy: Path) -> None:

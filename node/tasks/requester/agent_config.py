@@ -20,7 +20,6 @@ from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import LISTED_BYTES_MAX, explain
 from node.base.git.unpack import list_tree
-from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.agent_config import (
     INSTRUCTIONS_BYTES_MAX,
     PERMISSIONS_BYTES_MAX,
@@ -35,7 +34,6 @@ from node.tasks.agent.config import CONFIG, load_config
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.agent.logins import login_folder
 from node.tasks.requester.extra_files import git_for
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
@@ -43,7 +41,6 @@ from node.tasks.step import step_files
 
 KINDS_NAMED_MAX = 24
 """Kinds of things that the line about what was left out names; further ones are counted."""
-_ALL = "your deny permissions, personal instructions, skills and settings"
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,21 +87,13 @@ async def with_agent_config(
         The task that announces it, and at most one note for the user.
 
     Raises:
-        Refused: The settings exceed a limit, or the worker is too old for attached files.
+        Refused: The settings exceed a limit.
         OurFault: The disk cannot be written.
     """
-    spec, worker = task.spec, context.directory.member(task.worker) or context.directory.me
+    spec = task.spec
     if not agent_of(spec) or (spec.terminal is not None and spec.tree is None):
         return task, ()
-    revision = revision_of(context, task.worker)
-    if revision is not None and revision < ACCESS_REVISION:
-        if attached:
-            message = f"{worker.label} runs a version that would ignore --with"
-            raise Refused(message, reason="version", hint="update hivemesh there")
-        return _announcing(task, None), (older_version_line(worker.name),)
     config, line = await collect_config(context, agent_of(spec), _source_of(context, task, repository, commit))
-    if revision is None:
-        line = "; ".join(filter(None, (line, f"left out if {worker.label} runs a version before 0.4.0: {_ALL}")))
     return await _store(context, task, replace(config, attached=tuple(attached))), (line,) if line else ()
 
 
@@ -143,10 +132,6 @@ def _source_of(context: TaskContext, task: Task, repository: Repository | None, 
     )
 
 
-def _announcing(task: Task, offer: ConfigOffer | None) -> Task:
-    return replace(task, spec=replace(task.spec, agent_config=offer))
-
-
 async def _store(context: TaskContext, task: Task, config: AgentConfig) -> Task:
     for what, size_bytes, bytes_max in (
         ("deny permissions", len("".join(config.deny).encode(errors="replace")), PERMISSIONS_BYTES_MAX),
@@ -159,7 +144,8 @@ async def _store(context: TaskContext, task: Task, config: AgentConfig) -> Task:
         await step_files.store(context, task, CONFIG, encode(config))
     except OSError as error:
         raise OurFault(f"the agent's settings cannot be stored: {error.strerror}", hint="check the disk") from error
-    return _announcing(task, ConfigOffer(tuple(one.name for one in config.attached)))
+    offer = ConfigOffer(tuple(one.name for one in config.attached))
+    return replace(task, spec=replace(task.spec, agent_config=offer))
 
 
 async def collect_config(context: TaskContext, agent: str, source: ConfigSource) -> tuple[AgentConfig, str]:
@@ -224,11 +210,6 @@ def _joined(earlier: Sequence[str], present: Sequence[str]) -> tuple[str, ...]:
     """Join two lists of denials. The present ones come last, where no exception among the others cancels them."""
     known = set(present)
     return (*(rule for rule in earlier if rule not in known), *present)
-
-
-def older_version_line(machine: str) -> str:
-    """Say that a machine takes no configuration."""
-    return f"left out, because {machine} runs an older version: {_ALL}"
 
 
 def left_out_line(found: Collector, *, may_add_auto: bool) -> str:

@@ -16,15 +16,13 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
-from node.base.messages.access import ACCESS_REVISION
-from node.base.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, INSTALL_BYTES_MAX, AutoSetup, Install
+from node.base.messages.auto_setup import AUTO_SETUP, INSTALL_BYTES_MAX, AutoSetup, Install
 from node.base.messages.extra_files import some_paths
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
 from node.tasks.environment.further_files import counted_files, unused_locks
 from node.tasks.environment.installers import INSTALLERS, PYTHON
 from node.tasks.requester.clone_answer import CloneOptions, LaterOption, stored_answer, stored_options
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 
 MANIFEST_BYTES_MAX = 64 << 20
@@ -61,11 +59,6 @@ class FurtherFiles:
     paths: Sequence[str]
 
 
-def too_old(worker: str) -> str:
-    """Say that a worker cannot do automatic setup."""
-    return f"{worker} runs a version that cannot install a project's dependencies"
-
-
 async def decide_auto_setup(
     context: TaskContext,
     choice: AutoSetupChoice,
@@ -90,18 +83,10 @@ async def decide_auto_setup(
         The setup, or None if the task runs without; and notes for the user.
 
     Raises:
-        Refused: A person must be asked first (``auto_setup``), or the option is given for a worker that is too old
-            (``version``).
+        Refused: A person must be asked first (``auto_setup``).
     """
     stored = stored_answer(context.store, snapshot.repository)
     member = context.directory.member(worker)
-    if member is not None and member.revision is not None and member.revision < AUTO_SETUP_REVISION:
-        update = f"hivemesh machine update {member.unique_name}" if member.mine else "update hivemesh there"
-        if choice.is_forced:
-            raise Refused(too_old(member.name), reason="version", hint=f"leave out --auto-setup, or: {update}")
-        return None, (f"{too_old(member.name)}, so the task runs without them; to change that: {update}",) * bool(
-            stored
-        )
 
     if choice.is_forced or stored:
         further = FurtherFiles(snapshot.repository.top, further_paths)
@@ -110,7 +95,7 @@ async def decide_auto_setup(
         )
         # Scripts and the answers of 0.3.0 keep the Python that they had.
         is_new_answer = stored_options(context.store, snapshot.repository) != CloneOptions()
-        if is_new_answer and (revision_of(context, worker) or 0) >= ACCESS_REVISION:
+        if is_new_answer:
             return AutoSetup(installs, local_python(snapshot.repository.top, installs)), notes
         return AutoSetup(installs), notes
     if stored is None and choice.may_ask:

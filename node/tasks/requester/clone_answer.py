@@ -20,7 +20,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from node.base.git.repository import Repository
-from node.base.messages.access import ACCESS_REVISION, Ports
+from node.base.messages.access import Ports
 from node.base.messages.extra_files import some_paths
 from node.tasks.requester.ignored_secrets import is_log
 from node.tasks.state.store import TaskStore
@@ -275,9 +275,7 @@ def applicable_options(
     if ref:
         wanted = replace(wanted, keep_dirty=False)
     given = CloneOptions(keep_dirty=wanted.keep_dirty)
-    if worker.revision is not None and worker.revision < ACCESS_REVISION:
-        given, why = CloneOptions(), f"{worker.label} runs an older version"
-    elif by_agent:
+    if by_agent:
         why = "an agent started it"
     elif not worker.mine:
         why = f"{worker.label} is another person's"

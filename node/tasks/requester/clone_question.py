@@ -20,7 +20,6 @@ from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import REACHED_PORTS_MAX
-from node.base.messages.extra_files import WHOLE_FOLDER_REVISION
 from node.base.messages.tasks import ONLY_LOOK
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import upwards
@@ -67,10 +66,10 @@ _tracked: dict[tuple[Path, int], TrackedFiles] = {}
 
 
 def takes_folder(member: Member | None) -> bool:
-    """Check for one of the owner's lasting members, with a version that can get a folder as it is."""
+    """Check for one of the owner's lasting members, which can get a folder as it is."""
     if member is None or not (member.is_in_fleet and "member" in member.roles):
         return False
-    return not member.is_ephemeral and (member.revision or 0) >= WHOLE_FOLDER_REVISION
+    return not member.is_ephemeral
 
 
 async def search_folder(

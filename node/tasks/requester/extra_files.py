@@ -27,24 +27,14 @@ from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import list_tree
 from node.base.git.untracked import check_new_untracked
 from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
-from node.base.messages.extra_files import (
-    CHANGED_TIMES_REVISION,
-    EXTRA_PATH_BYTES_MAX,
-    EXTRA_PATHS_MAX,
-    NEWER_BYTES_MAX,
-    WHOLE_FOLDER_REVISION,
-    ExtraFiles,
-    some_paths,
-)
+from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import find_stored, store_files
 from node.tasks.requester.ignored_here import has_secret_name
 from node.tasks.requester.sent_files import SentFiles
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import parents
 from node.tasks.state.task import REQUESTED, Key
-from node.undo.build_output import is_named_like_output
 
 
 async def open_plain_folder(context: TaskContext, cwd: Path, typed: Sequence[str]) -> Repository:
@@ -171,15 +161,8 @@ async def prepare_extra_files(
         notes = list(_notes(extra, listing, withheld))
         if any(map(_may_be_built, listing.files)):
             sources = in_tree if of_folder else await _list_sources(context, snapshot, git, sent)
-            if (revision_of(context, worker) or 0) >= WHOLE_FOLDER_REVISION:
-                listing.sources = sources.values()
-                extra = replace(extra, has_times=True)
-            else:
-                built = list(filter(_may_be_built, listing.files))
-                newer = await trio.to_thread.run_sync(listing.list_newer, sources.values(), built)
-                extra = replace(extra, newer=newer[: newer.rfind(b"\0", 0, NEWER_BYTES_MAX) + 1])
-                if extra.newer != newer and any(map(is_named_like_output, built)):
-                    notes.append("many files are newer than the sent build, and an older worker will not see all")
+            listing.sources = sources.values()
+            extra = replace(extra, has_times=True)
         if listing.files:
             place = context.mirrors.for_extra_files(context.directory.me.owner, b"", extra.source)
             async with context.mirrors.holding(place, context.trees_in_use, sha256=False) as mirror:
@@ -191,9 +174,7 @@ async def prepare_extra_files(
                         SentFiles(context, worker, "", repository.top).in_extra_files, mirror.folder
                     )
                     await check_new_untracked(tuple(listing.untracked), (), find_received)
-                stored = None
-                if (revision_of(context, worker) or 0) >= CHANGED_TIMES_REVISION:
-                    stored = await trio.to_thread.run_sync(find_stored, mirror, listing, extra.names)
+                stored = await trio.to_thread.run_sync(find_stored, mirror, listing, extra.names)
                 commit, changed_times = stored or (await store_files(git, mirror, listing, extra.names, folder), b"")
                 extra = replace(extra, commit=commit, changed_times=changed_times)
         if moving := sorted(listing.optional.difference(listing.files)):

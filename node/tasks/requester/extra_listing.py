@@ -68,12 +68,6 @@ class Listing:
         starts = range(0, len(lines), _PIECE_LINES)
         return {f"/{TIMES}/{at}": os.fsencode("".join(lines[at : at + _PIECE_LINES])) for at in starts}
 
-    def list_newer(self, sources: Iterable[str], built: Iterable[str]) -> bytes:
-        """List the paths of those lines that are newer than one of some files, for a worker of version 0.7.0."""
-        built_ns = min(self.files[path].st_mtime_ns for path in built)
-        newest_first = (line.split(" ", 2) for line in sorted(sources, reverse=True))
-        return os.fsencode("".join(path for at_ns, _, path in newest_first if int(at_ns) > built_ns))
-
     def read_times(self, sources: Mapping[str, str]) -> dict[str, str]:
         """Return the lines for TIMES of some files of the tree, given git's mode and id of each. It blocks."""
         top, lines = str(self.top), {}

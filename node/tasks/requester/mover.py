@@ -18,7 +18,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from mesh.base.printable import truncate
-from node.base.messages.tasks import ATTEMPT_MAX, MOVE_REVISION, AskCapacity
+from node.base.messages.tasks import ATTEMPT_MAX, AskCapacity
 from node.base.supervisor import contained
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import removed_on_failure
@@ -27,7 +27,6 @@ from node.tasks.agent.config import CONFIG
 from node.tasks.requester.placement import ANSWER_S, Candidate, Placement, has_free_slot, question_of
 from node.tasks.requester.retry import new_attempt
 from node.tasks.requester.tracker import TaskTracker
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST
 from node.tasks.state.task import DETAIL_BYTES_MAX, REQUESTED, WITHDRAWN, Task
@@ -96,7 +95,7 @@ class TaskMover:
     def _may_move(self, task: Task) -> bool:
         if task.any_machine is None or task.any_machine.moves >= MOVES_MAX or task.key.attempt >= ATTEMPT_MAX:
             return False
-        return not task.cancel_asked and (revision_of(self._context, task.worker) or 0) >= MOVE_REVISION
+        return not task.cancel_asked
 
     async def _fill(self, member: Member, waiting: Sequence[Task]) -> None:
         if member.node in self._filling:

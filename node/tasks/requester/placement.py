@@ -18,13 +18,12 @@ from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import Member
 from node.base.agents.catalog import TASK_AGENTS
 from node.base.git.repository import find_repository
-from node.base.messages.access import ACCESS_REVISION, DEFAULT_ACCESS, Access
-from node.base.messages.agents import LOGIN_REVISION, AgentSpec
+from node.base.messages.access import DEFAULT_ACCESS, Access
+from node.base.messages.agents import AgentSpec
 from node.base.messages.tasks import (
     KIND_AGENT,
     KIND_INPUT,
     KIND_RUN,
-    MOVE_REVISION,
     ONLY_LOOK,
     TASK_MESSAGES,
     AskCapacity,
@@ -329,7 +328,6 @@ class Placement:
         by_agent: bool = False,
         login: str = "",
         access: Access = DEFAULT_ACCESS,
-        new_option: str = "",
         asks_all: bool = False,
     ) -> Choice:
         """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick
@@ -345,7 +343,6 @@ class Placement:
             by_agent: An agent submits the task.
             login: Name of a login that the machine must have, or empty.
             access: The access that it must give.
-            new_option: A further option of the task that machines before ACCESS_REVISION lack, or empty.
             asks_all: Go on asking when one machine can start the task.
 
         Returns:
@@ -363,7 +360,7 @@ class Placement:
         known = (repository.repository_id, repository.project) if repository else (None, "")
         request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent, login=login, access=access)
         mine = [member for member in context.directory.members() if member.is_in_fleet]
-        found = await self._ask_in_rounds(mine, request, requirements, new_option, asks_all=asks_all)
+        found = await self._ask_in_rounds(mine, request, requirements, asks_all=asks_all)
         if asks_all:
             asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
             found += [
@@ -408,7 +405,7 @@ class Placement:
         context, terms = self._context, task.any_machine
         if member.node == task.worker:
             return True
-        if terms is None or (member.revision or 0) < MOVE_REVISION:
+        if terms is None:
             return False
         # The person has declined some of its files since, and no deletion would follow them to a further machine.
         extra = task.spec.extra_files
@@ -450,7 +447,6 @@ class Placement:
         members: Sequence[Member],
         request: AskCapacity,
         requirements: Sequence[Requirement],
-        new_option: str = "",
         *,
         asks_all: bool = False,
     ) -> list[Candidate]:
@@ -461,7 +457,7 @@ class Placement:
         found: list[Candidate] = []
 
         async def add(member: Member) -> None:
-            found.append(await self.ask(member, request, new_option))
+            found.append(await self.ask(member, request))
 
         for of_round in rounds:
             async with trio.open_nursery() as nursery:
@@ -471,16 +467,10 @@ class Placement:
                 break
         return found
 
-    async def ask(self, member: Member, request: AskCapacity, new_option: str = "") -> Candidate:
+    async def ask(self, member: Member, request: AskCapacity) -> Candidate:
         """Ask one machine for its capacity."""
         why_not = self._why_not_asked(member)
         is_silent = bool(why_not) and "worker" in member.roles
-        if not why_not and request.login and (member.revision or 0) < LOGIN_REVISION:
-            why_not = "too old for --login"
-        if request.access != DEFAULT_ACCESS:
-            new_option = request.access.shell_option or ("--auto" if request.access.auto else "--isolated")
-        if not why_not and new_option and (member.revision or 0) < ACCESS_REVISION:
-            why_not = f"too old for {new_option}"
         capacity = None
         if not why_not:
             why_not = "did not answer in time"
@@ -524,5 +514,5 @@ async def request_capacity(context: TaskContext, node: NodeId, request: AskCapac
     async with open_channel(context.channels, node, PURPOSE_CAPACITY, TASK_MESSAGES.encode(request)) as channel:
         capacity = await receive_message(channel)
     if not isinstance(capacity, Capacity):
-        raise PeerFault("does not report its capacity; update hivemesh there")
+        raise PeerFault("does not report its capacity")
     return capacity

@@ -15,13 +15,11 @@ from mesh.base.names import NodeId
 from node.base.git.empty_folders import folders_above
 from node.base.git.restricted import USUAL_MODES
 from node.base.git.untracked import looks_secret
-from node.base.messages.empty_folders import EMPTY_FOLDERS_REVISION
 from node.base.messages.extra_files import some_paths
-from node.base.messages.private_paths import PRIVATE_PATHS_REVISION, SHARED_RIGHTS, pack_masks
+from node.base.messages.private_paths import SHARED_RIGHTS, pack_masks
 from node.base.messages.tasks import TaskSpec
 from node.base.system.files import opened_user_folder
 from node.tasks.requester.tree_layout import SPEC_BYTES_MAX
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import folders_of
 
@@ -37,16 +35,11 @@ async def with_private_paths(
 ) -> tuple[TaskSpec, list[str]]:
     """Return the specification with the private ones of a tree's ``paths`` and of the ``further`` files, and notes."""
     spec = replace(spec, private_paths=b"")
-    revision = revision_of(context, worker)
-    if revision is not None and revision < EMPTY_FOLDERS_REVISION:  # There every file is private.
-        return spec, []
     unusual = [path for path, found in further.items() if found.st_mode & 0o777 not in USUAL_MODES]
     paths = [*paths, *map(os.fsencode, (*unusual, *folders_of(further) - {".."}))]
     masks = await run_sync(find_masks, top, paths, umask)
     if not masks:
         return spec, []
-    if revision is not None and revision < PRIVATE_PATHS_REVISION:
-        return spec, [f"that machine runs an older version, so these may not be private there: {some_paths([*masks])}"]
     packed, left_out = pack_masks(masks, SPEC_BYTES_MAX - len(encode(spec)))
     notes = [f"too many files are private, so these get the usual modes: {some_paths(left_out)}"] if left_out else []
     return replace(spec, private_paths=packed), notes

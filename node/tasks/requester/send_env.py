@@ -74,5 +74,5 @@ async def _pass_here(
 async def _answer(channel: Channel) -> OfferRefused | None:
     answer = await receive_message(channel)
     if not isinstance(answer, Lent):
-        raise PeerFault("the other machine does not support environment variables for tasks; update hivemesh there")
+        raise PeerFault("the other machine's answer to the task's variables is invalid")
     return OfferRefused(answer.reason, answer.detail) if answer.reason else None

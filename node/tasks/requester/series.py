@@ -13,7 +13,7 @@ from dataclasses import replace
 import trio
 
 from mesh.base.names import NodeId
-from node.base.messages.extra_files import CHANGED_TIMES_REVISION, ExtraFiles
+from node.base.messages.extra_files import ExtraFiles
 from node.base.messages.tasks import STATES, Hop
 from node.base.operations.task_command import shard_prefix
 from node.base.system.open_at import inode_of
@@ -21,7 +21,6 @@ from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask
 from node.tasks.requester.submit import TaskSubmitter, copy_snapshot, make_folder
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 from node.tasks.state.part_rows import RUN_BYTES, part_id
 
@@ -50,10 +49,9 @@ class Series:
         if task is None or task.spec.extra_files is None:
             return
         own = task.spec.extra_files
-        # What a machine gets depends on its version and its system.
+        # What a machine gets depends on its system.
         system = context.platforms.get(task.worker) if own.is_whole else None
-        knows_changed_times = own.has_times and (revision_of(context, task.worker) or 0) >= CHANGED_TIMES_REVISION
-        alike = own.paths, own.is_whole, own.has_times, knows_changed_times, system
+        alike = own.paths, own.is_whole, own.has_times, system
         extra_files = self._extra_files.setdefault(alike, own)
         draft.task = replace(task, spec=replace(task.spec, extra_files=extra_files))
         if (mirror := context.extra_mirror_of(draft.task)) is not None:

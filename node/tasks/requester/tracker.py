@@ -24,7 +24,6 @@ from mesh.base.ports import Channel
 from mesh.base.printable import truncate
 from mesh.records.kinds import LEAVING
 from node.base.git.tree_refs import stored_tree_refs
-from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.steps import StepFileChunk, WantStepFiles
 from node.base.messages.tasks import (
     OFFER_LIFE_MS_MAX,
@@ -40,8 +39,7 @@ from node.base.messages.tasks import (
     TaskUnknown,
     Withdraw,
 )
-from node.base.messages.transfer import BOUNDARY, PackEnd, ResultChunk, ResultTaken, WantPack
-from node.base.messages.workspace import WORKSPACE
+from node.base.messages.transfer import PackEnd, ResultChunk, ResultTaken, WantPack
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import closing, receive_message
 from node.base.peers.member_changes import MEMBER_CHANGED
@@ -51,12 +49,10 @@ from node.base.supervisor import contained
 from node.base.system.files import opened_folder
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
-from node.tasks.requester.auto_setup import too_old
 from node.tasks.requester.import_result import import_result
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
-from node.tasks.requester.worker_version import needed_revisions, revision_of, too_old_for_options
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import (
     Action,
@@ -442,12 +438,7 @@ class TaskTracker:
             await self._watch(task)
         elif not await self._wait_for_brakes(task):
             self._check_link(task)
-            if needed_revisions(task.spec) and revision_of(self._context, task.worker) is None:
-                raise Unreachable("that machine has not told its version yet")
-            if (refusal := too_old_for_options(self._context, task.worker, task.spec)) is not None:
-                await self._context.advance_requested(task.key, refusal)
-            else:
-                await send_env(self._context, task, self._send_offer)
+            await send_env(self._context, task, self._send_offer)
 
     async def _wait_for_brakes(self, task: Task) -> bool:
         """If a brake keeps a task from being offered, wait until that may have changed and return True."""
@@ -508,9 +499,6 @@ class TaskTracker:
             if isinstance(reply, WantStepFiles):
                 await step_files.send(channel, step_files.load(self._context, task, step_files.FILES))
                 reply = await receive_message(channel)
-            elif isinstance(reply, WantPack) and (refusal := _not_understood(task, reply)) is not None:
-                await self._context.advance_requested(task.key, refusal)
-                return
             for _ in range(2 * TREE_SENDS_MAX if task.spec.extra_files else TREE_SENDS_MAX):
                 if isinstance(reply, WantPack):
                     # If the worker refuses the tree before its end, it reports that and closes the channel, so only
@@ -664,18 +652,3 @@ class TaskTracker:
             raise PeerFault("the other machine reported the end of the task before it had sent the whole result")
         await download.sync()
         return await import_result(self._context, task, report.detail)
-
-
-def _not_understood(task: Task, first_reply: WantPack) -> OfferRefused | None:
-    """Return the refusal for a task of which an older worker would ignore a part."""
-    if task.spec.step is not None:
-        return OfferRefused("kind", "that machine is too old for jobs; update hivemesh there")
-    if task.spec.boundary and BOUNDARY not in first_reply.understood:
-        return OfferRefused(
-            "version", "that machine is too old for --history N; update hivemesh there, or use --history none"
-        )
-    if task.spec.auto_setup is not None and AUTO_SETUP not in first_reply.understood:
-        return OfferRefused("version", f"{too_old('that machine')}; update hivemesh there, or add --no-setup")
-    if task.spec.workspace and task.spec.workspace.is_fresh and WORKSPACE not in first_reply.understood:
-        return OfferRefused("version", "that machine runs a version that does not know --fresh; update hivemesh there")
-    return None

@@ -9,10 +9,9 @@ from mesh.base.codec import encode
 from mesh.base.names import NodeId
 from node.base.git.broken_links import without_provided
 from node.base.git.snapshot import Snapshot
-from node.base.messages.empty_folders import EMPTY_FOLDERS_REVISION, pack_folders
+from node.base.messages.empty_folders import pack_folders
 from node.base.messages.extra_files import some_paths
 from node.base.messages.tasks import TaskSpec
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 
 SPEC_BYTES_MAX = 54 * 1024
@@ -27,10 +26,6 @@ def with_tree_layout(
     spec = replace(spec, empty_folders=b"")
     if not snapshot.empty_folders:
         return spec, notes
-    revision = revision_of(context, worker)
-    if revision is not None and revision < EMPTY_FOLDERS_REVISION:
-        names = some_paths([os.fsdecode(folder) for folder in snapshot.empty_folders])
-        return spec, [*notes, f"empty folders are missing there, because that machine runs an older version: {names}"]
     packed, left_out = pack_folders(snapshot.empty_folders, SPEC_BYTES_MAX - len(encode(spec)))
     if left_out:
         names = some_paths([os.fsdecode(folder) for folder in left_out])

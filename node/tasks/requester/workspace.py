@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from mesh.base.crypto import digest
-from mesh.base.errors import Refused, Usage
-from node.base.messages.workspace import WORKSPACE_REVISION, WorkspaceSpec
+from mesh.base.errors import Usage
+from node.base.messages.workspace import WorkspaceSpec
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -25,19 +25,14 @@ def with_workspace(
 
     Raises:
         Usage: The option is given for a task without files.
-        Refused: ``fresh`` is given for a worker that would use its setup cache all the same (``version``).
     """
     spec, worker = task.spec, context.directory.member(task.worker)
     if option and spec.tree is None:
         raise Usage(f"--{option} needs a git repository whose files are sent", hint=f"leave out --{option}")
     if not (option or is_agreed) or spec.terminal is not None or worker is None:
         return task, ()
-    is_old = worker.revision is not None and worker.revision < WORKSPACE_REVISION
-    if is_old and option == "fresh":
-        hint = "leave out --fresh, or update hivemesh there"
-        raise Refused(f"{worker.label} runs a version that does not know --fresh", reason="version", hint=hint)
-    if option != "fresh" and (is_old or spec.cluster or not worker.mine):
-        why = "is a cluster" if spec.cluster else "runs an older version" if worker.mine else "is another person's"
+    if option != "fresh" and (spec.cluster or not worker.mine):
+        why = "is a cluster" if spec.cluster else "is another person's"
         note = f"the task gets a new checkout: {spec.cluster or worker.name} {why}, and keeps no workspace"
         return replace(task, spec=replace(spec, workspace=None)), (note,) if option else ()
     conversation = task.key.task if spec.agent else b""

@@ -14,7 +14,7 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
-from node.base.messages.space import DROP_REVISION, SPACE_MESSAGES, DropSent
+from node.base.messages.space import SPACE_MESSAGES, DropSent
 from node.base.peers.asking import ask
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SESSION_ENDED
@@ -70,8 +70,6 @@ async def _carry_out(context: TaskContext, row: bytes) -> str:
     reply = None
     if node == context.me:
         reply = await drop_here(context, b"", request)
-    elif (member.revision or DROP_REVISION) < DROP_REVISION:
-        return f"copies remain on {member.label} until it is updated: hivemesh machine update {member.unique_name}"
     elif is_reachable(member):
         with trio.move_on_after(ANSWER_S), suppress(MeshError):
             reply = await ask(context.channels, node, PURPOSE_SESSION_ENDED, SPACE_MESSAGES, request, DropSent)

@@ -169,7 +169,7 @@ async def _send(context: TaskContext, member: Member, notice: DeletionNotice) ->
         try:
             await ask(context.channels, member.node, PURPOSE_DELETED, OUTPUT_MESSAGES, notice, DeletionNotice)
         except MeshError as error:
-            return why_missing(error) in ("too_old", "refused")
+            return why_missing(error) == "refused"
         return True
     return False
 

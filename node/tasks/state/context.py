@@ -24,7 +24,7 @@ from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirror, Mirrors
-from node.base.messages.tasks import RIGHTS_REVISION, TaskSpec, packed_commit
+from node.base.messages.tasks import TaskSpec, packed_commit
 from node.base.operations.checks import Check
 from node.base.system.free_space import FreeBytes
 from node.base.system.inhibit_sleep import SleepInhibitor
@@ -255,11 +255,7 @@ class TaskContext:
     def needs_briefing(self, worker: NodeId) -> bool:
         """Tell whether a worker gets lessons and the fleet's use only with a task."""
         member = self.directory.member(worker)
-        return (
-            member is not None
-            and member.is_mere_worker
-            and (member.revision is None or member.revision >= RIGHTS_REVISION)
-        )
+        return member is not None and member.is_mere_worker
 
     def with_fleet_use(self, spec: TaskSpec, worker: NodeId) -> TaskSpec:
         """Add the sums that such a worker's limits need to an agent's task."""

@@ -17,17 +17,12 @@ from node.base.projects.work_tree import TreeFinder, resolved
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
-IDENTITY_REVISION = 5
-"""Revision in the presence of workers that know the field; older ones would compute another hash of the task."""
-
 
 async def with_identity(
     spec: TaskSpec, folder: Path | None, context: TaskContext, worker: NodeId, stated: str = ""
 ) -> TaskSpec:
     """Add the identity of the repository around a folder, or the stated one, if the worker is the user's own."""
-    member = context.directory.member(worker)
-    knows_field = worker == context.me or (member is not None and (member.revision or 0) >= IDENTITY_REVISION)
-    if not (spec.project and folder and knows_field and context.is_mine(worker)):
+    if not (spec.project and folder and context.is_mine(worker)):
         return spec
     return replace(spec, identity=stated or await trio.to_thread.run_sync(_identity_at, folder, abandon_on_cancel=True))
 

@@ -10,7 +10,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import TaskId
 from mesh.base.ports import Incoming
 from node.base.agents.catalog import GATE
-from node.base.messages.tasks import DIRECTIONS_BYTES_MAX, DIRECTIONS_REVISION, TASK_MESSAGES, Directions, InputTaken
+from node.base.messages.tasks import DIRECTIONS_BYTES_MAX, TASK_MESSAGES, Directions, InputTaken
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.purposes import PURPOSE_DIRECTIONS
@@ -26,9 +26,7 @@ SEND_S = 5.0
 
 async def send_directions(context: TaskContext, task: Task, text: str) -> bool:
     """Tell whether a task's worker has taken words for its agent. They replace earlier ones."""
-    worker = context.directory.member(task.worker)
-    is_older = task.worker != context.me and worker is not None and (worker.revision or 0) < DIRECTIONS_REVISION
-    if is_older or task.spec.cluster or task.state != "running" or len(text.encode()) > DIRECTIONS_BYTES_MAX:
+    if task.spec.cluster or task.state != "running" or len(text.encode()) > DIRECTIONS_BYTES_MAX:
         return False
     request = TASK_MESSAGES.encode(Directions(task.key.task, task.key.attempt, text))
     with trio.move_on_after(SEND_S), suppress(MeshError):

@@ -38,7 +38,7 @@ from node.tasks.worker.kept_secrets import HOLDS_SECRET, deleted_logins_note, in
 from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files, with_whole_folders
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
-from node.tasks.worker.workspace.discard import note_for_old_requester, sentence_of
+from node.tasks.worker.workspace.discard import sentence_of
 from node.tasks.worker.workspace.output import Found, find_output, list_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
@@ -103,7 +103,6 @@ async def keep_left_files(
         if note:
             context.tell_set_aside(f"task {task.text_id[:12]}: {note.rstrip('. ')}")
         return event
-    note += note_for_old_requester(context, task, replace(left, set_aside=copies))
     if ignored:
         left = replace(left, tree=ignored.paths)
     if left.tree != LeftPaths():

@@ -17,10 +17,8 @@ from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.ports import Channel
 from node.base.git.mirror import Mirror
 from node.base.git.unpack import take_tree_untrusted
-from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.tasks import TASK_MESSAGES, packed_commit
-from node.base.messages.transfer import BOUNDARY, PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
-from node.base.messages.workspace import WORKSPACE
+from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
 from node.base.peers.channels import receive_message
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
@@ -145,8 +143,7 @@ async def _ask(
     # The requester waits to be asked for the tree, but not for these, so that round trip can be saved.
     if transfer.of_extra_files and known == (bytes.fromhex(transfer.commit),):
         return _PackStream(context, channel, None, is_over=True)
-    parts = {AUTO_SETUP: task.spec.auto_setup, WORKSPACE: task.spec.workspace, BOUNDARY: task.spec.boundary}
-    want = WantPack(known, tuple(name for name, part in parts.items() if part), of_extra_files=transfer.of_extra_files)
+    want = WantPack(known, of_extra_files=transfer.of_extra_files)
     if kept is not None:
         want = replace(want, kept_bytes=kept.size_bytes, kept_hash=await hash_prefix(kept.file, kept.size_bytes))
     await channel.send(TASK_MESSAGES.encode(want))

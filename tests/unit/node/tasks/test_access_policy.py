@@ -62,4 +62,3 @@ def test_stored_options_stay_with_ones_own_machines_and_as_me_with_commands():
     assert given(member("mini")) == ("--as-me --keep-dirty --with", 0)
     assert given(member("mini"), is_command=False) == ("--keep-dirty --with --reach", 0)
     assert given(member("mini", mine=False)) == given(member("mini"), cluster="hpc") == ("--keep-dirty", 1)
-    assert given(replace(member("mini"), revision=4)) == ("", 1)

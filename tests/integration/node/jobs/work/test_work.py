@@ -359,13 +359,10 @@ async def test_machines_that_cannot_take_an_action_are_named_with_their_reasons(
 ):
     async with open_site(tmp_path, 2, sandbox=False, agents=("claude",)) as site:
         monkeypatch.setattr(
-            site.tasks[1].capacity, "own", lambda *_: Capacity("allow", "", "linux", ("codex",), slots=2)
+            site.tasks[1].capacity, "own", lambda *_: Capacity("allow", "", "linux", ("claude",), slots=2)
         )
         ended = await site.run(site.agent(choice=Choice("codex")))
-        assert (ended.outcome, ended.reason) == (
-            "refused",
-            "no machine fits: laptop (no codex); mini (too old for jobs; update hivemesh there)",
-        )
+        assert (ended.outcome, ended.reason) == ("refused", "no machine fits: laptop (no codex); mini (no codex)")
         assert (
             "no machine of yours is named 'tower'"
             in (await site.run(site.command("true", placement=Placement(on="tower")))).reason

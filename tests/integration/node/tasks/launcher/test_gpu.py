@@ -24,7 +24,6 @@ LOOK = '''for one in {" ".join((*DEVICES, SCREEN))}; do (head -c 1 $one >$one) 2
 async def main(folder):
     shop = make(folder / "shop", {{"a": "a"}})
     async with pair(folder, terminals="mine") as two:
-        two.mini.revision = ACCESS_REVISION
         for gpu in (False, True):
             task, output = await two.run(shop, "sh", "-c", LOOK, access=Access(gpu=gpu))
             print(task.detail or output.split())

@@ -3,7 +3,6 @@
 import pytest
 
 from mesh.base.errors import Refused
-from mesh.records.presence import REVISION
 from node.base.messages.access import Access
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.tasks.requester.auto_setup import AutoSetupChoice
@@ -17,7 +16,6 @@ AGENT = CallingAgent(ProcessKey(1, 1))
 async def test_a_retry_is_refused_for_a_flag_and_loses_stored_ports(tmp_path):
     shop = make(tmp_path / "shop", {"a": "a"})
     async with pair(tmp_path, terminals="mine") as two:
-        two.mini.revision = REVISION
         task, _ = await two.run(shop, "true", access=Access(as_me=True))
         with pytest.raises(Refused, match="only a person"):
             await two.asks.retry(task.key, calling_agent=AGENT)

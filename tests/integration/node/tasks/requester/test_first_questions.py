@@ -9,7 +9,6 @@ import pytest
 
 from mesh.base.codec import encode
 from mesh.base.errors import Refused
-from mesh.records.presence import REVISION
 from node.base.git.repository import find_repository
 from node.cli.console import Console
 from node.cli.tree_questions import _ask_for_files
@@ -33,7 +32,6 @@ def test_one_question_shows_all_secrets_and_takes_a_choice(typed: str, chosen, m
 
 async def test_auto_is_offered_once_and_not_after_an_answer_of_an_earlier_version(tmp_path: Path):
     async with pair(tmp_path) as p:
-        p.mini.revision = REVISION
         store, agent = p.asks.context.store, checked_agent_request(AgentRequest("work", "claude", "", "", "", [], ""))
         repository = await find_repository(p.asks.context.own_git, p.shop)
 

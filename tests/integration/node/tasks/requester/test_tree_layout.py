@@ -14,8 +14,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.records.presence import REVISION
-from node.base.messages.empty_folders import EMPTY_FOLDERS_REVISION
 from node.base.messages.tasks import TaskSpec
 from node.tasks.worker.tree_folders import make_empty_folders, make_private
 from tests.fakes.trees import git, write
@@ -69,7 +67,6 @@ async def test_modes_and_empty_folders_are_those_at_home(tmp_path: Path, shop: P
     (shop / "new/file").touch()
     (shop / "new/file").chmod(0o644)
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         assert await modes_there(two, shop, workspace=workspace) == modes_here(shop)
         await two.run(shop, "sh", "-c", "chmod 700 . src bin/run; rmdir src/empty", workspace=workspace)
         (shop / "uploads/new").rmdir()
@@ -85,7 +82,6 @@ async def test_the_tasks_folder_keeps_its_tree_private(tmp_path: Path, shop: Pat
 
 async def test_a_workspace_with_the_private_modes_of_an_older_version_keeps_its_output(tmp_path: Path, shop: Path):
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         await two.run(shop, "sh", "-c", "echo built >out", workspace="warm")
         [tree] = await wait_for_kept_tree(two)
         for path in (tree, tree / "src", tree / "bin"):
@@ -102,7 +98,6 @@ async def wait_for_kept_tree(two: Pair) -> list[Path]:
 async def test_further_files_get_the_usual_modes_unless_they_look_secret(tmp_path: Path, shop: Path):
     write(shop, {"data/deep/rows": "1", "data/id_rsa": "key"})
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         further = await modes_there(two, shop, with_paths=("data",), umask=0o077) - await modes_there(two, shop)
     assert further == {"./data 0o40755", "./data/deep 0o40755", "./data/deep/rows 0o100644", "./data/id_rsa 0o100600"}
 
@@ -112,7 +107,6 @@ async def test_ignored_folders_and_those_of_tools_stay_at_home(tmp_path: Path, s
     write(shop, {"logs/a.log": "", ".ruff_cache/.gitignore": "*\n", ".ruff_cache/0.1/file": ""})
     make(shop / "nested", {"deep/file": ""})
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         folders = {line.split()[0] for line in await modes_there(two, shop) if "0o40" in line}
     assert folders == {".", "./src", "./bin", "./logs", "./new"}
 
@@ -120,14 +114,10 @@ async def test_ignored_folders_and_those_of_tools_stay_at_home(tmp_path: Path, s
 async def test_empty_folders_that_do_not_arrive_are_named(tmp_path: Path, shop: Path):
     make_folders(shop, "short", *(letter * 250 for letter in "abcdefghijklmnopq"))
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         [missing] = modes_here(shop) - await modes_there(two, shop)
         assert missing.startswith("./qqq")
         [note] = await notes_of(two, shop)
         assert f"missing there: {'q' * 250};" in note
-        two.mini.revision = EMPTY_FOLDERS_REVISION - 1
-        [note] = await notes_of(two, shop)
-        assert "runs an older version" in note
 
 
 def test_no_empty_folder_is_made_through_a_link(tmp_path: Path):
@@ -151,7 +141,6 @@ async def test_the_links_that_work_only_at_home_are_named(tmp_path: Path, shop: 
     (shop / "rows").symlink_to("data/rows")
     absolute = f"these links are absolute, so they may not lead to your files there: absolute -> {shop}/src/a"
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         relative = "these links lead to files that are not sent: rows -> data/rows, samples -> ../store; "
         assert await notes_of(two, shop) == (relative + "--with PATH sends them", absolute)
         further = {"with_paths": ("../store", "data")}
@@ -165,7 +154,6 @@ async def test_what_is_private_at_home_is_private_there_until_that_changes(tmp_p
     write(shop, {"keys/test é": "key", "data/deep/rows": "1"})
     (shop / "empty").mkdir()
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         for line in ("chmod 640 src/a; chmod 700 bin/run", "echo new >src/a", "chmod -R go+rX *; chmod 750 src"):
             await trio.run_process(["sh", "-ec", line], cwd=shop)
             assert await modes_there(two, shop, workspace=workspace, with_paths=("data",)) == modes_here(shop)
@@ -175,7 +163,6 @@ async def test_a_private_file_is_not_written_again_and_is_no_change(tmp_path: Pa
     (shop / "src/a").chmod(0o600)
     script = "import os; print(os.stat('src/a').st_mtime_ns)"
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         runs = [await two.run(shop, "python3", "-c", script, workspace="warm") for _ in range(2)]
     assert runs[0][1] == runs[1][1]
     assert not any(task.result and task.result.tip for task, _ in runs)
@@ -184,10 +171,7 @@ async def test_a_private_file_is_not_written_again_and_is_no_change(tmp_path: Pa
 async def test_private_files_that_do_not_stay_so_are_named(tmp_path: Path, shop: Path):
     write(shop, {f"{number:0200}": "" for number in range(90)})
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         assert "too many files are private" in "".join(await notes_of(two, shop))
-        two.mini.revision = EMPTY_FOLDERS_REVISION
-        assert "may not be private there" in "".join(await notes_of(two, shop))
 
 
 def test_an_offer_changes_no_mode_outside_its_tree(tmp_path: Path):
@@ -206,5 +190,4 @@ async def test_under_a_strict_umask_only_a_key_stays_private(tmp_path: Path, sho
     for name in ("src/id_rsa", "src/a"):
         (shop / name).chmod(0o600)
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         assert {"./src/id_rsa 0o100600", "./src/a 0o100644"} <= await modes_there(two, shop, umask=0o077)

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from mesh.base.errors import Refused
-from mesh.records.presence import REVISION
 from node.base.messages.extra_files import ExtraFiles
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.tasks.requester import choose_files
@@ -29,7 +28,6 @@ async def test_only_a_person_sends_them_and_only_as_the_offer_says(tmp_path, mon
         return replace(extra, paths=(b"data",)), paths, notes
 
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         task, _ = await two.run(shop, "cat", ".env", with_paths=(".env",))
         assert task.state == "done"
         assert ".env" in waiting_body(task, b"", requester=None, worker="mini", sandbox="none", since_ms=0).what
@@ -38,6 +36,3 @@ async def test_only_a_person_sends_them_and_only_as_the_offer_says(tmp_path, mon
         monkeypatch.setattr(choose_files, "prepare_extra_files", misname)
         task, _ = await two.run(shop, "true", with_paths=(".env",))
         assert task.reason == "bad_tree"
-        two.mini.revision = 4
-        with pytest.raises(Refused, match="would ignore --with"):
-            await two.run(shop, "true", with_paths=(".env",))

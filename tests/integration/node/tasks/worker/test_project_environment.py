@@ -14,12 +14,10 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Refused, Usage
-from mesh.records.presence import REVISION
 from node.base.config.policy_rules import person_text, read_line, write_line
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import CloneOptions
-from node.tasks.worker import receive_pack
 from tests.fakes.registry import Registry, open_registry
 from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make, sh
@@ -136,7 +134,6 @@ async def test_an_ignored_lock_file_that_is_sent_decides_the_install(tmp_path: P
     write(folder, ignored)
     own = worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"})
     async with pair(tmp_path, own) as two:
-        two.mini.revision = REVISION
         without = await two.asks.start(dataclasses.replace(two.request(folder, "true"), auto_setup=FORCED))
         assert [install.command for install in without.task.spec.auto_setup.installs] == [
             "npm install --no-package-lock"
@@ -205,15 +202,6 @@ async def test_a_person_is_asked_once_for_a_clone_and_its_work_trees(tmp_path: P
         assert [await is_on(place, AutoSetupChoice()) for place in ("shop", "tree", "fork")] == [True, True, False]
         with pytest.raises(Usage, match="no files are sent"):
             await is_on("user", FORCED)
-
-
-async def test_a_worker_that_ignores_the_installs_is_refused_before_the_tree_is_sent(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-):
-    monkeypatch.setattr(receive_pack, "AUTO_SETUP", "something else")
-    async with pair(tmp_path) as two:
-        over, _ = await two.run(make(tmp_path / "shop", {"go.mod": ""}), "true", auto_setup=FORCED)
-        assert (over.state, over.reason, over.offer) == ("refused", "version", b"")
 
 
 async def test_a_task_gets_the_pinned_node_with_the_yes_and_is_told_without(tmp_path: Path):

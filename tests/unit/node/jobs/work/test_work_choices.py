@@ -122,7 +122,7 @@ def test_placement_by_load_wishes_platforms_and_avoidance():
 def test_a_task_with_installs_goes_only_to_a_machine_that_can_run_them():
     old, new = offer("a"), offer("b", replace(FREE, has_auto_setup=True), load=1)
     assert (placed(old, new), placed(old, new, where=("installs",))) == ("a", "b")
-    assert "a (too old to install the project's dependencies" in placed(old, where=("installs",))
+    assert "a (its sandbox runs no setup" in placed(old, where=("installs",))
 
 
 def test_a_machine_that_asks_gets_one_task_and_only_when_the_others_are_full():

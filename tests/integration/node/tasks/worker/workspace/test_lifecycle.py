@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Usage
-from mesh.records.presence import REVISION
 from node.base.operations.caller import CallingAgent
 from node.base.operations.protocol import STARTS_WITHOUT
 from node.tasks.requester.auto_setup import AutoSetupChoice
@@ -189,7 +188,6 @@ async def test_a_cancelled_install_keeps_it_leaves_no_result_and_runs_again(tmp_
     folder = make(tmp_path / "shop", PLAIN | {"package.json": "{}", "package-lock.json": "{}"})
     environment = {"PATH": f"{tmp_path}/tools/bin:/usr/bin:/bin", "HOME": str(tmp_path)}
     async with pair(tmp_path, environment, sandbox=sandbox) as two:
-        two.mini.revision = REVISION
         assert "installing" in (await warm(two, folder, auto_setup=AutoSetupChoice(True)))[1]
         write(folder, {"package-lock.json": "{ }", "slow": ""})
         request = dataclasses.replace(two.request(folder, "true"), workspace="warm", auto_setup=AutoSetupChoice(True))

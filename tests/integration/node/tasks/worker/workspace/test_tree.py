@@ -15,7 +15,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.records.presence import REVISION
 from node.base.git.bare import make_bare
 from node.base.git.command import Git
 from node.tasks.state.artifact_patterns import from_top
@@ -120,7 +119,6 @@ async def test_edits_in_the_instant_before_a_run_arrive_and_those_of_the_run_ret
     names = ("a", "src/b c", "src/d\té")
     folder = make(tmp_path / "shop", dict.fromkeys(names, "0"))
     async with pair(tmp_path) as two:
-        two.mini.revision = REVISION
         for number, name in enumerate((*names, "a"), 1):
             # Git records one content, and the next has the same inode and size, and nearly always the same second.
             (folder / name).write_text("x")
