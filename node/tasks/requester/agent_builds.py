@@ -152,6 +152,8 @@ async def _find_inlined(
     others = [part for part in parts if not part.is_generated]
     withheld = await run_sync(find_withheld, repository.top, others, declined, tracked_lister(context, repository))
     values = await run_sync(values_of, top, withheld.files)
+    if values is None:
+        return {part.root: "too many secret values to search it for" for part in builds}
     searched = frozenset(values)
     reasons = {}
     for part in builds:

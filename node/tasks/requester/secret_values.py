@@ -12,7 +12,7 @@ from node.tasks.requester.ignored_secrets import SETTINGS_BYTES_MAX, is_log
 from node.tasks.requester.withheld_copies import read_once
 
 VALUES_MAX = 500
-"""Values that are searched for; those of the files nearest to the top come first."""
+"""Values that are searched for; with more, any build may contain one."""
 _ASSIGNED = re.compile(rb"""([\w.-]{1,64}+)["']?[ \t]*(?:=>|[:=>])[ \t]*(?:"([^"\n]*)"|'([^'\n]*)'|([^\s"'<,;]+))""")
 _SECRET_KEY = re.compile(rb"(?i)pass|pwd|secret|token|key|credential|salt|dsn|webhook")
 _RANDOM = re.compile(rb"(?=.*\d)(?=.*[A-Za-z])[\w+/=-]{20,200}")
@@ -20,14 +20,16 @@ _URL_PASSWORD = re.compile(rb"://[^\s/:@]{0,200}:([^\s/@]{1,200})@")
 _VALUE_BYTES_MIN = 6
 
 
-def values_of(top: str, withheld: Mapping[str, os.stat_result]) -> dict[bytes, str]:
-    """Return the secret values of some files, each with its file. It blocks."""
+def values_of(top: str, withheld: Mapping[str, os.stat_result]) -> dict[bytes, str] | None:
+    """Return the secret values of some files, each with its file; None if there are too many. It blocks."""
     values: dict[bytes, str] = {}
-    for path in sorted(withheld, key=lambda path: (path.count("/"), not path.startswith(".env"), path)):
-        if withheld[path].st_size <= SETTINGS_BYTES_MAX and not is_log(path):
-            for value in read_once(_read_values, f"{top}/{path}", withheld[path]):
-                if len(values) < VALUES_MAX:
-                    values.setdefault(value, path)
+    for path, state in sorted(withheld.items()):
+        # Another large file holds data, which no bundler takes for settings.
+        if (state.st_size <= SETTINGS_BYTES_MAX or ".env" in path) and not is_log(path):
+            for value in read_once(_read_values, f"{top}/{path}", state):
+                values.setdefault(value, path)
+        if len(values) > VALUES_MAX:
+            return None
     return values
 
 

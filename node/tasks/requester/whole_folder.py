@@ -31,8 +31,9 @@ FOLDER_FILES_MAX = 20_000
 INSTALLED, BOUND, NESTED, LARGE = "installed or cached", "absolute paths", "another repository", "too large"
 FOREIGN, SECRET, UNREADABLE, PARTIAL = "for another system", "may be private", "unreadable", "rest of that build"
 COPY, DECLINED, CLASH = "copy of a withheld file", "as you chose", "names differ only by case"
+UNSEARCHED = "too many withheld files to compare with"
 """Reasons for which a path is left out."""
-WITHHELD = (SECRET, COPY, DECLINED, UNREADABLE, PARTIAL, CLASH)
+WITHHELD = (SECRET, COPY, DECLINED, UNREADABLE, PARTIAL, CLASH, UNSEARCHED)
 """Those of them for which the worker has nothing in the path's place."""
 _PLAIN, _NATIVE = "", "native"
 _NATIVE_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"!<arch>")
@@ -155,6 +156,9 @@ def find_withheld(
 
 def _withhold_copies(part: Part, withheld: WithheldFiles) -> None:
     """Take the copies of withheld files out of a part, and then keep all of it here if it is of no use without."""
+    if part.files and not withheld.is_complete:
+        part.why_not = UNSEARCHED
+        return
     for path, state in list(part.files.items()):
         if withheld.has_copy(path, state):
             part.left_out[path] = COPY

@@ -18,11 +18,13 @@ from typing import Any, TypeVar
 from node.base.git.bare import object_id
 from node.base.system.files import read_plain
 from node.tasks.requester.ignored_secrets import has_private_name
-from node.tasks.state.ignored_files import FOLDER_FILES_MAX, SETTLED_NS
+from node.tasks.state.ignored_files import SETTLED_NS
 from node.tasks.state.left_output import parents
 from node.undo.build_output import TOOL_FOLDERS
 
 VERDICTS_MAX = 50_000
+ENTRIES_MAX = 100_000
+"""Withheld files and folders that are listed; with more, any ignored file may be a copy of one."""
 _PACKAGES = (".jar", ".war", ".aar", ".apk", ".whl", ".nupkg")
 """Archives with libraries, whose certificates and schemas are nobody's secret."""
 _LIBRARIES = {"node_modules", "site-packages", "vendor"}
@@ -82,25 +84,26 @@ class TrackedFiles:
 
 
 class WithheldFiles:
-    """The files that stay at home, given their paths and those of such folders. Only one of the same size is read."""
+    """The files that stay at home, given their paths and those of such folders. Only one of the same size is read.
+
+    Attributes:
+        is_complete: False if there are too many to list.
+    """
 
     def __init__(self, top: str, paths: Iterable[str], tracked: Callable[[], TrackedFiles]) -> None:
         self._top = top
         self._tracked = tracked
         self._named = {path.removesuffix("/") for path in paths}
         self.files: dict[str, os.stat_result] = {}
-        for path in self._named:
-            self._add(path)
+        self.is_complete = self._add(list(self._named))
         self._by_size = defaultdict[int, list[str]](list)
         for path, state in self.files.items():
             self._by_size[state.st_size].append(path)
 
-    def _add(self, root: str) -> None:
-        waiting = [root]
-        for _ in range(FOLDER_FILES_MAX):
-            if not waiting:
-                return
-            path = waiting.pop(0)
+    def _add(self, waiting: list[str]) -> bool:
+        for path in waiting:
+            if len(waiting) > ENTRIES_MAX:
+                return False
             with suppress(OSError):
                 state = os.lstat(f"{self._top}/{path}")
                 if stat.S_ISREG(state.st_mode) and state.st_size:
@@ -108,6 +111,7 @@ class WithheldFiles:
                 # An agent's folder may have another work tree, with the same builds.
                 if stat.S_ISDIR(state.st_mode) and ".git" not in (names := os.listdir(f"{self._top}/{path}")):
                     waiting += [f"{path}/{name}" for name in names if name not in TOOL_FOLDERS]
+        return True
 
     def has_copy(self, path: str, state: os.stat_result) -> bool:
         """Check whether a file has the content of one of them, and not that of a tracked file."""

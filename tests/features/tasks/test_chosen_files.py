@@ -132,6 +132,18 @@ def builds_questions(person: Person) -> list[str]:
     return [question for question in person.questions if "your builds" in question]
 
 
+@pytest.mark.parametrize(
+    "before", ["".join(f"KEY_{n}=Seal{n}Fin\n" for n in range(501)), "# a comment\n" * 6_000], ids=["many", "long"]
+)
+def test_a_value_past_the_limits_of_the_search_keeps_a_build_at_home(person: Person, before: str):
+    top = person.project(f"values-{len(before)}", {"a.ts": ""}, "dist .env")
+    write(top, {".env": f"{before}VITE_MAPS_KEY=Orca5Fin\n", "dist/a.js": "key='Orca5Fin'"})
+    person.sh(top)
+    assert agents_view(person, top)[0] == []
+    files, _, notes = agents_view(person, top)
+    assert (files, "dist/ (" in notes) == ([], True)
+
+
 def test_a_typed_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lacks(person: Person):
     sources = {f"packages/{name}/a.ts": "" for name in "abcdef"}
     top = person.project("mono", sources | {".env.example": "DB_PASSWORD=postgres"}, "dist .env data out")

@@ -92,6 +92,17 @@ def test_a_file_is_judged_again_when_a_withheld_one_changes_and_else_is_not_read
     assert set(choose(tmp_path).files) == {"a.zip"}
 
 
+def test_a_copy_from_a_large_withheld_folder_stays_and_past_the_limit_everything_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    many = {f"secrets/{number}": b"" for number in range(1_100)}
+    project(tmp_path, {}, many | {"secrets/deep/last": b"private", "copy": b"private", "other": b"plain"})
+    assert set(choose(tmp_path).files) == {"other"}
+    monkeypatch.setattr(withheld_copies, "ENTRIES_MAX", 1_000)
+    whole = choose(tmp_path)
+    assert (whole.files, whole.left_out["other"]) == ({}, whole_folder.UNSEARCHED)
+
+
 def test_empty_files_and_copies_of_tracked_ones_are_not_private(tmp_path: Path):
     tracked = {".env.example": b"A=1\n", "src/V1.sql": b"select 1", "src/fixture.yml": b"old", "src/other": PASSWORD}
     ignored = {".env": b"A=1\n", ".env.local": b"", "auth.json": b"{}\n", "data/fixture.yml": b"token: Walrus7\n"}
