@@ -52,7 +52,7 @@ class AutoSetup:
     Attributes:
         installs: Empty if the tree has a setup script, or nothing to install.
         python: Series of the requester's virtual environment, such as ``3.12``, for a tree without a pin.
-        goes_on: After a failed install, its environment is deleted and the command starts.
+        goes_on: Unused; stored tasks have it.
     """
 
     installs: Annotated[tuple[Install, ...], Count(INSTALLS_MAX)] = ()

@@ -63,7 +63,7 @@ class IgnoredFiles:
         builds: Once the task has ended, the build output that it left, that nearest to the top first.
         zone: Once a person's command has ended, the worker's time zone if the command had it.
         versions: The versions of the languages that it used.
-        install_failed: It went on after a failed install.
+        install_failed: Unused; stored tasks have it.
     """
 
     own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()

@@ -263,7 +263,6 @@ class Task(_With, total=False):
         ]
     ]
     notes: NotRequired[list[str]]
-    install_failed: NotRequired[bool]
     offers_as_me: NotRequired[bool]
     run_cancelled: NotRequired[bool]
 

@@ -134,8 +134,6 @@ class RunNotes:
         older = await find_older_builds(self.context, task, {*(start.unsent or ()), *_sent_names(task)})
         if start.not_in_folder is not None:  # The others were sent.
             older = [build for build in older if not {build.path, f"{build.path}/"}.isdisjoint(start.not_in_folder)]
-        if task.ignored and task.ignored.install_failed:
-            result["install_failed"] = True
         if result["differences"] is not None:
             result["differences"]["older_builds"] = [escaped_exactly(build.path) for build in older]
         if not self.call.flag("in_words"):

@@ -260,7 +260,7 @@ class TaskSubmitter:
         auto_setup, setup_notes = await agree_on_setup(context, request, snapshot, folder, list(further))
         if auto_setup is not None and repository is not None and is_at_home(context, request):
             installs = tuple(with_own_package(repository.top, install) for install in auto_setup.installs)
-            auto_setup = dataclasses.replace(auto_setup, installs=installs, goes_on=True)
+            auto_setup = dataclasses.replace(auto_setup, installs=installs)
         if draft.builds.question is not None:
             raise draft.builds.question
         if repository is not None and would_offer_auto(context, request, repository):

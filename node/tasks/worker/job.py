@@ -434,7 +434,6 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         # A check shares its home with its setup, so it may pass where a step's agent cannot work.
         watches_home=task.spec.step is not None and bool(setup.entry) and has_own_setup(task),
         outcomes=f"{kept}/{RECORD}/{OUTCOMES}",
-        cleans_up=task.spec.auto_setup is not None and task.spec.auto_setup.goes_on,
     )
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 

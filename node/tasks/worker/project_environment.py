@@ -320,8 +320,6 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
             replace(one, may_fail=True) if spec.step is None and is_needless(one, program, unused) else one
             for one in spec.auto_setup.installs
         )
-        if spec.auto_setup.goes_on:
-            installs = (replace(one, may_fail=True) for one in installs)
         _add_installs(project, installs, path, context.directory.me.name)
         if spec.step is not None:
             _add_builds(project)

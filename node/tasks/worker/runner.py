@@ -71,7 +71,6 @@ from node.tasks.worker.second_sandbox import SECOND, SecondSandbox, end_second_s
 from node.tasks.worker.send_packages import PackageSender
 from node.tasks.worker.send_result import result_bytes
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
-from node.tasks.worker.setup_sources import SetupRecord
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.standalone import detach_repository
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected
@@ -512,10 +511,6 @@ class TaskRunner:
                     zone_and_versions, self._context.for_task(task.spec), task
                 )
                 ignored = dataclasses.replace(ignored or IgnoredFiles(), zone=zone, versions=versions)
-            if task.spec.auto_setup and task.spec.auto_setup.goes_on:
-                record = await trio.to_thread.run_sync(SetupRecord.load, folder / "kept")
-                if any(outcome.has_failed for outcome in record.outcomes.values()):
-                    ignored = dataclasses.replace(ignored or IgnoredFiles(), install_failed=True)
             collected_bytes = exit_.collected and result_bytes(self._context, task)
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN and not exit_.in_setup
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")

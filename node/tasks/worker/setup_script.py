@@ -112,7 +112,6 @@ install() {
     echo "%(failed)s $code" >&2
     case $5 in sh/*) ;; *) echo "hivemesh: add --no-setup to skip this, or write a script .hivemesh/setup" >&2 ;; esac
     [ -n "$4" ] || exit "$code"
-    [ -z "$6" ] || [ -n "$(git ls-files -- "./$1/$6" | head -n 1)" ] || rm -rf "./$1/$6"
     echo "hivemesh: the task continues without it" >&2
     left=yes
 }
@@ -195,11 +194,9 @@ def programs_in(content: bytes) -> list[str]:
     return [name.decode() for name in dict.fromkeys(_FIRST_WORD.findall(decode(content).encode()))][:_PROGRAMS_MAX]
 
 
-def _install_call(install: Install, *, cleans_up: bool) -> str:
-    kept = INSTALLERS[install.tool].kept if cleans_up and install.tool in INSTALLERS else ()
-    environment = [name for name in kept if not name.startswith("~/")]
+def _install_call(install: Install) -> str:
     words = (install.folder, install.command, str(install), "may fail" * install.may_fail, name_of(install))
-    return shlex.join(("install", *words, *environment))
+    return shlex.join(("install", *words))
 
 
 def setup_command(
@@ -211,7 +208,6 @@ def setup_command(
     may_fail: bool = False,
     watches_home: bool = False,
     outcomes: str = os.devnull,
-    cleans_up: bool = False,
 ) -> tuple[bytes, ...]:
     """Return the command that runs a setup; it must start at the top of the tree.
 
@@ -224,9 +220,8 @@ def setup_command(
         may_fail: It ends with 0 even if the setup fails, and then leaves :data:`FAILED_SETUP`.
         watches_home: It prints :data:`NOT_KEPT` if the setup writes into the home outside of the folders to cache.
         outcomes: File to which the outcome of each install is appended.
-        cleans_up: The environment of a failed install is deleted, unless git tracks files in it.
     """
-    calls = "\n".join(_install_call(install, cleans_up=cleans_up) for install in installs)
+    calls = "\n".join(_install_call(install) for install in installs)
     is_built = any(one.tool in INSTALLERS and INSTALLERS[one.tool].build for one in installs)
     cached_output = "-o -name target" if is_built else ""
     values = {"outcomes": shlex.quote(outcomes), "cached": cached_output, "failed": INSTALL_FAILED, "calls": calls}

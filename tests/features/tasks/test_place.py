@@ -360,11 +360,11 @@ def test_in_a_large_tree_a_file_that_appears_between_two_runs_is_named(fleet: Fl
 
 
 @pytest.mark.skipif(not shutil.which("npm", path=PATH), reason="needs npm")
-def test_a_failed_install_does_not_stop_a_typed_run(fleet: Fleet, person: Person):
+def test_a_failed_install_stops_only_a_command_of_its_language(fleet: Fleet, person: Person):
     top = fleet.project("two-languages", {})
     write(top, {"package.json": "{"})
     assert there(fleet, top, "python3 -V") == here(top, "python3 -V")
-    assert there(fleet, top, "npm test") == (1, "")
+    assert there(fleet, top, "npm test") == (125, "")
 
 
 def test_a_failure_that_names_a_variable_of_the_sandboxs_proxy_is_explained(fleet: Fleet, person: Person):

@@ -225,12 +225,12 @@ def test_a_no_to_untracked_files_leaves_them_out_and_each_run_says_so(person: Pe
 
 
 @pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
-def test_a_failed_install_leaves_no_environment_and_the_last_line_says_so(person: Person):
+def test_a_failed_install_ends_a_run_before_its_command(person: Person):
     manifest = {"name": "a", "scripts": {"postinstall": "mkdir -p node_modules/half; exit 1"}}
     top = person.project("install", {"package.json": json.dumps(manifest)}, "node_modules")
-    done = person.sh(top, "test ! -e node_modules")
-    assert done.err.splitlines()[-1] == "hivemesh: done on mini, but the install failed"
-    assert "the install failed" in person.sh(top, "exit 3", code=3).err.splitlines()[-1]
+    done = person.sh(top, "echo started", code=125)
+    assert (done.out, "add --no-setup" in done.err) == ("", True)
+    assert person.sh(top, "echo started", "--no-setup").out == "started\n"
     person.is_typing = False
     person.sh(top, code=125)
 

@@ -90,8 +90,7 @@ def test_a_script_gets_the_output_of_an_install(desk: Desk):
 def test_an_install_that_fails_shows_its_output(desk: Desk):
     top = desk.project("bad", "printf 'no %s' compiler; exit 3")
     screen = desk.type("run", "mini", "--auto-setup", "--", "true", cwd=top).screen("-J", "-S", "-100")
-    assert screen.index("no compiler") < screen.index("that install ended with 3") < screen.index("exit=0")
-    assert "done on mini, but the install failed" in screen
+    assert screen.index("no compiler") < screen.index("that install ended with 3") < screen.index("exit=125")
     assert "write a script .hivemesh/setup" in screen
 
 

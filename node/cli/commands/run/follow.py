@@ -669,9 +669,5 @@ def end(task: replies.Task, console: Console, *, tree: object = None) -> int:
         causes = [shown(one) for one in (task.get("hint"), why) if one not in (None, "exit", task.get("state"))]
         if lacks_folder:  # Its hint is no second cause, but the way on.
             causes.reverse()
-        if task.get("install_failed"):
-            causes.insert(0, "the install failed")
         say(f"{text}: {'; '.join(causes)}" if causes else text)
-    elif task.get("install_failed"):
-        console.warn(f"hivemesh: done on {shown(task.get('name'))}, but the install failed")
     return code
