@@ -47,10 +47,6 @@ class Sharing(Protocol):
         """Return the key that only these two machines have, one of which is this one; None if there is none."""
         ...
 
-    def has_old_machine(self) -> bool | None:
-        """Return whether a machine of the user cannot read pages; None if the version of one is unknown."""
-        ...
-
 
 class PeerLessons:
     """The units in the records of the mesh, and imported ones.
@@ -238,7 +234,7 @@ class PeerLessons:
         own = await self._own(now_ms)
         selection, readers = await self.select(offers)
         retractions = self._retractions(is_forgotten)
-        inputs = (selection, readers, retractions, self.sharing.has_old_machine(), now_ms // _DAY_MS)
+        inputs = (selection, readers, retractions, now_ms // _DAY_MS)
         revision = self._seen[me.node]
         if self._written == (inputs, revision):
             return
@@ -246,12 +242,10 @@ class PeerLessons:
             selection, own, self.sharing.pair_key(me.node, me.node) or secrets.token_bytes(32), readers
         )
         drafts |= {key: Draft(plain) for key, plain in pages.list_pages(RETRACTIONS, retractions).items()}
-        copies = self._copies(selection, own)
-        drafts |= dict(islice(copies.items(), writer.RECORDS_MAX - len(drafts)))
         for key, opened in list(own.records.items()):
             if key not in drafts and pages.series_of(key):
                 await self._records.withdraw(LESSON_KIND, key)
-            elif key not in drafts and opened.units and opened.content != copies.get(key, Draft(b"")).content:
+            elif key not in drafts and opened.units:
                 # A tombstone under the key of a topic would mean that it is forgotten.
                 await self._write(key, Draft(b""))
         own = await self._own(now_ms)
@@ -274,16 +268,6 @@ class PeerLessons:
             if author == me or ((member := self._directory.member(author)) and member.mine):
                 await self._load(author, revision)
         return self._authors[me]
-
-    def _copies(self, selection: Selection, own: AuthorRecords) -> dict[bytes, Draft]:
-        """Draft the records for an old machine. Their keys can confirm a guessed topic, so new ones are made only if it
-        is known to exist.
-        """
-        exists = self.sharing.has_old_machine()
-        copies = {} if exists is False else writer.draft_copies(selection)
-        return {
-            key: draft for key, draft in copies.items() if exists or (key in own.records and own.records[key].units)
-        }
 
     def _retractions(self, is_forgotten: Callable[[Contribution], bool]) -> list[bytes]:
         me, policy = self._directory.me, self.sharing.policy(with_suspended=True)

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from hive.sharing import pages
 from hive.sharing.pages import AUDIENCES, OWN, SHARED, WRAPS
 from hive.sharing.reader import AuthorRecords
-from hive.sharing.selection import Audience, Selection, arrange, serialise
-from hive.unit import PERMISSION, Unit
+from hive.sharing.selection import Audience, Selection, arrange
+from hive.unit import Unit
 from mesh.base.clock import version_ms
 from mesh.base.crypto import derive, digest
 from mesh.base.names import OwnerId
@@ -61,14 +61,6 @@ def draft_pages(
                 pages.encode_page(page.units.values()), keys.get(page.audience, b"")
             )
     return drafts
-
-
-def draft_copies(selection: Selection) -> dict[bytes, Draft]:
-    """Draft one record per topic, of the units that a version without pages understands."""
-    units = (route.unit for route in selection.routes if route.to_own and route.unit.category == PERMISSION)
-    return {
-        key: Draft(data) for key, data in (serialise(unit) for unit in units if not unit.scope.startswith("language:"))
-    }
 
 
 def retractions(author: AuthorRecords, audience_of: Callable[[bytes, Unit], Audience]) -> Iterable[bytes]:

@@ -67,9 +67,6 @@ class Unshared:
     def pair_key(self, author: NodeId, reader: NodeId) -> bytes | None:
         return None
 
-    def has_old_machine(self) -> bool | None:
-        return False
-
 
 async def forget(curator: Curator, prefix: str) -> Lesson:
     """Forget the lesson whose id starts like this, and return it as it was."""

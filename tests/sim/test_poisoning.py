@@ -201,7 +201,7 @@ async def test_poisoning_by_ten_machines_of_one_owner_changes_no_allow_and_is_vi
     mesh = FakeMesh()
     ana, database = mesh.node("laptop", "ana"), InlineDatabase(Disk(), "hive.db", store.SCHEMA)
     policy = Policy({("project:app", b""): frozenset({ana.owner})})
-    sharing = SimpleNamespace(policy=lambda **_: policy, pair_key=lambda a, b: a + b, has_old_machine=lambda: False)
+    sharing = SimpleNamespace(policy=lambda **_: policy, pair_key=lambda a, b: a + b)
     for cat in [mesh.node(f"m{n}", "cat") for n in range(10)]:
         offers = [Offer(unit, True) for unit in (*lies(), replace(lies()[0], pattern="./lint"))]
         await PeerLessons(cat.records, cat.directory, cat.sealer, sharing).publish(

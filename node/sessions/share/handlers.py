@@ -30,7 +30,6 @@ from node.base.peers.serving import serve
 from node.base.storage.restore_mark import ACCEPT_HINT
 from node.sessions.share.client import ShareClient, read_reply
 from node.sessions.share.index_source import index_source
-from node.sessions.share.lessons import run_version_watch
 from node.sessions.share.levels import LEVELS
 from node.sessions.share.projects import Projects
 from node.sessions.share.search import search_index
@@ -70,7 +69,6 @@ class ShareHandlers:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.table.run, self._is_synced_with_own)
             nursery.start_soon(self.projects.run)
-            nursery.start_soon(run_version_watch, self.replica)
             await serve(self.overlay, self.replica, PURPOSE_SHARE, server.serve)
 
     def warnings(self) -> list[str]:

@@ -10,13 +10,8 @@ from mesh.base.crypto import SigningKey
 from mesh.base.errors import PeerFault
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import READING_ROLES
-from mesh.records.kinds import LESSON
 from mesh.replica.replica import Replica
-from node.base.peers.member_changes import MEMBER_CHANGED
 from node.sessions.share.table import HIDDEN, LESSONS, Share, ShareTable
-
-PAGES_REVISION = 2
-"""Revision in a machine's presence from which it reads pages of lessons."""
 
 
 class LessonSharing:
@@ -75,27 +70,6 @@ class LessonSharing:
             except PeerFault:
                 return None
         return self._pair_keys[author, reader]
-
-    def has_old_machine(self) -> bool | None:
-        """Return whether a machine of the user cannot read pages; None if the version of one is unknown."""
-        heard = [self._replica.heard.get(member.node) for member in self._replica.members() if member.is_in_fleet]
-        if any(one and one.presence.revision < PAGES_REVISION for one in heard):
-            return True
-        return False if all(heard) else None
-
-
-async def run_version_watch(replica: Replica) -> None:
-    """Have the lessons published again when a machine is first heard of, or heard with another version, until
-    cancelled.
-    """
-    known: dict[NodeId, int] = {}
-    with replica.changes({MEMBER_CHANGED}) as changes:
-        while True:
-            revisions = {node: heard.presence.revision for node, heard in replica.heard.items()}
-            if revisions != known:
-                known = revisions
-                replica.wake({LESSON})
-            await changes.receive()
 
 
 def _by_target(shares: Iterable[Share]) -> dict[Target, Audience]:

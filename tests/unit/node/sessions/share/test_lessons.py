@@ -283,23 +283,6 @@ async def test_a_changed_unit_costs_one_page_and_unchanged_ones_are_renewed_befo
     assert await w.desk.read() == set()
 
 
-async def test_records_for_an_old_machine_never_push_pages_out_of_the_quota(w):
-    await w.laptop.share(w.desk)
-    for is_old, start, copies in ((True, 0, 174), (True, 40, 174), (False, 40, 0)):
-        w.laptop.peers.sharing.has_old_machine = lambda is_old=is_old: is_old
-        await w.laptop.publish(*many(190, start))
-        assert await w.desk.sync(w.laptop) == set(many(190, start))
-        assert (
-            sum(
-                len(one.key) == 16 and bool(w.laptop.sealer.unseal(one.body, one.author))
-                for one in w.desk.replica.entries(LESSON)
-            )
-            == copies
-        )
-        assert await w.laptop.publish() == []
-    assert not [key for key in w.laptop.replica.withdrawn(LESSON) if len(key) == 16]
-
-
 async def test_invalid_units_and_copied_pages_are_counted_by_author_and_reason(w):
     await w.cy.share(w.desk)
     await w.cy.publish(MAKE)
