@@ -99,12 +99,6 @@ class LocalView:
     networks: tuple[Network, ...]
 
 
-def sorting_nonce(nonce: bytes, *, sorts_first: bool) -> bytes:
-    """Set the first ten bits of a nonce, so that its instance name sorts before or after nearly all random ones."""
-    letters = 0b11010_11010 if sorts_first else 0b11001_11001  # "22" or "zz" in base32
-    return (letters << 30 | int.from_bytes(nonce, "big") % (1 << 30)).to_bytes(NONCE_BYTES, "big")
-
-
 def make_instance(nonce: bytes, host_mark: bytes | None, port: int) -> str:
     """Make the instance name of an announcement.
 

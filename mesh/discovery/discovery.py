@@ -30,7 +30,6 @@ from mesh.discovery.announcements import (
     is_tag,
     make_instance,
     parse_announcement_untrusted,
-    sorting_nonce,
 )
 from mesh.discovery.interfaces import (
     LocalAddress,
@@ -112,8 +111,7 @@ class Discovery:
         self._complete = complete
         self._host_mark = read_host_mark()
         self._endpoint = choose_endpoint(port, advertise, ())
-        self._nonce = os.urandom(NONCE_BYTES)
-        self.instance = self._make_instance(sorts_first=False)
+        self.instance = make_instance(os.urandom(NONCE_BYTES), self._host_mark, self._endpoint[0])
         self._send, self.sightings = trio.open_memory_channel[Sighting](WAITING_MAX)
         self._overflow = self.sightings.clone()
         self._inbox = AnnouncementInbox(trio.lowlevel.current_trio_token())
@@ -154,18 +152,6 @@ class Discovery:
         changes the tag.
         """
         self._woken.set()
-
-    def rename(self, *, sorts_first: bool) -> None:
-        """Announce an instance name that sorts before or after those of versions up to 0.4.0.
-
-        When such a machine pairs, it connects only if its name is the smaller one, and else only waits. A node begins
-        with a name that sorts last, so that the older machine connects.
-        """
-        self.instance = self._make_instance(sorts_first=sorts_first)
-        self.update()
-
-    def _make_instance(self, *, sorts_first: bool) -> str:
-        return make_instance(sorting_nonce(self._nonce, sorts_first=sorts_first), self._host_mark, self._endpoint[0])
 
     async def is_deaf(self) -> bool:
         """Test whether this machine is on a network from which no multicast arrives; takes up to three seconds."""

@@ -322,8 +322,6 @@ class PairHandlers:
             if waiting.pipe is not None:
                 met = await self._meeting.answer(waiting, run.mine)
                 return await self._go_on(run, waiting.pipe, met, ())
-        # If that machine runs an older version, the next try lets this one connect if it can.
-        discovery.rename(sorts_first=attempts.is_reached)
         raise attempts.error()
 
     async def _dial(self, run: _PairRun, attempts: _Attempts, instances: tuple[bytes, bytes]) -> object:

@@ -64,16 +64,6 @@ async def test_two_nodes_on_one_host_find_each_other_by_loopback() -> None:
         assert one.instance != other.instance
 
 
-async def test_the_instance_name_sorts_last_until_it_is_renamed() -> None:
-    async with _open(7001) as one, _open(7002) as other:
-        await _until(lambda: _find(one, other) is not None)
-        before = other.instance
-        other.rename(sorts_first=True)
-        assert (before[:2], other.instance[:2]) == ("zz", "22")
-        await _until(lambda: _find(one, other) is not None)
-        await _until(lambda: before not in [kept.instance for kept in (*one.current(), *other.current())])
-
-
 async def test_a_name_is_announced_only_during_pairing() -> None:
     async with _open(7001) as one, _open(7002) as other:
         await _until(lambda: _find(one, other) is not None)

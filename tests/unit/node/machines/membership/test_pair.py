@@ -57,10 +57,6 @@ class FakeDiscovery:
     def __init__(self, *seen: Sighting, instance: str = LOW) -> None:
         self.instance, self.seen, self.state, self.shown = instance, list(seen), ("on", ""), [""]
         self.deaf = False
-        self.sorts_first: bool | None = None
-
-    def rename(self, *, sorts_first: bool) -> None:
-        self.sorts_first = sorts_first
 
     async def is_deaf(self) -> bool:
         return self.deaf
@@ -194,7 +190,6 @@ async def test_one_that_was_chosen_and_does_not_begin_is_unreachable(
     is_reached = isinstance(fault, Refused)
     assert ("let TCP port 9847 through" in error.hint) is not is_reached
     assert world.call.kinds().count("note") == (0 if is_reached else 1)
-    assert world.letting_in.discovery.sorts_first is is_reached
 
 
 class Line:
