@@ -18,7 +18,7 @@ import trio
 from mesh.base.codec import Malformed, Registry, Size
 from mesh.base.crypto import KEY_BYTES, SigningKey
 from mesh.base.db import Connection, Database
-from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
+from mesh.base.errors import MeshError, PeerFault, Unreachable
 from mesh.base.names import NodeId, owner_id
 from mesh.base.ports import AddressedSealer, Channels, Incoming, Member
 from mesh.records.certificates import LIFE_S, Certified
@@ -72,21 +72,12 @@ async def send_owner_key(key: SigningKey, member: Member, sealer: AddressedSeale
 
     Raises:
         Unreachable: There is no link, or the machine did not answer in time; it may have stored the key.
-        Refused: The machine runs a version that has no promotion, or refused the key.
     """
     assert member.mine
     request = PROMOTION_MESSAGES.encode(OwnerKey(sealer.seal(key.seed, member.node)))
     with trio.move_on_after(STORED_S):
         channel = await channels.open_channel(member.node, PURPOSE, request)
-        try:
-            answer = await channel.receive()
-        except Unreachable as closed:
-            # Of the two reasons that a version without promotion gives, only this word is the same.
-            if "serve" not in closed.message:
-                raise
-            raise Refused(
-                f"{member.name} runs a version that cannot be promoted", reason="version", hint="update hivemesh there"
-            ) from None
+        answer = await channel.receive()
         await channel.aclose()
         if answer is not None and isinstance(PROMOTION_MESSAGES.decode_untrusted(answer, bytes_max=64), OwnerKeyStored):
             return

@@ -27,7 +27,7 @@ from node.base.messages.inbox import (
     WholeChunk,
 )
 from node.base.messages.tasks import TASK_MESSAGES, Answer, Answered, WaitingBody
-from node.base.peers.asking import open_channel, why_missing
+from node.base.peers.asking import open_channel
 from node.base.peers.channels import Conversation, closing, receive_message
 from node.base.peers.purposes import PURPOSE_ANSWER, PURPOSE_INBOX
 from node.base.peers.serving import request_of, serve
@@ -98,8 +98,8 @@ async def ask_hooks(channels: Channels, node: NodeId) -> bool | None:
     try:
         async with open_channel(channels, node, PURPOSE_INBOX, INBOX_MESSAGES.encode(AskHooks())) as channel:
             state = INBOX_MESSAGES.decode_untrusted(await channel.receive() or b"", bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-    except MeshError as error:
-        return False if why_missing(error) == "too_old" else None
+    except MeshError:
+        return None
     return state.installed if isinstance(state, HooksState) else None
 
 

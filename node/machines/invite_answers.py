@@ -17,8 +17,6 @@ from mesh.base.ports import Entry, Member, Sealer
 from mesh.records.kinds import INTRODUCTION, rule_of
 from mesh.replica.replica import Replica
 
-ANSWERS_REVISION = 8
-"""Revision of the machines that follow such answers."""
 HOSTS_MAX = 32
 """Machines for which one answer is given; further ones ask in the inbox."""
 _KEY = b"i"

@@ -36,7 +36,7 @@ from node.base.peers.rights import (
 from node.base.storage.state_file import StateFile
 from node.inbox.check_answer import may_answer
 from node.inbox.sources.who_may_answer import lasting_refusal
-from node.machines.invite_answers import ANSWERS_REVISION, HOSTS_MAX, InviteAnswers
+from node.machines.invite_answers import HOSTS_MAX, InviteAnswers
 from node.terminals.rights import Access
 
 _FOR_ALL = {"runs": "runs", "terminals": "terminals.allow", "updates": "updates"}
@@ -260,7 +260,7 @@ class TrustHandlers:
         """List the other machines that follow this one's answer about a new machine."""
         shells = self._terminals_on()
         hosts = [host for host in self._own_workers() if host.node in shells]
-        return [host for host in hosts if (host.revision or 0) >= ANSWERS_REVISION][: HOSTS_MAX - 1]
+        return hosts[: HOSTS_MAX - 1]
 
     def _own_workers(self) -> list[Member]:
         return [member for member in self.own_members() if "worker" in member.roles]

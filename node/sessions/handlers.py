@@ -23,8 +23,6 @@ from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.agents.transcript import encodable
 from node.base.messages.sessions import (
-    DIFF_REVISION,
-    KNOWN_REVISION,
     NAME_BYTES_MAX,
     PARTS_MAX,
     AskDiff,
@@ -181,7 +179,7 @@ class SessionHandlers:
             if not pieces:
                 raise Usage("the session's transcript has no such output", reason=NOT_FOUND)
             parts = [replace(parts[0], result="".join(pieces), output_id=None)]
-        if target.row and target.row["task"] and not (parts or subagent):  # Of an older machine, or another person.
+        if target.row and target.row["task"] and not (parts or subagent):  # Of another person.
             raise Usage(
                 "the turns of a delegated agent are the output of its task",
                 hint=f"hivemesh logs {target.row['task'][:12]}",
@@ -200,13 +198,6 @@ class SessionHandlers:
     async def changes(self, call: Call) -> object:
         """Return the commits and the uncommitted changes in a session's work tree."""
         target = await self._readable(call)
-        heard = self.fleet.replica.heard.get(target.machine.node)
-        if not self._is_here(target) and heard and heard.presence.revision < DIFF_REVISION:
-            raise Refused(
-                f"{target.machine.label} runs a version that does not send a work tree's changes",
-                reason="version",
-                hint="update hivemesh there",
-            )
         parts = await self._ask(target, AskDiff(target.agent, target.session), DiffPart)
         texts = {kind: [part.text for part in parts if part.kind == kind] for kind in ("text", "note", "cut", "error")}
         if texts["error"]:
@@ -308,11 +299,7 @@ class SessionHandlers:
     async def _find_elsewhere(self, call: Call, unknown: Usage) -> _Target:
         """Find a session that is no longer listed, in a sandbox here or on another machine; else raise ``unknown``."""
         text = encodable(call.text("session", bytes_max=128))
-        machines = [
-            one
-            for one in self.fleet.replica.members()
-            if text and one.is_in_fleet and (one.revision or 0) >= KNOWN_REVISION
-        ]
+        machines = [one for one in self.fleet.replica.members() if text and one.is_in_fleet]
         here = [(one.known, self.fleet.replica.me) for one in self.conversations.sandboxed(text)] if text else []
         answers = await ask_all(
             machines, lambda one: ask_machine(self.channels, one, AskKnown(text), KnownSession), wait_s=LOOKUP_S

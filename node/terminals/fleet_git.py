@@ -19,7 +19,6 @@ from node.base import replies
 from node.base.agents.calls import edited_paths
 from node.base.features import Node
 from node.base.messages.git import git_json
-from node.base.messages.terminals import TERMINALS_REVISION
 from node.base.operations.call import Call
 from node.base.peers.on_demand import is_reachable, whom_to_ask
 from node.base.projects.work_tree import WorkTree, is_within
@@ -140,11 +139,7 @@ class FleetGit:
         machines, _ = whom_to_ask(
             one
             for one in replica.members()
-            if one.mine
-            and is_reachable(one)
-            and (one.node in known or base32(one.node) in self._listed_nodes)
-            and one.node in replica.heard
-            and replica.heard[one.node].presence.revision >= TERMINALS_REVISION
+            if one.mine and is_reachable(one) and (one.node in known or base32(one.node) in self._listed_nodes)
         )
         answers = self._looks.ask([one.node for one in machines], watch=watch)
         with trio.move_on_after(LOOK_S):

@@ -16,18 +16,15 @@ from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
 from node.base import replies
-from node.base.agents.catalog import JOB_AGENTS
 from node.base.agents.registry import DEFAULT
 from node.base.git.repository import find_repository
-from node.base.messages.access import ACCESS_REVISION, Access
-from node.base.messages.agents import LOGIN_REVISION
+from node.base.messages.access import Access
 from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.prompt import PROMPT_BYTES_MAX
-from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
+from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
-from node.base.peers.asking import too_old
 from node.base.peers.machine_names import find_machine
 from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of
 from node.tasks.requester.request import RunRequest, SubmittedTask
@@ -155,13 +152,9 @@ class NewHandler:
     async def _open_there(
         self, call: Call, spec: TerminalSpec, node: NodeId, cwd: str | None, isolated: bool, ref: str
     ) -> Task:
-        name, heard = self.terminals.machine_name(node), self.replica.heard.get(node)
-        if heard is not None and heard.presence.revision < TERMINALS_REVISION:
-            raise too_old(name, "without terminals")
+        name = self.terminals.machine_name(node)
         if (member := self.replica.member(node)) is not None and not member.mine:
             raise Refused(f"{name} opens terminals only for the machines of its owner", reason="other_person")
-        if heard is not None and (differs := _older_branch_choice(spec, heard.presence.revision)):
-            await call.note(f"{name} runs an older version: {differs}")
         place = Path(cwd) if cwd else None
         in_repository = place is not None and await find_repository(self.tasks.context.own_git, place) is not None
         if (call.flag("there") or spec.worktree) and not (in_repository or spec.path or spec.resume):
@@ -176,8 +169,6 @@ class NewHandler:
             spec, own_tree=own_tree, path=spec.path if spec.path[:1] in (b"", b"/", b"~") else b"~/" + spec.path
         )
         check_terminal(spec)
-        if heard is not None and heard.presence.revision < ACCESS_REVISION and spec.agent not in (SHELL, *JOB_AGENTS):
-            raise too_old(name, f"that cannot start {spec.agent} in a terminal")
         _check_auto(call, spec)
         wanted = RunRequest(
             node,
@@ -243,17 +234,6 @@ class NewHandler:
                 await changes.receive()
             return found[0].name
         return None
-
-
-def _older_branch_choice(spec: TerminalSpec, revision: int) -> str:
-    """Say how a machine of this revision chooses another branch than was asked for; empty if it does not."""
-    if not spec.worktree or spec.start:
-        return ""
-    if revision < LOGIN_REVISION and not spec.no_guess:
-        return "unless it has this branch locally, it makes a new one at its HEAD"
-    if revision == LOGIN_REVISION and spec.no_guess:
-        return "if only a remote has this branch, it checks out that one; for a new one, add --from HEAD"
-    return ""
 
 
 def _check_auto(call: Call, spec: TerminalSpec) -> None:

@@ -135,10 +135,7 @@ class Orders:
                 self.terminals.check_opens_unasked(peer, "takes a copy's work")
             return await self.of_sent_copy(order.act, self.terminals.find(base32(order.terminal)))
         if order.act not in RIGHTS:
-            raise Refused(
-                f"{self.terminals.context.directory.me.name} does not know this order; update hivemesh there",
-                reason="kind",
-            )
+            raise Refused(f"{self.terminals.context.directory.me.name} does not know this order", reason="kind")
         id_ = self.terminals.check(RIGHTS[order.act], base32(order.terminal), peer).id
         if order.act == "rename":
             await self.host.rename(id_, order.name)

@@ -267,7 +267,7 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
     shop = shutil.copytree(fleet.shop, desk.user / "shop")
     mini.ask("config", "set", "tasks.sandbox", "auto")
     script = "echo before; touch running; until [ -e go ]; do sleep 0.1; done; echo after; echo more > more.txt"
-    running = desk.ask("run", "mini", "--detach", "--", "sh", "-c", script, cwd=shop)["task"]
+    running = desk.ask("run", "mini", "--yes", "--detach", "--", "sh", "-c", script, cwd=shop)["task"]
     in_command = marked(mini, "running")
     (shop / "slow").touch()
     preparing = desk.ask("run", "mini", "--detach", "--", "echo", "ready", cwd=shop)["task"]

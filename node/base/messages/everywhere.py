@@ -7,10 +7,6 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Range, Size, added_later
 
-EVERYWHERE_REVISION = 4
-"""Revision in the presence of machines that take rules from others."""
-REPORT_REVISION = 5
-"""Revision of machines that report where their rules are not enforced."""
 GAP_NAME_BYTES_MAX = 32
 """Bytes of the name in a gap; a longer one is shortened, and ``doctor`` on its machine has all of it."""
 GAP_COUNT_MAX = 65_535

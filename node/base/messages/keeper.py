@@ -11,8 +11,6 @@ from typing import Annotated
 from mesh.base.codec import Count, Range, Registry, Size
 from mesh.base.names import ID_BYTES, NodeId
 
-KEEPER_REVISION = 3
-"""Revision in the presence of machines that know exclusive claims."""
 TOKENS_PER_EPOCH = 1_000_000
 EPOCH_MAX = 9_000_000_000
 """Keeps tokens below 2**53, so that every reader of JSON gets them exactly."""

@@ -9,8 +9,6 @@ from mesh.base.codec import Count, Malformed, Range, Registry, Size, added_later
 
 NO_MAIL = "no mail here"
 """Reason with which a machine that never had mail closes a request, without loading the code for it."""
-MAIL_REVISION = 3
-"""Revision of presence from which a machine has mail."""
 TEXT_BYTES_MAX = 16 * 1024
 """Bytes of a message's text or result; a longer text goes as a file, a longer result is refused."""
 FILE_BYTES_MAX = 128 * 1024

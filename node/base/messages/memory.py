@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Range, Registry, Size
 
 NOTE_BYTES_MAX = 64 << 10
 """Bytes of one note; a larger one stays on its machine."""
@@ -86,13 +86,11 @@ class AskNotes:
         own: Those of the asking machine; the other one asks back if one is new to it.
         seen: Those that the other machine had at the last request.
         task: A task of the other machine whose repository is wanted, or None.
-        merges_texts: The asking machine merges files that both have edited.
     """
 
     own: Annotated[tuple[Id, ...], Count(REPOSITORIES_MAX)]
     seen: Annotated[tuple[Id, ...], Count(REPOSITORIES_MAX)]
     task: Id | None
-    merges_texts: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

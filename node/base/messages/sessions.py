@@ -28,8 +28,6 @@ ARGUMENTS_MAX = 16
 ARGUMENT_BYTES_MAX = 1_800
 """Bytes of one argument; the rest is cut off."""
 DIFF_PART_CHARS = 12_000
-DIFF_REVISION = 3
-KNOWN_REVISION = 4
 SESSIONS_NAMED_MAX = 6
 """Sessions that a machine names for the start of an id; further ones are left out."""
 NAME_BYTES_MAX = 128

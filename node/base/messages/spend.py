@@ -7,8 +7,6 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Range, Registry, Size, added_later
 
-SPEND_REVISION = 3
-"""Revision in the presence of machines that count."""
 AMOUNT_MAX = 1 << 40
 """Millionths of a dollar, and tokens, of one entry; more counts as this."""
 PAGE_ENTRIES_MAX = 128

@@ -10,8 +10,6 @@ from node.base.messages.agents import LoginName
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.transfer import ResultChunk, ResultTaken
 
-TERMINALS_REVISION = 3
-"""Revision in the presence of machines that have terminals."""
 SHELL = "shell"
 NAME_BYTES_MAX = 64
 """Bytes of a terminal's name; a longer one is a usage error."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import shlex
 import time
 from collections.abc import Mapping
 from typing import Any
@@ -172,9 +171,6 @@ def _show_link(found: Mapping[str, Any], about: str, console: Console, *, qr: bo
     if forwarders := found.get("forwarders"):
         names = " or ".join(dict.fromkeys(shown(one["name"]) for one in forwarders))
         console.note(f"from another network it joins through {names}, while this machine is online")
-        if plain := next((one for one in forwarders if "://" not in one["address"]), None):
-            target = shlex.join((shown(plain["name"]), shown(plain["address"])))
-            console.note(f"0.2.0 and older then also need, there: hivemesh connect {target}")
     if console.may_ask():
         console.note("a machine that you reach with ssh needs no link: hivemesh invite --ssh USER@HOST")
 

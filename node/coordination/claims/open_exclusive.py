@@ -13,7 +13,6 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.replica.replica import Replica
 from node.base.features import Node
-from node.base.messages.keeper import KEEPER_REVISION
 from node.base.operations.call import Call
 from node.base.operations.caller import ProcessKey
 from node.base.storage.databases import open_database
@@ -36,12 +35,8 @@ _log = logging.getLogger(__name__)
 
 
 def _voters(replica: Replica) -> frozenset[NodeId]:
-    def is_too_old(node: NodeId) -> bool:
-        return (heard := replica.heard.get(node)) is not None and heard.presence.revision < KEEPER_REVISION
 
-    others = (
-        one.node for one in replica.members() if one.is_in_fleet and "member" in one.roles and not is_too_old(one.node)
-    )
+    others = (one.node for one in replica.members() if one.is_in_fleet and "member" in one.roles)
     return frozenset({replica.me.node, *others})
 
 

@@ -15,7 +15,7 @@ from mesh.records.kinds import SESSION
 from mesh.replica.replica import Replica
 from node.base.agents.transcript import fit
 from node.base.messages.claims import CLAIM_MESSAGES, ClaimRow, ClaimsEnd, ClaimsRequest
-from node.base.peers.asking import ask_all, closed_with, open_channel, why_missing
+from node.base.peers.asking import ask_all, closed_with, open_channel
 from node.base.peers.on_demand import link_s
 from node.base.peers.purposes import NO_CLAIMS, PURPOSE_CLAIMS
 from node.base.supervisor import Supervisor, contained
@@ -213,7 +213,7 @@ class Elsewhere:
                         found.append(claim)
                 return found
         except MeshError as error:
-            if closed_with(error, NO_CLAIMS) or why_missing(error) == "too_old":
+            if closed_with(error, NO_CLAIMS):
                 return []
         return None
 

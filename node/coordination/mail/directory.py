@@ -12,8 +12,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.replica.replica import Replica
-from node.base.messages.mail import MAIL_REVISION, PLACES_MAX
-from node.base.peers.asking import too_old
+from node.base.messages.mail import PLACES_MAX
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_MAIL
 from node.base.peers.rights import SPEAK, RightSettings, may
@@ -21,11 +20,6 @@ from node.coordination.mail.message import ANSWER, RESTORED, Address, Message
 from node.coordination.roles import address as roles_address
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR, Party
 from node.coordination.roles.service import Roles
-
-
-def without_mail(name: str) -> Refused:
-    """Describe a machine that runs an earlier version."""
-    return too_old(name, "without mail", f"hivemesh machine update {name}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,8 +97,6 @@ class MailDirectory:
 
     def refusal(self, member: Member) -> Refused | None:
         """Return the reason why this machine cannot exchange mail with another, or None."""
-        if (heard := self.replica.heard.get(member.node)) is not None and heard.presence.revision < MAIL_REVISION:
-            return without_mail(member.name)
         lacking = next((one for one in (self.replica.me, member) if PURPOSE_MAIL.role not in one.roles), None)
         return (
             Refused(f"{lacking.name} lacks the role member, which mail between machines needs", reason="role")

@@ -19,7 +19,7 @@ from mesh.base.ports import Channel, Channels, Incoming, Member
 from node.base.agents.transcript import fit
 from node.base.messages import mail as wire
 from node.base.messages.mail import MAIL_MESSAGES
-from node.base.peers.asking import Silent, closed_with, open_channel, remote_error, why_missing
+from node.base.peers.asking import Silent, closed_with, open_channel, remote_error
 from node.base.peers.on_demand import is_reachable, link_s
 from node.base.peers.purposes import PURPOSE_MAIL
 from node.base.supervisor import contained
@@ -27,7 +27,7 @@ from node.base.wakeup import Wakeup
 from node.coordination.mail import state, store
 from node.coordination.mail import wire as codec
 from node.coordination.mail.database import MailDatabase
-from node.coordination.mail.directory import MailDirectory, without_mail
+from node.coordination.mail.directory import MailDirectory
 from node.coordination.mail.message import Message
 from node.coordination.mail.transaction import Transaction
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR
@@ -147,8 +147,6 @@ class Transport:
             except Unreachable as error:
                 if closed_with(error, wire.NO_MAIL):
                     return []
-                if why_missing(error) == "too_old":
-                    raise without_mail(member.name) from None
                 raise Unreachable(
                     f"{member.label}, which keeps this message, cannot be reached",
                     hint="try again when it is back; see hivemesh machine list",

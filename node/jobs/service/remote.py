@@ -17,7 +17,7 @@ from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Member
 from mesh.base.printable import one_line
 from node.base.messages.jobs import JOB_MESSAGES, PART_BYTES, JobCall, JobEnd, JobPart
-from node.base.peers.asking import open_channel, why_missing
+from node.base.peers.asking import open_channel
 from node.base.peers.on_demand import link_s
 from node.base.peers.purposes import PURPOSE_JOBS
 from node.jobs.service.store import Json
@@ -33,7 +33,7 @@ OnEvent = Callable[[Json], Awaitable[None]]
 
 
 class NoJobs(Usage):
-    """The other machine has no jobs, or is too old for them."""
+    """The other machine has no jobs."""
 
 
 class _UnreachableFromThere(Unreachable):
@@ -128,7 +128,6 @@ async def open_call(
     """Begin an operation on another machine.
 
     Raises:
-        NoJobs: It is too old for jobs.
         Unreachable: It is away, or the link was lost.
     """
     try:
@@ -142,10 +141,6 @@ async def open_call(
                 return
         raise Unreachable("it did not answer in time")
     except Unreachable as error:
-        if why_missing(error) == "too_old":
-            raise NoJobs(
-                f"{member.label} is too old for jobs", hint=f"hivemesh machine update {member.unique_name}"
-            ) from None
         if isinstance(error, _UnreachableFromThere):
             raise
         raise Unreachable(

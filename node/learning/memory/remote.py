@@ -87,7 +87,7 @@ class Exchange:
             await self.fetch_all(FETCH_S)
             await trio.sleep(PAUSE_S)
             is_open = any(
-                one.state == "live" and self.states.get(one.node) not in ("on", "off", "too_old", "refused", None)
+                one.state == "live" and self.states.get(one.node) not in ("on", "off", "refused", None)
                 for one in self.machines()
             )
             await self.due.wait(RETRY_S if is_open else AGAIN_S)
@@ -103,7 +103,7 @@ class Exchange:
         # By the right too, so that what had to wait is fetched again when the machine gets it.
         seen = self._seen.setdefault((member.node, self.may_speak(member)), set())
         known = () if self.states.get(member.node) == "full" else tuple(seen)
-        request = AskNotes(tuple(self.books.digests), known[:REPOSITORIES_MAX], task, merges_texts=True)
+        request = AskNotes(tuple(self.books.digests), known[:REPOSITORIES_MAX], task)
         async with open_conversation(self.node.channels, member.node, PURPOSE_MEMORY, MEMORY_MESSAGES, request) as talk:
             first = await anext(talk, None)
             state, reply = ("off", NotesReply()) if first is None else ("on", expected(NotesReply, first))
@@ -134,7 +134,6 @@ class Exchange:
         request, books = request_of(incoming, MEMORY_MESSAGES, AskNotes), self.books
         peer, talk = incoming.channel.peer, Conversation(incoming.channel, MEMORY_MESSAGES)
         of_task = await self.repository_of(TaskId(request.task)) if request.task else None
-        await self._merge_first(self.node.replica.member(peer), request)
         await books.run(books.refresh)
         digests, seen = books.digests, self._seen.get((peer, self.may_speak(self.node.replica.member(peer))), ())
         if set(request.own).difference(digests, seen):
@@ -145,13 +144,6 @@ class Exchange:
                 data = await books.run(books.read, store.packed, repository.key)
                 await talk.send(NotebookStart(len(data)))
                 await talk.send_bytes(NotebookChunk, data, CHUNK_BYTES)
-
-    async def _merge_first(self, member: Member | None, request: AskNotes) -> None:
-        """Fetch the news of a machine with version 0.3.0 before it gets ours, since it would mix two indexes."""
-        if member is None or request.merges_texts or not self.may_speak(member):
-            return
-        if set(request.own).difference(self.books.digests, self._seen.get((member.node, True), ())):
-            await self.fetch(member)
 
     async def repository_of(self, task: TaskId) -> NotedRepository | None:
         """Return the repository from which this machine sent a task."""

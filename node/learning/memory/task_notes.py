@@ -63,7 +63,7 @@ class TaskNotes:
         with trio.move_on_after(ASK_S), suppress(MeshError):
             found = (await self.exchange.fetch(requester, task.key.task)).of_task
             return found if found and merge.MARK.fullmatch(found.key) else None
-        if self.exchange.states.get(requester.node) in ("off", "too_old"):
+        if self.exchange.states.get(requester.node) == "off":
             return None
         roots, known = identity_of_roots(task.spec.repository), await self.books.run(self.books.repositories)
         related = [one for one in known.values() if roots and one.roots == roots]

@@ -34,7 +34,7 @@ async def send_offers(channels: Channels, member: Member, offers: Mapping[str, b
                 }
             )
     except MeshError as error:
-        states = {"too_old": "too_old", "away": "away", "silent": "away"}
+        states = {"away": "away", "silent": "away"}
         state, reason = states.get(why_missing(error), "refused"), error.message
     return {"node": base32(member.node), "name": member.name, "state": state, "reason": reason, "offers": rows}
 

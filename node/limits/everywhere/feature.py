@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from mesh.base.clock import read_clock
-from mesh.base.names import NodeId
 from node.base.config.shared_rules import read_shared
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
@@ -16,9 +15,6 @@ from node.limits.hold.records import OF_RULES, SealedPages
 
 
 def _open(node: Node, nursery: Supervisor) -> Everywhere:
-    def is_before(other: NodeId, revision: int) -> bool:
-        heard = node.replica.heard.get(other)
-        return heard is not None and heard.presence.revision < revision
 
     sealer = make_brake_sealer(node.keyring, node.replica)
     everywhere = Everywhere(
@@ -28,7 +24,6 @@ def _open(node: Node, nursery: Supervisor) -> Everywhere:
         node.live,
         node.journal,
         node.get(HOLDS).holds.others,
-        is_before,
         read_clock,
     )
     node.live.on_reload(everywhere.wake)

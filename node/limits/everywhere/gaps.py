@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Sequence
 
 from node.base.config.shared_rules import short_hash
@@ -20,8 +19,6 @@ UNCOUNTED = "uncounted"
 RESTART = "hivemesh down && hivemesh up -d"
 SWITCHED_OFF = "switched_off"
 UNCHECKED = "unchecked"
-UNREPORTED = "unreported"
-"""Stands for the report that a machine of 0.3.0 does not make."""
 
 _WORDS = {
     NO_HOOKS: ("no hooks for sessions started by hand: {}", ADD_LOGINS),
@@ -33,10 +30,6 @@ _WORDS = {
     UNCOUNTED: ("limits count the login {} only after a restart of HiveMesh", RESTART),
     SWITCHED_OFF: ("the settings of {} switch the hooks off", "hivemesh status"),
     UNCHECKED: ("its hooks could not be checked yet", "hivemesh doctor"),
-    UNREPORTED: (
-        "it runs 0.3.0, which gives no new rule to running tasks or sandboxed terminals, and may lack hooks",
-        None,
-    ),
 }
 _OF_LATER_VERSION = ("some agents escape: {}", "hivemesh doctor")
 
@@ -62,6 +55,4 @@ def gap_json(gap: Gap, machine: str, *, is_here: bool) -> dict[str, object]:
     if gap.count > 1:
         name += f" (and {gap.count - 1} more)"
     fix_on = machine if fix and not is_here else None
-    if gap.kind == UNREPORTED:
-        fix = f"hivemesh machine update {shlex.quote(machine)}"
     return {"kind": gap.kind, "text": words.format(name), "fix": fix, "fix_on": fix_on}

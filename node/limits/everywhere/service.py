@@ -16,11 +16,11 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
-from node.base.config.gate_rules import is_too_new_for_0_3, parse_rule_untrusted
+from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.live import LiveSettings
 from node.base.config.shared_rules import SharedRules, changed, short_hash, store_shared
 from node.base.journal.journal import Journal
-from node.base.messages.everywhere import EVERYWHERE_REVISION, REPORT_REVISION, Enforcement, Gap, RulesBody
+from node.base.messages.everywhere import Enforcement, Gap, RulesBody
 from node.base.operations.call import Call
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.rights import BRAKE, SPEAK, may, naming_command, roles_for
@@ -28,7 +28,7 @@ from node.base.projects.clones import note_clones, read_clones
 from node.base.projects.identity import portable
 from node.base.wakeup import Wakeup
 from node.inbox.notices.rule_handlers import LINE_BYTES_MAX, MORE_MAX, changes
-from node.limits.everywhere.gaps import UNREPORTED, gap_json, lines_digest
+from node.limits.everywhere.gaps import gap_json, lines_digest
 from node.limits.everywhere.merge import Told, bodies, by_date, merged, refusal, told
 from node.limits.hold.handlers import CONFIRM_S
 from node.limits.hold.records import SealedPages
@@ -44,7 +44,6 @@ class Everywhere:
 
     Attributes:
         others: Lists the owner's other machines that run agents.
-        is_before: Tells whether a machine is known to run a version before a revision.
         gap_sources: Each lists agents of this machine that the rules do not reach.
         check_hooks: Brings the gaps of the hooks up to date.
         on_grant: Receives the functions to call when another machine's allowances have changed.
@@ -58,7 +57,6 @@ class Everywhere:
     live: LiveSettings
     journal: Journal
     others: Callable[[], list[Member]]
-    is_before: Callable[[NodeId, int], bool]
     clock: Callable[[], Now]
     on_grant: list[Callable[[], None]] = field(default_factory=list)
     gap_sources: list[Callable[[], list[Gap]]] = field(default_factory=list)
@@ -137,8 +135,6 @@ class Everywhere:
 
     def _gaps_of(self, member: Member) -> tuple[Gap, ...] | None:
         """Return the gaps that another machine has reported for its present lines; None if it has not yet."""
-        if self.is_before(member.node, REPORT_REVISION):
-            return (Gap(UNREPORTED, "", 1),)
         theirs = self._published.get(member.node, Told())
         return theirs.report.gaps if theirs.report and theirs.report.lines == lines_digest(theirs.lines) else None
 
@@ -238,8 +234,6 @@ class Everywhere:
         self, lines: Sequence[str], ended: Collection[str], *, is_change: bool = True
     ) -> list[dict[str, object]]:
         me, wanted = self.pages.directory.me, [self.state.ids_of(line) for line in lines]
-        names_new_agent = any(is_too_new_for_0_3(parse_rule_untrusted(line)) for line in lines)
-        needed = REPORT_REVISION if names_new_agent else EVERYWHERE_REVISION
         found = [_machine_json(me, "bound") | _enforcement_json(me, self._own_gaps(), is_here=True)]
         for member in sorted(self.others(), key=lambda one: one.name):
             theirs = self._published.get(member.node, Told())
@@ -248,9 +242,7 @@ class Everywhere:
             lacking = [ids for ids in wanted if theirs.lines.keys().isdisjoint(ids)]
             gaps = self._gaps_of(member)
             is_behind = bool(lacking) or left != kept or (bool(lines) and gaps is None)
-            if self.is_before(member.node, needed):
-                state = "too_old"
-            elif lacking and me.roles.isdisjoint(roles_for(BRAKE)):
+            if lacking and me.roles.isdisjoint(roles_for(BRAKE)):
                 state = "refused"
             elif any(ids and self._lifted().issuperset(ids) for ids in lacking):
                 state = "lifted"
@@ -271,10 +263,8 @@ class Everywhere:
     def warnings_of_others(self) -> list[str]:
         """Name the other machines on which agents escape these rules."""
         others = sorted(self.others(), key=lambda one: one.name) if self.state.lines else []
-        old, found = [one for one in others if self.is_before(one.node, EVERYWHERE_REVISION)], []
-        if names := ", ".join(one.name for one in old):
-            found.append(f"too old for the rules for all machines: {names}; to fix: hivemesh machine update")
-        for member in (one for one in others if one not in old):
+        found = []
+        for member in others:
             for gap in self._gaps_of(member) or ():
                 shown = gap_json(gap, member.name, is_here=False)
                 text = f"your rules do not hold for all agents on {member.label}: {shown['text']}"

@@ -53,7 +53,6 @@ ON_RETURN_S = 1.5
 """The same for the report that nobody asked for, which delays another command."""
 ROWS_MAX = 2_000
 """Rows of one event that are read for a report, the newest."""
-_TOO_OLD = "it is too old for reports; update hivemesh there"
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +102,7 @@ class ReportHandler:
         node = self.node
         own, answers = await self.answer(request), await self._ask_all(others, request, on_return=on_return)
         heard = {member.node: answer for member, answer in ((node.replica.me, own), *answers.got)}
-        reasons = {one.member.node: _TOO_OLD if one.why == "too_old" else one.sentence("it") for one in answers.missing}
+        reasons = {one.member.node: one.sentence("it") for one in answers.missing}
         items, checked, unheard, notes = [], [], [], []
         for machine in (node.replica.me, *others):
             if (answer := heard.get(machine.node)) is None:

@@ -83,7 +83,6 @@ class SpendHandlers:
             "limits": ledger.limits(project),
             "unpriced": [model for model in unpriced if model != UNRECORDED],
             "unheard": sorted(one.name for one in unheard),
-            "too_old": sorted(one.name for one in unheard if self.exchange.is_old(one.node)),
             "prices_of": ledger.prices.table.dated,
             "prices_file": str(ledger.prices.path),
             "warnings": warnings,

@@ -20,7 +20,7 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Incoming, Membe
 from mesh.link.ticks import next_tick
 from mesh.records.kinds import ACCEPTANCE, SPEND
 from mesh.replica.replica import Replica
-from node.base.messages.spend import SPEND_MESSAGES, SPEND_REVISION, AskEntries, Entries, FleetUse, SpendBody
+from node.base.messages.spend import SPEND_MESSAGES, AskEntries, Entries, FleetUse, SpendBody
 from node.base.peers.asking import ask_all, open_channel
 from node.base.peers.member_changes import MEMBER_CHANGED, pause_s
 from node.base.peers.purposes import PURPOSE_SPEND
@@ -105,17 +105,12 @@ class Exchange:
         certified = self._replica.members_now.certificates.get(node)
         return node if certified is None else NodeId(certified.lineage)
 
-    def is_old(self, node: NodeId) -> bool:
-        """Return whether a machine runs a version that does not count."""
-        heard = self._replica.heard.get(node)
-        return heard is not None and heard.presence.revision < SPEND_REVISION
-
     def unheard_members(self) -> list[Member]:
         """List the own machines that are away or too old, and those whose entries cannot be fetched."""
         return list(filter(self._is_unheard, self._others()))
 
     def _is_unheard(self, member: Member) -> bool:
-        return member.state != "live" or member.node in self._failed or self.is_old(member.node)
+        return member.state != "live" or member.node in self._failed
 
     def unheard(self) -> tuple[str, ...]:
         """Return the names of the unheard machines."""

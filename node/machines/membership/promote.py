@@ -19,9 +19,7 @@ from mesh.replica.directory import is_ephemeral
 from mesh.replica.keystore import KEYS, Identity, read_key
 from mesh.replica.promotion import send_owner_key
 from mesh.replica.replica import Replica
-from node.base.messages.tasks import RIGHTS_REVISION
 from node.base.operations.call import Call
-from node.base.peers.asking import too_old
 from node.base.peers.machine_names import find_other, title
 from node.base.peers.on_demand import is_reachable
 from node.inbox.sources.questions import NodeQuestions, Question
@@ -163,9 +161,6 @@ class PromoteHandlers:
                     f"hivemesh machine key root apply FILE; then try again{self.replica.advise_without_admin()}"
                 ),
             )
-        if member.mine and not member.is_reader and member.revision is not None and member.revision < RIGHTS_REVISION:
-            hint = f"hivemesh machine update {member.unique_name}"
-            raise too_old(title(member), "that cannot get the group key later", hint)
         owner_key = member.mine and self.identity.owner is not None
         already = "admin" in member.roles and (
             not owner_key or store.fact(self.database.reader, _fact(member)) is not None

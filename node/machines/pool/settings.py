@@ -47,10 +47,7 @@ class RemoteSettings:
         if me in chosen:
             answers.got.insert(0, (me, await self._carry_out(order)))
         for lack in answers.missing:
-            text = lack.sentence("it")
-            if lack.why == "too_old":
-                text = f"its version is too old for this; update it: hivemesh machine update {lack.member.unique_name}"
-            answers.got.append((lack.member, ConfigOutcome(text, lack.why)))
+            answers.got.append((lack.member, ConfigOutcome(lack.sentence("it"), lack.why)))
         return [
             {"name": member.unique_name, "text": outcome.text, "reason": outcome.reason or None}
             for member, outcome in answers.got

@@ -93,7 +93,7 @@ class EndedSessions:
                 message = SessionEnded(caller)
                 await ask(self._node.channels, worker, PURPOSE_SESSION_ENDED, SPACE_MESSAGES, message, SessionEnded)
             except MeshError as error:
-                return why_missing(error) in ("too_old", "refused")
+                return why_missing(error) == "refused"
             return True
         return False
 

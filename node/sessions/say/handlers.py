@@ -24,7 +24,7 @@ from node.base.journal.journal import Journal
 from node.base.messages import say as wire
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.operations.call import Call
-from node.base.peers.asking import ask_all, check_reachable, open_channel, remote_error, too_old, why_missing
+from node.base.peers.asking import ask_all, check_reachable, open_channel, remote_error, why_missing
 from node.base.peers.machine_names import find_machine
 from node.base.peers.on_demand import link_s
 from node.base.peers.purposes import PURPOSE_SAY
@@ -99,8 +99,7 @@ class SayHandlers:
     async def _list(self, call: Call) -> object:
         """List the messages that wait; or one ``message`` in any state, as long as its ``node`` knows it.
 
-        With ``draft``, list instead the message that the arguments of ``session.say`` would make; an older machine
-        lists none.
+        With ``draft``, list instead the message that the arguments of ``session.say`` would make.
         """
         if call.flag("draft"):
             member = find_machine(call.text("node", bytes_max=256), self._machines())
@@ -109,8 +108,7 @@ class SayHandlers:
         if message := encodable(call.optional_text("message", bytes_max=16) or ""):
             member = find_machine(call.text("node", bytes_max=256), self._machines())
             rows = await self._ask(member, wire.ListQueued("", message))
-            # A released version lists all that wait.
-            return {"messages": [row for row in rows if row["message"] == message], "unheard": []}
+            return {"messages": rows, "unheard": []}
         messages, unheard = await self._gather(call, encodable(call.optional_text("session", bytes_max=64) or ""))
         return {"messages": messages, "unheard": unheard}
 
@@ -163,8 +161,6 @@ class SayHandlers:
                 try:
                     data = await channel.receive()
                 except Unreachable as closed:
-                    if why_missing(closed) == "too_old":
-                        raise too_old(member.name, "without messages to sessions", "update it") from None
                     if why_missing(closed) == "refused":
                         raise Refused(closed.message, reason="role") from None
         if data is None:
@@ -213,7 +209,7 @@ class SayHandlers:
     def _state(self, entry: Entry) -> wire.MessageState:
         one = entry.message
         way = self.delivery.way(entry)
-        if way == BY_MOD:  # An older machine would take a new word for a reason against it.
+        if way == BY_MOD:
             way = TYPED
         text = fit(redact(one.text), wire.PREVIEW_BYTES_MAX)
         note = text_note(one.text, AS_TEXT) if one.phone and way == TYPED and entry.state != "dropped" else ""
@@ -247,7 +243,7 @@ class SayHandlers:
 
 
 def _row(message: wire.MessageState, member: Member) -> dict[str, Any]:
-    """Convert a message to JSON. The warning for a command is added here, since an older machine gives none."""
+    """Convert a message to JSON."""
     fields = asdict(message)
     at_ms = fields.pop("at_ms")
     way = fields.pop("way")

@@ -27,7 +27,7 @@ from node.base.messages.share import (
     IndexAnswer,
     SharedSession,
 )
-from node.base.peers.asking import check_reachable, open_with_retries, too_old, why_missing
+from node.base.peers.asking import check_reachable, open_with_retries
 from node.base.peers.purposes import PURPOSE_SHARE
 from node.sessions.share.levels import shared_row_untrusted
 
@@ -134,18 +134,14 @@ class ShareClient:
         raise Unreachable(f"{machine.label} did not answer in time")
 
     async def confirm(self, machines: Sequence[Member], change: AwaitShares) -> dict[NodeId, str]:
-        """Wait until machines know of a change; returns ``confirmed``, ``pending`` or ``old_version`` for each."""
+        """Wait until machines know of a change; returns ``confirmed`` or ``pending`` for each."""
         states = {machine.node: "pending" for machine in machines}
 
         async def wait(machine: Member) -> None:
-            with trio.move_on_after(CONFIRM_S), suppress(Unreachable, PeerFault):
-                try:
-                    async with self._open(machine, change) as channel:
-                        if await _receive(channel, machine) == Done():
-                            states[machine.node] = "confirmed"
-                except Refused as refused:
-                    if refused.reason == "version":
-                        states[machine.node] = "old_version"
+            with trio.move_on_after(CONFIRM_S), suppress(Unreachable, PeerFault, Refused):
+                async with self._open(machine, change) as channel:
+                    if await _receive(channel, machine) == Done():
+                        states[machine.node] = "confirmed"
 
         async with trio.open_nursery() as nursery:
             for machine in machines:
@@ -217,11 +213,7 @@ async def _receive(channel: Channel, machine: Member) -> object:
         return SHARE_MESSAGES.decode_untrusted(await channel.receive() or b"", bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
     except Malformed:
         raise PeerFault(f"{machine.label} sent an invalid answer") from None
-    except Unreachable as closed:
-        if why_missing(closed) == "too_old":
-            raise too_old(
-                machine.name, "that does not answer questions of other machines", "it needs an update"
-            ) from None
+    except Unreachable:
         raise Unreachable(
             f"the connection to {machine.label} ended before its answer", hint="see hivemesh machine list"
         ) from None

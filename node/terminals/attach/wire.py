@@ -14,7 +14,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import Channel, Channels
 from node.base.agents.transcript import fit
 from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, WORDS_CHARS_MAX, Closed, Enter, Entered, Keys
-from node.base.peers.asking import open_with_retries, too_old, why_missing
+from node.base.peers.asking import open_with_retries, why_missing
 from node.base.peers.loopback import channel_pair
 from node.base.peers.purposes import PURPOSE_ATTACH
 from node.terminals.service import Terminals
@@ -130,8 +130,6 @@ async def _first_reply(wire: Wire, machine: str) -> Entered:
         try:
             reply = await wire.receive()
         except Unreachable as closed:
-            if why_missing(closed) == "too_old":
-                raise too_old(machine, "without terminals") from None
             if why_missing(closed) == "refused":
                 raise Refused(closed.message, reason="role") from None
             raise Unreachable(f"the link to {machine} was lost", hint="see hivemesh machine list") from None

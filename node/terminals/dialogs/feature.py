@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from node.base.features import Feature, Node
-from node.base.messages.inbox import TAKES_CHOICE_REVISION
 from node.base.supervisor import Supervisor
 from node.inbox.feature import ANSWERS_WITHOUT_HOOKS, INBOX
 from node.sessions.feature import WATCHER
 from node.terminals.dialogs.watch import DialogWatch
 from node.terminals.feature import HOST, KEY_GUARD, TERMINALS
-
-
-def _has_older_answerer(node: Node) -> bool:
-    members = filter(None, map(node.replica.member, node.live.session_answerers()))
-    return any(one.is_in and one.revision is not None and one.revision < TAKES_CHOICE_REVISION for one in members)
 
 
 def _open(node: Node, nursery: Supervisor) -> DialogWatch:
@@ -27,7 +19,6 @@ def _open(node: Node, nursery: Supervisor) -> DialogWatch:
         watcher,
         items,
         nursery,
-        partial(_has_older_answerer, node),
         node.get(ANSWERS_WITHOUT_HOOKS).read,
     )
     terminals.dialog = watch.headline

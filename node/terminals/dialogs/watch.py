@@ -75,8 +75,6 @@ class DialogWatch:
     watcher: Watcher
     items: OpenItems
     supervisor: Supervisor
-    has_older_answerer: Callable[[], bool]
-    """Tells whether a machine may answer here that can send a choice only to an item with the text of the screen."""
     read_plan: Callable[[SessionKey], Awaitable[OpenItem | None]]
     at_limit: Collection[SessionKey] = ()
     """Sessions whose used-up quota has an item, or has had its answer. Their own dialog about it gets no second one."""
@@ -153,7 +151,7 @@ class DialogWatch:
         if terminal is None or part is None or not part.asks_about_plan(dialog.choices):
             return
         key = agent, terminal.session
-        if self.has_older_answerer() or any(item.call for item in self.items.of(key, DIALOG, THERE)):
+        if any(item.call for item in self.items.of(key, DIALOG, THERE)):
             return
         plan = await self.read_plan(key)
         if plan is not None and self.items.add(plan):
@@ -223,7 +221,7 @@ class DialogWatch:
     def _list(self, terminal: Terminal, watched: _Watched, key: SessionKey, dialog: Dialog) -> None:
         """Give a dialog its item: that of the call which it asks about, else one with the text of the screen."""
         waiting = self.items.left_to_dialog(key)
-        if watched.item is None and (one := item_of(dialog, waiting)) is not None and not self.has_older_answerer():
+        if watched.item is None and (one := item_of(dialog, waiting)) is not None:
             watched.item = one
             self._take_choices(terminal.id, watched, dialog, one)
             keys = keys_for(dialog, one)

@@ -15,7 +15,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel
 from node.base.agents.transcript import fit
 from node.base.messages.move import MOVE_MESSAGES, TEXT_BYTES_MAX, Failed, Note
-from node.base.peers.asking import too_old, why_missing
+from node.base.peers.asking import why_missing
 from node.base.peers.channels import closing
 from node.base.peers.purposes import PURPOSE_MOVE
 from node.terminals.move.context import MoveContext, Tell
@@ -82,8 +82,6 @@ class Exchange:
             with trio.move_on_after(time_s):
                 data = await self.channel.receive()
         except Unreachable as closed:
-            if why_missing(closed) == "too_old":
-                raise too_old(self.name, "that cannot move sessions") from None
             if why_missing(closed) == "refused":
                 raise Refused(closed.message, reason="role") from None
         if data is None:

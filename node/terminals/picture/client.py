@@ -23,7 +23,7 @@ from node.base.messages.screen import (
     Lines,
     NoPicture,
 )
-from node.base.peers.asking import open_with_retries, too_old, why_missing
+from node.base.peers.asking import open_with_retries
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SCREEN
 from node.terminals.picture.server import ChannelPort, PictureServer
@@ -105,9 +105,7 @@ async def _receive(port: Port, machine: str, timeout_s: float) -> object:
     with trio.move_on_after(timeout_s):
         try:
             return await port.receive()
-        except Unreachable as closed:
-            if why_missing(closed) == "too_old":
-                raise too_old(machine, "without terminals") from None
+        except Unreachable:
             raise Unreachable(f"the link to {machine} is lost", hint="see hivemesh machine list") from None
     raise Unreachable(f"{machine} did not answer in time")
 

@@ -32,7 +32,6 @@ from node.base.messages.reach import (
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.server import HandlerOf
-from node.base.peers.asking import too_old
 from node.base.peers.machine_names import title
 from node.sessions.feature import FLEET, WATCHER
 from node.sessions.show import detail
@@ -46,10 +45,10 @@ from node.terminals.reach.commands import resume_words
 from node.terminals.reach.forward import Forwarder
 from node.terminals.reach.remote import FILE_S, Requests, open_plain_nursery, receive, send
 from node.terminals.reach.server import ReachServer
-from node.terminals.reach.task_ports import TASK_PORTS_REVISION, TASK_PREFIX, wait_for_task
+from node.terminals.reach.task_ports import TASK_PREFIX, wait_for_task
 from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, Terminal
 
-FINAL_REFUSALS = ("ended", "not_named", "policy", "role", "version")
+FINAL_REFUSALS = ("ended", "not_named", "policy", "role")
 """Refusals of a connection that end ``open --port``; after the others the next connection may succeed."""
 
 
@@ -238,8 +237,6 @@ class ReachHandlers:
             raise Usage("the ports of a task in a cluster cannot be reached")
         if worker is not None and not worker.mine:
             raise Refused(f"{name} is another person's machine, whose ports stay closed", reason="role")
-        if worker is not None and worker.revision is not None and worker.revision < TASK_PORTS_REVISION:
-            raise too_old(name, "that cannot forward the ports of a task")
         if task.state != "running" and not task.final:
             await call.note("waiting for the task to start")
         await wait_for_task(context, task, lambda now: now.state == "running")

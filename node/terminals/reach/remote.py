@@ -17,7 +17,6 @@ from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, KEPT_S_MAX, Channel, Channels, Directory, Incoming
 from mesh.base.printable import one_line
 from node.base.messages.reach import REACH_MESSAGES, WORDS_CHARS_MAX, Declined
-from node.base.peers.asking import too_old, why_missing
 from node.base.peers.loopback import channel_pair
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_REACH
@@ -104,7 +103,6 @@ class Requests:
 
         Raises:
             Unreachable: The machine is away.
-            Refused: It runs a version without these requests (``version``).
         """
         encoded = REACH_MESSAGES.encode(request)
         if node == self.directory.me.node:
@@ -123,9 +121,5 @@ class Requests:
         try:
             yield channel
             reason = ""
-        except Unreachable as closed:
-            if why_missing(closed) != "too_old":
-                raise
-            raise too_old(member.name, "without terminals") from None
         finally:
             channel.close_nowait(reason)

@@ -85,7 +85,7 @@ class ReachServer:
         elif isinstance(request, PutFile):
             await self._store(channel, request)
         else:
-            raise Refused("that machine does not know this request", reason="version", hint="update hivemesh there")
+            raise Refused("that machine does not know this request", reason="kind")
 
     def _check(self, id_: str, peer: NodeId) -> Terminal:
         terminal = self.panes.check(TYPE, id_, peer)

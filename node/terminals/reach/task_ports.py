@@ -18,8 +18,6 @@ from node.terminals.rights import Access
 
 TASK_PREFIX = "task:"
 """Stands before a task's id where a request has the id of a terminal."""
-TASK_PORTS_REVISION = 5
-"""First presence revision of machines that understand it."""
 
 
 def ended(text_id: str) -> Refused:

@@ -9,8 +9,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.base.errors import Unreachable
-from mesh.base.ports import NOT_SERVED
 from node.cli.console import Console
 from node.machines.pool import load
 from node.tasks.policy import decide
@@ -120,15 +118,6 @@ def test_this_machine_can_be_named_among_the_others(machines: Machines) -> None:
     assert reasons(laptop, "unset", "rules", "--machine", "laptop", code=5) == {"laptop": "refused"}
     laptop.run("config", "unset", "tasks.slots", "--machine", "mini", "--machine", "laptop")
     assert [setting(node, "tasks.slots") for node in machines] == [2, 2, 2, 2]
-
-
-def test_an_older_worker_is_named_in_the_command_that_updates_it(machines: Machines, monkeypatch) -> None:
-    async def not_served(*_: object) -> None:
-        raise Unreachable(NOT_SERVED)
-
-    monkeypatch.setattr("node.machines.pool.settings.ask", not_served)
-    said = machines[0].run("config", "get", "tasks.slots", "--machine", "mini", code=5).err
-    assert said.endswith(" machine update mini\n")
 
 
 @pytest.mark.parametrize(

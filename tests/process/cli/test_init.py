@@ -131,7 +131,6 @@ def test_a_repository_may_name_an_agent_of_a_later_version(node: Node):
     (shop / ".hivemesh/rules").write_text("deny tool=Bash agent=later\ndeny tool=Bash agent=copilot\n")
     ran = node.run("rule", "check", cwd=shop)
     assert "there is no agent 'later'" in ran.out
-    assert "0.3.0 does not know the agent in line 2" in ran.err
     assert node.ask("rule", "test", "Bash", "make", cwd=shop)["verdict"] == "none"
     node.run("rule", "add", "deny tool=Bash agent=cluade", code=2)
 

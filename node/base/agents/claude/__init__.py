@@ -12,7 +12,6 @@ class _Claude(Agent):
     install = "npm install -g @anthropic-ai/claude-code"
     update = "claude update"
     tested = ("2.1.332", "2.1.357")
-    in_0_3 = "hooks"
     marks = ("CLAUDECODE",)
     folder = ".claude"
     folder_variable = "CLAUDE_CONFIG_DIR"

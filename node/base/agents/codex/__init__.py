@@ -9,7 +9,6 @@ class _Codex(Agent):
     program = "codex"
     install = "npm install -g @openai/codex"
     tested = ("0.171.0", "0.177.3")
-    in_0_3 = "hooks"
     marks = ("CODEX_SANDBOX", "CODEX_THREAD_ID")
     folder = ".codex"
     folder_variable = "CODEX_HOME"

@@ -9,7 +9,6 @@ class _Gemini(Agent):
     program = "gemini"
     install = "npm install -g @google/gemini-cli"
     tested = ("0.72.0",)
-    in_0_3 = "name"
     marks = ("GEMINI_CLI",)
     folder = ".gemini"
     folder_variable = "GEMINI_CLI_HOME"

@@ -9,7 +9,6 @@ class _Opencode(Agent):
     program = "opencode"
     install = "npm install -g @opencode/cli"
     tested = ("1.19.5", "2.2.5")
-    in_0_3 = "name"
     marks = ("OPENCODE",)
     folder = ".local/share/opencode"
     folder_variable = "XDG_DATA_HOME"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from datetime import datetime
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from node.base import replies
 from node.cli.client import call
 from node.cli.commands.job.command import JOBS
@@ -158,12 +158,6 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
             replies.JOB_SHOW,
             {"job": job, "document": arguments.document} | ({} if version is None else {"version": version}),
         )
-        if "version" not in found and (version is not None or arguments.diff or arguments.findings):
-            raise Refused(
-                "the job's machine has an older version, which keeps no versions of documents",
-                reason="version",
-                hint="hivemesh machine update --all",
-            )
         return found
 
     found = read(arguments.version)
@@ -295,7 +289,7 @@ def _details(step: replies.Step, *, is_whole: bool) -> list[str]:
 
 
 def _running(row: replies.Job | replies.Step) -> str:
-    """Describe the task that runs now for a job or a step; an older machine tells none."""
+    """Describe the task that runs now for a job or a step."""
     if not (now := row.get("running")):
         return ""
     since = now["since"] and f" for {time_ago(now['since'])}"

@@ -16,7 +16,6 @@ from node.cli.table import local_time, print_table
 _MACHINE_STATES = {
     "on": "takes part",
     "off": "does not take part; there: hivemesh config set hive.memory mine",
-    "too_old": "does not take part; update hivemesh there",
     "full": "has memory files for which there is no room here",
     "away": "is away, and catches up when it is back",
     "refused": "refuses this machine, which needs the role member",

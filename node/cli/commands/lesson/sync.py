@@ -13,7 +13,7 @@ from node.cli.console import Console, counted, shown
 
 _SLOW_S = 600.0
 _EXPORT = "hive.export.claude"
-_MISSED = {"away": "away; run this again when it is back", "too_old": "its HiveMesh is too old for offers; update it"}
+_MISSED = {"away": "away; run this again when it is back"}
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

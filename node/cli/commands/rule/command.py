@@ -16,7 +16,7 @@ from typing import Any
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base.agents.registry import NAMES, refusal
 from node.base.config.file import read_keys
-from node.base.config.gate_rules import ACTIONS, InvalidRule, is_too_new_for_0_3, masked, parse_rule_untrusted, quoted
+from node.base.config.gate_rules import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import load_settings, parse_setting, remove_from_setting, set_setting
 from node.base.config.shared_rules import FILE, read_shared, travelling_text
@@ -121,12 +121,6 @@ def _rows(console: Console) -> list[Row]:
                     one["line"],
                     state,
                     one.get("why"),
-                )
-        for one in found["rules"]:
-            if not _fault(one["text"]) and is_too_new_for_0_3(parse_rule_untrusted(one["text"])):
-                console.warn(
-                    f"warning: HiveMesh 0.3.0 does not know the agent in line {one['line']} of {shown(one['file'])}, "
-                    "and then asks before every change in this repository; update all machines that have it"
                 )
         for path, line in misnamed_files(found["top"]).items():
             add("", "work tree", path, line, "ignored", f"only {RULES_FILE} is read; move the lines there")

@@ -31,7 +31,6 @@ _NODE_DOWN = (
 _STATES = {
     "away": "{name} is away, and gets this when it is back",
     "unheard": "{name} has not confirmed this yet; to check: hivemesh rule",
-    "too_old": "not applied on {name}: it is too old; to fix: hivemesh machine update {quoted}",
     "refused": "not applied on {name}: this machine is neither member nor viewer; type the command on one that is",
     "lifted": "{name} does not apply a line that was removed there, but kept here; compare `hivemesh rule` on both, "
     "then remove it here or add it again",
@@ -97,7 +96,7 @@ def print_reach(console: Console, machines: Machines, verb: str = "applies to") 
         if verb == "applies to" or (not verb and shared_lines(console)):
             _print_gaps(console, one)
         if one["state"] != "bound":
-            console.warn(shown(_STATES[one["state"]].format(name=one["name"], quoted=shlex.quote(one["name"]))))
+            console.warn(shown(_STATES[one["state"]].format(name=one["name"])))
         for line in one["keeps"]:
             console.warn(shown(f"{one['name']} keeps the removed line: {line}"))
         if one["keeps"]:

@@ -124,10 +124,8 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
         console.note("  MODEL INPUT OUTPUT CACHE_READ WRITE_5M WRITE_1H  (dollars a million tokens)")
         if found["limits"]:
             console.note("until then, limits count that use at the highest known prices")
-    if away := [name for name in found["unheard"] if name not in found["too_old"]]:
-        warn_unheard(console, away, "the latest use")
-    if found["too_old"]:
-        console.note(shown(f"not counted: {', '.join(found['too_old'])}; update hivemesh there"))
+    if found["unheard"]:
+        warn_unheard(console, found["unheard"], "the latest use")
 
 
 def _by_repository(console: Console, rows: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:

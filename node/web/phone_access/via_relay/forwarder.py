@@ -21,7 +21,7 @@ from node.base.peers.serving import request_of
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
 from node.machines.query_server.feature import QUERY_SERVER
-from node.machines.query_server.places import SETUP_REVISION, ordered_host
+from node.machines.query_server.places import ordered_host
 from node.web.phone_access.listener import listen
 from node.web.phone_access.via_relay.admission import Admission, ports_for
 from node.web.phone_access.via_relay.pipe import run_pipe
@@ -64,11 +64,6 @@ class Forwarder:
             if not self._is_on() or (use == PHONES and before != self._outsiders_host):
                 scope.cancel()
 
-    def _is_too_old(self, node: NodeId) -> bool:
-        """Return whether a member would accept its phones' cookie from the outsiders' server."""
-        member = self._node.replica.member(node)
-        return bool(self._outsiders_host) and (member is None or (member.revision or 0) < SETUP_REVISION)
-
     async def serve(self, incoming: Incoming) -> None:
         """Keep a port open until the member closes the channel."""
         request = request_of(incoming, PHONE_MESSAGES, OpenPort)
@@ -77,9 +72,6 @@ class Forwarder:
             return await conversation.send(PortState(0, "off"))
         if request.use not in (PHONES, CHALLENGE):
             return await conversation.send(PortState(0, ""))
-        if request.use == PHONES and self._is_too_old(incoming.channel.peer):
-            _log.warning("a machine must be updated before its phones can use a relay that serves outsiders")
-            return await conversation.send(PortState(request.port, "full"))
         key = incoming.channel.peer, request.use
         turn = self._node.get(QUERY_SERVER).challenge_turn if request.use == CHALLENGE else self._turns[key]
         # A member that has changed its network asks again before its old link is known to be dead.

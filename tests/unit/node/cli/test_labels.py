@@ -24,7 +24,7 @@ BAIT = WAITING | {"id": "abcdefab" + "x" * 18, "session": None, "task": None, "k
 USE = {"usd": 1.25, "tokens": 10, "sessions": 1, "approximate": False}
 SPEND = {"since": "2026-01-01T00:00:00.000Z", "by": "project", "project": None, "total_usd": 2.5, "tokens": 20}
 SPEND |= {"approximate": False, "rows": [USE | {"key": "shop-main"}, USE | {"key": "shop"}]}
-SPEND |= {key: [] for key in ("limits", "unpriced", "unheard", "too_old", "warnings")}
+SPEND |= {key: [] for key in ("limits", "unpriced", "unheard", "warnings")}
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,6 @@ import pytest
 import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable, mesh_error_in
-from mesh.base.ports import NOT_SERVED
 from node.base.messages.attach import ATTACH_MESSAGES, Enter, Shown
 from node.terminals.attach.wire import Connector, closed_by
 from node.terminals.terminal import NoSuchTerminal
@@ -17,7 +16,6 @@ from node.terminals.terminal import NoSuchTerminal
 @pytest.mark.parametrize(
     ("reply", "kind", "words"),
     [
-        (Unreachable(NOT_SERVED), "refused", "update hivemesh there"),
         (Unreachable("gone"), "unreachable", "link to mini was lost"),
         (ATTACH_MESSAGES.encode(closed_by(NoSuchTerminal("none"))), "unknown_terminal", "none"),
         (ATTACH_MESSAGES.encode(closed_by(Refused("\u20ac" * 9000))), "refused", "\u20ac"),
@@ -25,9 +23,9 @@ from node.terminals.terminal import NoSuchTerminal
         (b"\xff", "malformed", ""),
         (None, "unreachable", "does not answer"),
     ],
-    ids=range(7),
+    ids=range(6),
 )
-async def test_an_old_silent_or_broken_machine_gives_a_typed_error(
+async def test_a_silent_or_broken_machine_gives_a_typed_error(
     reply: object, kind: str, words: str, autojump_clock: object
 ) -> None:
     closed: list[str] = []

@@ -8,8 +8,7 @@ from typing import Any
 
 import pytest
 
-from mesh.base.errors import PeerFault, Refused, Unreachable
-from mesh.base.ports import NOT_SERVED
+from mesh.base.errors import PeerFault
 from node.base.messages.screen import LINE_BYTES_MAX, SCREEN_MESSAGES, Frame, Line, Lines, ScreenState, Taken
 from node.terminals.picture.client import receive_picture
 from node.terminals.picture.server import ChannelPort
@@ -50,9 +49,3 @@ async def test_another_machine_cannot_send_more_than_text_and_colours():
 async def test_a_broken_picture_is_the_fault_of_its_machine(items: Iterable[Any]):
     with pytest.raises(PeerFault):
         await picture_of(items)
-
-
-async def test_an_old_machine_is_to_be_updated():
-    with pytest.raises(Refused, match="mini runs a version without terminals") as refused:
-        await picture_of([Unreachable(f"closed: {NOT_SERVED}")])
-    assert refused.value.hint == "update hivemesh there"
