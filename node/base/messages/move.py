@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.codec import Count, Registry, Size, added_later
+from node.base.messages.agents import LoginName
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
 from node.base.messages.transfer import PackChunk, PackEnd
 
@@ -38,12 +39,14 @@ class Location:
     Attributes:
         holder: Machine that has the session, as far as the sender knows.
         home: Machine on which it began.
+        login: Name of its login on the sender; empty while it has no transcript.
     """
 
     agent: Agent
     session: SessionId
     holder: Machine
     home: Machine
+    login: LoginName = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +58,7 @@ class Expect:
         name: Name of the new terminal; empty for that of the old one.
         yes: Merge although the tree there was changed since the session left it.
         yes_executes: Also change files that programs run later without asking.
+        login: As in ``Location``, so that a target that lacks it refuses before the agent is ended.
     """
 
     move: MoveId
@@ -65,6 +69,7 @@ class Expect:
     name: Name = ""
     yes: bool = False
     yes_executes: bool = False
+    login: LoginName = added_later("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +121,7 @@ class Offer:
     Attributes:
         name: Name of its terminal at the source, or empty.
         tree: None outside a repository.
+        login: Name of the session's login; the target stores it under the same name.
     """
 
     move: MoveId
@@ -123,6 +129,7 @@ class Offer:
     project: Name
     name: Name
     tree: Tree | None
+    login: LoginName = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

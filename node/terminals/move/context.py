@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.agents.move_files import AgentFolders
@@ -13,6 +15,7 @@ from node.base.git.command import Git
 from node.base.journal.journal import Journal
 from node.base.peers.rights import SPEAK, RightSettings, may
 from node.sessions.watcher import Watcher
+from node.tasks.agent.logins import logins_of
 from node.tasks.state.context import TaskContext
 from node.terminals.host.host import TerminalHost
 from node.terminals.move.records import Key, Records
@@ -81,6 +84,29 @@ class MoveContext:
         """List this machine's terminals whose last session this is, the running one first, then the newest."""
         found = [one for one in self.terminals.local() if one.session == key[1]]
         return sorted(found, key=lambda one: (not one.alive, -one.since_ms))
+
+    def folders_in(self, agent: str, folder: Path) -> AgentFolders:
+        """Return the access to the conversations of one login."""
+        return type(self.agent_folders(agent))([folder])
+
+    async def login_of(self, key: Key) -> str:
+        """Name the login that has a session here; empty if none has.
+
+        Raises:
+            Refused: Several have it, as when their folders are linked.
+        """
+        names = [
+            name
+            for name, folder in logins_of(self.tasks, key[0])
+            if await trio.to_thread.run_sync(self.folders_in(key[0], folder).find, key[1])
+        ]
+        if len(names) > 1:
+            raise Refused(
+                f"the logins {' and '.join(names)} both have this session, so its own is unknown",
+                reason="no_login",
+                hint="keep its transcript in the folder of one login",
+            )
+        return "".join(names)
 
     def is_running(self, key: Key) -> bool:
         """Tell whether an agent has a session open on this machine."""

@@ -74,7 +74,7 @@ class MoveHandlers:
         if target != source:
             await self.moves.ask(
                 target,
-                Expect(move, *key, source, fork, name, call.flag("merge"), call.flag("yes_executes")),
+                Expect(move, *key, source, fork, name, call.flag("merge"), call.flag("yes_executes"), place.login),
                 Done,
                 tell,
             )

@@ -7,6 +7,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -20,12 +21,14 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
 from node.base.agents.move_files import AgentFolders, is_uuid
 from node.base.agents.registry import all_agents, title_of
 from node.base.messages.move import MOVE_MESSAGES, Claim, Done, Expect, Locate, Location, Marked, Offer, Release
+from node.base.messages.terminals import TerminalSpec
 from node.base.peers.purposes import PURPOSE_MOVE
 from node.base.peers.serving import listen, serve
 from node.base.supervisor import run_supervised
 from node.base.system.remove import remove_folder
 from node.base.wakeup import Wakeup
 from node.sessions.show.detail import NoSuchSession, pick
+from node.terminals.host.transcripts import user_folder
 from node.terminals.move import state
 from node.terminals.move.context import MoveContext, Tell, sandboxed
 from node.terminals.move.records import Key, Record
@@ -87,7 +90,10 @@ class Moves:
     def resume_options(self, agent: str, session: str) -> tuple[str, ...]:
         """Return the options with which a session resumes: default mode, once it has rows of another machine."""
         record = self.context.records.get((agent, session))
-        return self.context.agent_folders(agent).default_mode() if record and record.arrived_ms else ()
+        if record is None or not record.arrived_ms:
+            return ()
+        folder = user_folder(self.context.tasks, TerminalSpec(agent, "", resume=session))
+        return movable_folders(agent, [folder]).default_mode()
 
     async def ask(self, machine: NodeId, request: Struct, kind: type[Reply], tell: Tell) -> Reply:
         """Have a machine, which may be this one, carry out a request of this machine's user."""
@@ -136,7 +142,8 @@ class Moves:
         context = self.context
         if isinstance(request, Locate):
             context.terminals.check_machine(sender)
-            return self.locate(request.session)
+            place = self.locate(request.session)
+            return replace(place, login=await context.login_of((place.agent, place.session)))
         if not isinstance(request, Expect | Release | Marked | Claim):
             raise PeerFault("this is no request")
         _check_session(request.agent, request.session)

@@ -416,8 +416,9 @@ class Source:
 
     async def _offer(self, order: Release, record: Record, snapshot: Snapshot | None, scratch: Path) -> Offer:
         folder, name = Path(os.fsdecode(record.folder)), "" if order.fork else record.name
+        login = await self.context.login_of(record.key)
         if snapshot is None:
-            return Offer(order.move, record.home, fit(folder.name, NAME_BYTES_MAX), name, None)
+            return Offer(order.move, record.home, fit(folder.name, NAME_BYTES_MAX), name, None, login)
         repository = snapshot.repository
         try:
             ref = await self.context.tasks.own_git.run(["symbolic-ref", "-q", "HEAD"], cwd=repository.top)
@@ -428,7 +429,7 @@ class Source:
         inner = b"/".join(map(os.fsencode, folder.relative_to(repository.top.resolve()).parts))
         identity = await trio.to_thread.run_sync(lambda: source_identity(WorkTree(str(repository.top))))
         tree = Tree(record.snapshots, head, branch, inner, stored_tree_refs(scratch / "sent"), identity)
-        return Offer(order.move, record.home, fit(repository.project, NAME_BYTES_MAX), name, tree)
+        return Offer(order.move, record.home, fit(repository.project, NAME_BYTES_MAX), name, tree, login)
 
     async def _send_pack(self, exchange: Exchange, snapshot: Snapshot, scratch: Path, want: Want) -> None:
         if snapshot.commit not in want.known:

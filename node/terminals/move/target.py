@@ -20,6 +20,7 @@ from node.base.messages.move import TEXT_BYTES_MAX, Arrived, Done, Expect, Marke
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk
 from node.base.recent import put_newest
+from node.tasks.agent.logins import login_folder
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.move import state
@@ -67,17 +68,29 @@ class Target:
         """Agree to take a session, before its agent is ended.
 
         Raises:
-            Refused: The asker lacks the right, or the id is in use.
+            Refused: The asker lacks the right, the id is in use, or the session's login is missing.
         """
         self.context.check_right(asker)
         if order.name:
             check_name(order.name)
         expected = _Expected(order, asker, self.context.tasks.now_ms())
         await self._check_free(expected.key)
+        await self._folder_of_login(expected.key, order.login)
         self.context.host.check_can_open(TerminalSpec(order.agent, order.name))
         put_newest(self._expected, expected.key, expected, EXPECTED_MAX)
         self._offered &= {one.order.move for one in self._expected.values()}
         return Done()
+
+    async def _folder_of_login(self, key: Key, login: str) -> Path:
+        """Return the folder of a login, unless an earlier copy of the session would continue under another."""
+        earlier = await self.context.login_of(key)
+        if earlier not in ("", login):
+            raise Refused(
+                f"the session uses the login {login}, but its earlier copy belongs to the login {earlier}",
+                reason="no_login",
+                hint=f"to get a copy with a new id: hivemesh terminal new --fork {key[1][:13]}",
+            )
+        return login_folder(self.context.tasks, key[0], login)
 
     async def _check_free(self, key: Key) -> None:
         """Refuse a session whose id this machine has, unless that is the copy that it left."""
@@ -125,6 +138,7 @@ class Target:
         if offer.tree is not None:
             check_tree_untrusted(offer.tree)
         order, key, git = expected.order, expected.key, context.tasks.own_git
+        folders = context.folders_in(order.agent, await self._folder_of_login(key, offer.login))
         async with open_scratch(context.scratch) as scratch:
             await exchange.send(
                 Want(
@@ -138,7 +152,7 @@ class Target:
                 if self._expected.get(key) is not expected:
                     raise Refused("a newer move of this session has begun", reason="unexpected")
                 await self._check_free(key)
-                folders, record = context.agent_folders(order.agent), self._record(expected, offer)
+                record = self._record(expected, offer)
                 new_ids = (
                     {old: fork_id(order.move, old) for old in (order.session, *filter(is_uuid, files))}
                     if order.fork
@@ -258,6 +272,7 @@ class Target:
         context = self.context
         if context.is_running(record.key):
             return
+        await context.login_of(record.key)  # Refuses to guess between logins whose folders are linked.
         for old in context.terminals_of(record.key):
             if (
                 not old.alive

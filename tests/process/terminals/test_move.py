@@ -81,6 +81,44 @@ def refusal(machine: Machine, session: str, **args: object) -> Any:
     return caught.value
 
 
+def test_a_session_keeps_its_login_by_name_or_stays(tmp_path: Path):
+    (program := tmp_path / "bin/claude").parent.mkdir()
+    program.write_text('#!/bin/sh\necho "${CLAUDE_CONFIG_DIR:-default}" >"$HOME/started-as"\nread line\n')
+    program.chmod(0o755)
+
+    def set_logins(machine: Machine, *folders: str) -> None:
+        machine.node.run("config", "set", "sessions.claude_dir", ",".join(f"~/{one}" for one in folders))
+        machine.node.end()
+        machine.up()
+        linked(laptop, mini)
+
+    def holders(machine: Machine) -> list[str]:
+        return [path.parents[2].name for path in machine.node.user.glob(f".*/projects/*/{session}.jsonl")]
+
+    def started_as(machine: Machine) -> str:
+        file = machine.node.user / "started-as"
+        return until("the agent starts", lambda: file.exists() and file.read_text().strip())
+
+    with open_machines(tmp_path, "laptop", "mini", path=str(program.parent)) as (laptop, mini):
+        session = ended_session(laptop, laptop.shop())
+        (laptop.node.user / ".claude-work").mkdir()
+        (laptop.node.user / ".claude/projects").rename(laptop.node.user / ".claude-work/projects")
+        set_logins(laptop, ".claude", ".claude-work")
+        assert "mini has no login work" in refusal(laptop, session, node="mini").message
+        assert holders(mini) == []
+
+        set_logins(mini, ".claude", ".claude-work")
+        move(laptop, session, node="mini")
+        assert (holders(mini), started_as(mini)) == ([".claude-work"], str(mini.node.user / ".claude-work"))
+
+        set_logins(laptop, ".claude")
+        assert "laptop has no login work" in refusal(laptop, session, back=True).message
+        assert mini.running(session), "the refusal comes before the agent is ended"
+        set_logins(laptop, ".claude", ".claude-work")
+        move(laptop, session, back=True)
+        assert (holders(laptop), started_as(laptop)) == ([".claude-work"], str(laptop.node.user / ".claude-work"))
+
+
 def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[Machine]):
     laptop, mini, box = fleet
     top = laptop.shop()
