@@ -391,7 +391,7 @@ class LinkHandlers:
                 else "this is a delegated task, whose output a link cannot show"
             )
             raise Usage(what, hint="choose a session: hivemesh fleet")
-        watched = Watched(shown["agent"], shown["session"], state.get("project"))
+        watched = Watched(shown["agent"], shown["session"], state.get("project"), call.flag("tool_output"))
         ticket = Ticket("watch", _name(call) or "link", life_s, watched.subject())
         async with remote.listener.hold():
             if len(remote.tokens.listed("watch")) >= LINKS_MAX:

@@ -31,16 +31,17 @@ LOOK_S = 10.0
 
 Row = Mapping[str, Any]
 _STATE: Final = ("agent", "project", "title", "branch", "model", "status", "since", "waiting_for", "doing")
-_PART = ("kind", "at", "text", "tool", "input", "diff", "result", "ok")
+_PART = ("kind", "at", "text", "tool", "input", "diff", "ok", "rewound")
 _AWAY = "The session cannot be read at the moment; its machine may be away."
 
 
 class Watched(NamedTuple):
-    """The session of a link."""
+    """The session of a link, and whether the person has asked to show the output of tools."""
 
     agent: str
     session: str
     project: str | None
+    tool_output: bool = False
 
     def subject(self) -> str:
         """Encode it for a token."""
@@ -52,16 +53,17 @@ class Watched(NamedTuple):
         return cls(*json.loads(token.subject))
 
 
-def view_of(row: replies.Session | None, turns: Sequence[Row]) -> dict[str, object]:
+def view_of(row: replies.Session | None, turns: Sequence[Row], tool_output: bool = False) -> dict[str, object]:
     """Build a viewer's copy of a session from a list of fields: no machine, folder, cost, sub-agent or
     other session.
     """
     state = {name: row[name] for name in _STATE} if row else {"status": "ended"}
+    fields = (*_PART, "result") if tool_output else _PART
     shown = [
         {
             "role": turn["role"],
             "at": turn["at"],
-            "parts": [{name: part[name] for name in (*_PART, "rewound") if name in part} for part in turn["parts"]],
+            "parts": [{name: part[name] for name in fields if name in part} for part in turn["parts"]],
         }
         for turn in turns
     ]
@@ -115,9 +117,8 @@ class WatchRoute:
                         note = _AWAY
                     now = row and [row[name] for name in _STATE], turns, note
                     if now != sent:
-                        await send(
-                            sse("session", await trio.to_thread.run_sync(view_of, row, turns) | terms | {"note": note})
-                        )
+                        view = await trio.to_thread.run_sync(view_of, row, turns, watched.tool_output)
+                        await send(sse("session", view | terms | {"note": note}))
                     sent = now
                 await trio.sleep(PAUSE_S)
                 with trio.move_on_at(due_s):

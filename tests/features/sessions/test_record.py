@@ -64,7 +64,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 def test_a_session_of_another_machine_is_recorded_without_its_key_and_its_idle_hours(
     world: World, tmp_path: Path
 ) -> None:
-    found = world.laptop.ask("record", "shop", "a.cast", cwd=tmp_path)
+    found = world.laptop.ask("record", "shop", "a.cast", "--tool-output", cwd=tmp_path)
     head, *events = map(json.loads, (tmp_path / "a.cast").read_text().splitlines())
     played = "".join(event[2] for event in events)
     assert (head["version"], found["highlights"], found["left_out"]) == (2, 9, 0)
@@ -76,8 +76,17 @@ def test_a_session_of_another_machine_is_recorded_without_its_key_and_its_idle_h
     assert not any(words in played for words in (KEY[8:], "\x1b]", "only read", "I will call"))
 
 
+@pytest.mark.parametrize("words", ["session export shop a.md", "session export shop a.html", "record shop a.cast"])
+def test_the_output_of_tools_is_written_only_when_asked_for(world: World, tmp_path: Path, words: str) -> None:
+    file = tmp_path / words.split()[-1]
+    assert "--tool-output" in world.laptop.run(*words.split(), cwd=tmp_path).err
+    assert ("pytest -q" in file.read_text(), "1 failed" in file.read_text()) == (True, False)
+    world.laptop.run(*words.split(), "--tool-output", "--yes", cwd=tmp_path)
+    assert "1 failed" in file.read_text()
+
+
 def test_the_export_is_whole_and_has_no_key(world: World, tmp_path: Path) -> None:
-    text = world.laptop.run("session", "export", "shop").out
+    text = world.laptop.run("session", "export", "shop", "--tool-output").out
     assert all(words in text for words in ("Round prices half up", "only read", "I will call", "All 14 tests pass"))
     assert KEY[8:] not in text
     assert "\x1b" not in text

@@ -54,10 +54,10 @@ def test_a_long_conversation_and_one_of_codex_arrive_whole(world: World, tmp_pat
         "they are listed",
         lambda: {"long-1", codex.session} <= {row["session"] for row in world.laptop.ask("fleet", "--all")},
     )
-    text = world.laptop.ask("session", "export", "long-1")["text"]
+    text = world.laptop.ask("session", "export", "long-1", "--tool-output")["text"]
     assert all(f"prompt {number}\n" in text and f"made {number} " in text for number in range(700))
     assert "the last 200 of 1401 highlights" in world.laptop.run("record", "long-1", "a.cast", cwd=tmp_path).out
-    world.laptop.run("record", codex.session, "b.cast", cwd=tmp_path)
+    world.laptop.run("record", codex.session, "b.cast", "--tool-output", cwd=tmp_path)
     assert all(
         words in (tmp_path / "b.cast").read_text() for words in ("count the files", "ls | wc -l", "There are twelve.")
     )

@@ -67,6 +67,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "in share list, without a time: keep running and show changes",
     )
     parser.add_argument("--name", metavar="NAME", help="with --watch: name of the link in share list")
+    parser.add_argument(
+        "--tool-output", action="store_true", help="with --watch: also show what tools printed and read"
+    )
     SHARES.add_options(parser)
     parser.set_defaults(act=_share)
 
@@ -75,13 +78,18 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
     from node.cli.since import parse_life_s
 
     if arguments.watch is None:
-        raise Usage("--name needs --watch", hint="hivemesh share add ID --watch 1h --name NAME")
+        raise Usage("--name and --tool-output need --watch", hint="hivemesh share add ID --watch 1h")
     if arguments.person is not None or arguments.see is not None:
         raise Usage(
             "--watch takes neither --with nor --see: anybody who has the link can watch",
             hint="hivemesh share add ID --watch 1h",
         )
-    asked = {"session": arguments.subject, "life_s": parse_life_s(arguments.watch), "name": arguments.name}
+    asked = {
+        "session": arguments.subject,
+        "life_s": parse_life_s(arguments.watch),
+        "name": arguments.name,
+        "tool_output": arguments.tool_output,
+    }
     found: Any = call(console.home, "share.watch", asked, on_event=console.show_event)
     console.show(found, _print_link)
     if found["further"]:
@@ -99,7 +107,9 @@ def _print_link(console: Console, found: Any) -> None:
             f"{found['session'][:13]}, with earlier turns"
         )
     )
-    console.note("it shows prompts, replies, commands and their output, without the secrets that are recognised")
+    output = "with their output" if found["tool_output"] else "without their output"
+    console.note(f"it shows prompts, replies, and tool calls {output}")
+    console.note("recognised secrets are taken out")
     console.note(f"to end it: hivemesh share remove {found['id']}")
 
 
@@ -111,7 +121,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.watch is True:
         raise Usage("--watch needs the time for which the link works", hint="hivemesh share add ID --watch 1h")
     refuse_list_options(arguments, "share list")
-    if arguments.watch is not None or arguments.name is not None:
+    if arguments.watch is not None or arguments.name is not None or arguments.tool_output:
         return _watch(arguments, console)
     if arguments.person is None:
         raise Usage(

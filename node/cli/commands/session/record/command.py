@@ -31,6 +31,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("out", metavar="OUT", help="file to write; its name ends in .gif, .svg or .cast")
     parser.add_argument("--since", metavar="AGE|TIME", help="begin there, such as 1h or 2027-01-31T08:00")
     parser.add_argument("--until", metavar="AGE|TIME", help="end there")
+    parser.add_argument("--tool-output", action="store_true", help="also show the first lines that tools printed")
     parser.set_defaults(act=_record)
 
 
@@ -46,7 +47,9 @@ def period_of(since: str | None, until: str | None) -> dict[str, int]:
     return period
 
 
-def _read(home: Home, session: str, period: Mapping[str, int], *, highlights: bool) -> tuple[Any, list[Part]]:
+def _read(
+    home: Home, session: str, period: Mapping[str, int], *, highlights: bool, tool_output: bool
+) -> tuple[Any, list[Part]]:
     events: list[Any] = []
     facts = call(
         home,
@@ -56,7 +59,7 @@ def _read(home: Home, session: str, period: Mapping[str, int], *, highlights: bo
         on_event=events.append,
     )
     if parts := [event["part"] for event in events if event.get("kind") == "part"]:
-        return facts, parts
+        return facts, parts if tool_output else [part | {"result": None} for part in parts]
     raise Usage(
         "this session has nothing to show in that time; choose a longer one"
         if period
@@ -64,10 +67,12 @@ def _read(home: Home, session: str, period: Mapping[str, int], *, highlights: bo
     )
 
 
-def record_session(home: Home, session: str, path: str, period: Mapping[str, int]) -> dict[str, Any]:
+def record_session(
+    home: Home, session: str, path: str, period: Mapping[str, int], *, tool_output: bool = False
+) -> dict[str, Any]:
     """Write the highlights of a session to a file, and return the output of ``record --json``."""
     encode_animation = animation_encoder(path)
-    facts, highlights = _read(home, session, period, highlights=True)
+    facts, highlights = _read(home, session, period, highlights=True, tool_output=tool_output)
     animation = animation_of(highlights, document.title_of(facts))
     written = {
         "session": facts["session"],
@@ -99,10 +104,13 @@ def _record(arguments: argparse.Namespace, console: Console) -> int:
     confirm_target(console, arguments.out)
     named = session_named(console, arguments.id)
     found = with_any_name(
-        console, "session record", named, lambda id_: record_session(console.home, id_, arguments.out, period)
+        console,
+        "session record",
+        named,
+        lambda id_: record_session(console.home, id_, arguments.out, period, tool_output=arguments.tool_output),
     )
     console.json(found) if console.as_json else console.text(recorded_text(found))
-    _warn(console, found)
+    _warn(console, found, tool_output=arguments.tool_output)
     return 0
 
 
@@ -116,7 +124,10 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
         confirm_target(console, path)
     named = session_named(console, arguments.id)
     facts, parts = with_any_name(
-        console, "session export", named, lambda id_: _read(console.home, id_, period, highlights=False)
+        console,
+        "session export",
+        named,
+        lambda id_: _read(console.home, id_, period, highlights=False, tool_output=arguments.tool_output),
     )
     pieces = (document.html if form == "html" else document.markdown)(facts, parts)
     found = {"session": facts["session"], "file": path, "format": form, "parts": len(parts), "cut": facts["cut"]}
@@ -131,11 +142,11 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
         )
     else:
         console.line(found["text"].rstrip("\n"))
-    _warn(console, found)
+    _warn(console, found, tool_output=arguments.tool_output)
     return 0
 
 
-def _warn(console: Console, found: Mapping[str, Any]) -> None:
+def _warn(console: Console, found: Mapping[str, Any], *, tool_output: bool) -> None:
     console.flush()
     if found["hooks_only"]:
         console.warn(
@@ -144,4 +155,6 @@ def _warn(console: Console, found: Mapping[str, Any]) -> None:
         )
     if found.get("cut"):
         console.warn("the session is too long, and its end is left out; choose a part with --since")
+    if not tool_output:
+        console.note("the output of tools is left out; to include it, add --tool-output")
     console.note("recognised secrets are taken out; look at it before you share it")

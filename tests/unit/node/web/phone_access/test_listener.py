@@ -12,7 +12,7 @@ from mesh.base.errors import PortTaken, Refused
 from node.web.phone_access.devices import Uses
 from node.web.phone_access.listener import OuterListener
 from node.web.phone_access.push import push_lines
-from node.web.phone_access.shared_session import view_of
+from node.web.phone_access.shared_session import Watched, view_of
 from node.web.tokens import Ticket, TokenStore
 from tests.fakes.phones import Authority
 
@@ -64,9 +64,16 @@ def test_a_viewer_gets_only_listed_fields_and_all_of_them_redacted():
         view_of(
             row | {"cwd": "CANARY", "later": "CANARY"},
             [{"role": "user", "at": None, "parts": [part], "later": "CANARY"}],
+            tool_output=True,
         )
     )
     assert (secret in view, "CANARY" in view) == (False, False)
+
+
+def test_a_link_that_was_stored_without_the_choice_shows_no_output_of_tools():
+    stored = Watched.of(SimpleNamespace(subject='["claude", "3f1c9a52", "shop"]'))
+    turns = [{"role": "agent", "at": None, "parts": [{"text": "cat .env", "result": "CANARY"}]}]
+    assert view_of(None, turns, stored.tool_output)["turns"][0]["parts"] == [{"text": "cat .env"}]
 
 
 def test_push_replaces_only_lines_of_its_own_form():
