@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
+import shlex
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -29,7 +30,7 @@ from node.sessions.callers import sessions_of
 from node.sessions.watcher import Watcher
 from node.tasks.apply.apply import on_disk
 from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
-from node.tasks.apply.ignored_at_home import move_away_hint
+from node.tasks.apply.ignored_at_home import ignored_among, move_away
 from node.tasks.apply.plan import check_plan, name_some
 from node.tasks.apply.receive_files import Received, confirm_written
 from node.tasks.requester.resume import newest_task
@@ -146,12 +147,17 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
         task = await results.load(task.key, cwd)
         earlier = [] if undo else _earlier(tasks, task)
         if branch is not None:
-            commit, warning = await results.branch(task, cwd, branch)
-            repository = await results.find(task, cwd)
-            command = None if warning else await results.cherry_pick_command(task, repository, branch)
-            later = await results.find_run_later(task, repository)
-            made = {"task": task.text_id, "branch": branch, "commit": commit, "command": command}
-            return made | {"runs_later": later, "earlier": earlier, "warning": warning or None}
+            made = await results.branch(task, cwd, branch)
+            return {
+                "task": task.text_id,
+                "branch": made.name,
+                "commit": made.commit,
+                "command": None if made.warning else shlex.join(["git", "merge", "--no-edit", made.name]),
+                "held_back": made.held,
+                "runs_later": await results.find_run_later(task, await results.find(task, cwd)),
+                "earlier": earlier,
+                "warning": made.warning or None,
+            }
         if not undo:
             _check_no_follow_up(tasks, task)
         job = await results.plan(task, cwd, undo=undo)
@@ -174,17 +180,14 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
                     reason=refused.reason,
                     hint=f"first: {first}" + "; to apply only this one: add --yes" * (refused.reason == "needs_yes"),
                 ) from None
-            if refused.reason == "conflict" and is_from_plain_folder(task.spec):
-                hint = f"make its changes by hand: hivemesh diff {task.text_id[:12]}"
-                raise Refused(refused.message, reason=refused.reason, hint=hint) from None
-            if refused.reason == "conflict":
-                task = await results.with_ref(task, job.repository)
-            if refused.reason == "conflict" and task.result and task.result.ref:
-                command = await results.cherry_pick_command(task, job.repository)
-                hint = await move_away_hint(tasks.context.own_git, job.repository, task.result.tip)
-                hint = hint or f"to resolve the conflicts with git, in {job.repository.top}: {command}"
-                raise Refused(refused.message, reason=refused.reason, hint=hint) from None
-            raise
+            if refused.reason != "conflict":
+                raise
+            hint = f"make its changes by hand: hivemesh diff {task.text_id[:12]}"
+            if ignored := await ignored_among(tasks.context.own_git_of(task), job.repository, job.plan.conflicts):
+                hint = move_away(ignored)
+            elif not is_from_plain_folder(task.spec):
+                hint = f"{refused.hint}; or {hint}"
+            raise Refused(refused.message, reason=refused.reason, hint=hint) from None
         paths = [os.fsdecode(change.path) for change in job.plan.changes]
         worked = (0, 0) if undo else (task.created_ms, task.ended_ms or task.created_ms)
         await _check_edits(tasks, call, gate, job.repository, job.repository.top, paths, worked)

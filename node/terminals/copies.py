@@ -15,6 +15,7 @@ from node.base.peers.channels import expected
 from node.base.peers.on_demand import is_reachable
 from node.sessions.fleet.handlers import FleetHandlers
 from node.tasks.apply.apply import Results
+from node.tasks.apply.new_branch import held_back
 from node.tasks.state.result import HEAD_BYTES_MAX, read_result_head_untrusted
 from node.tasks.state.task import REQUESTED, Task
 from node.terminals.fetch_changes import fetch_changes
@@ -64,9 +65,10 @@ class Copies:
             await fetch_changes(self.terminals, self.results, task)
             async with self.results.lock:
                 task = await self.results.load(task.key, None)
-                name, warning = await self.results.own_branch(task)
-                notes = (task.detail, warning and truncate(f"Warning: {warning}", 1_024))
-                return OrderDone(name, files=tuple(filter(None, notes)))
+                made = await self.results.branch(task, None)
+                held = made.held and f"{held_back(made.held)}; to take them: hivemesh apply {task.text_id[:12]}"
+                notes = (task.detail, held, made.warning and f"Warning: {made.warning}")
+                return OrderDone(made.name, files=tuple(truncate(note, 1_024) for note in notes if note))
         version = await self._version(task, copy)
         if act == "dismiss":
             await self.results.dismiss(task, version)

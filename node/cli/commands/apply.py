@@ -244,6 +244,9 @@ def _print_applied(console: Console, found: Any) -> None:
             console.warn(f"warning: {shown(found['warning'])}")
         advice = f"; to add its changes to yours: {shown(found['command'])}" if found["command"] else ""
         console.text(f"created branch {shown(found['branch'])}{advice}")
+        if held := found.get("held_back"):
+            console.note(f"held back (uncommitted work, a filter or a submodule): {some_paths(held)}", quotes=True)
+            console.note(f"to take them uncommitted: hivemesh apply {shown(found['task'])[:12]}")
     else:
         list_files(console, found)
         _print_losses(console, found)

@@ -125,8 +125,9 @@ class Handoffs:
         ) == data.top:
             note = "it was handed over in this work tree, so its changes are here"
         else:
+            # With --3way, git would stage the files as they are in the snapshot, past the reader's filters.
             apply = (
-                f" && git diff --binary {data.head} {data.commit} | git apply --3way"
+                f" && git diff --binary {data.head} {data.commit} | git apply"
                 if data.head not in ("", data.commit)
                 else ""
             )

@@ -243,7 +243,7 @@ class _Session:
         delivery, trees = await self._merged(target, commits)
         checkout = Checkout(self._job_branch, repository, self._scratch) if target.checkout else None
         change = await checkout.plan(delivery.since, self._end, self._order) if checkout else None
-        changed = {one.path for one in await self._objects.changes(delivery.since, self._end)}
+        changed = await self._objects.changed_paths(delivery.since, self._end)
         held = [path for path in trees.held if path in changed]
         if change is not None:
             await self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree", repository)
@@ -268,8 +268,10 @@ class _Session:
         message = f"{title}\n\nJob: {self._job_branch.job}"
         if files and (side := await self._as_written(commits, original, delivery.tip)):
             commit = await self._objects.write_commit(trees.after, [delivery.tip, side], message, signature)
+        elif target.tip:
+            commit = await commits.write_merge(delivery, trees, message, signature)
         else:
-            commit = await commits.write(delivery, trees, message, signature, with_merge=bool(target.tip))
+            commit = await commits.write(delivery, trees)
         written = Written()
         warning = await save_endangered(self._job_branch.context, repository, commit) if commit and not checkout else ""
         with trio.CancelScope(shield=True):
@@ -320,7 +322,7 @@ class _Session:
 
     async def _untested(self, commits: Commits, tested: str, trees: Trees) -> set[str]:
         """Find the files in which the branch will differ from a commit; submodules and LFS differ by their form."""
-        paths = {one.path for one in await self._objects.changes(tested, trees.after)}
+        paths = await self._objects.changed_paths(tested, trees.after)
         return paths and paths - await commits.not_storable(paths, trees.after)
 
     async def _merged(self, target: Target, commits: Commits) -> tuple[Delivery, Trees]:

@@ -7,12 +7,13 @@ import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
-from node.base.git.command import Git, GitFailed
+from node.base.git.command import Git
 from node.base.git.repository import Repository, find_repository, read_config
 from node.jobs.branch.base import HEADS, Base, current_branch
 from node.jobs.branch.refs import JobRefs
+from node.tasks.apply.new_branch import check_branch_name
 
 _UNFINISHED = {
     "MERGE_HEAD": "merge",
@@ -57,7 +58,7 @@ async def find_target(git: Git, repository: Repository, base: Base, into: str) -
         Refused: The branch is gone, or git is in the middle of something on it.
     """
     if into:
-        await _check_name(git, repository.top, into)
+        await check_branch_name(git, repository.top, into)
     here = await current_branch(git, repository.top)
     branch = into or base.branch or here
     _check_not_rebased(repository, branch)
@@ -106,18 +107,6 @@ async def publishing_commands(git: Git, top: Path, base: Base, branch: str) -> l
     return [shlex.join(words) for words in (["git", "push", "-u", str(remote), branch], request)][
         : 1 if branch == base.branch else 2
     ]
-
-
-async def _check_name(git: Git, top: Path, name: str) -> None:
-    try:
-        is_valid = (
-            name.isprintable()
-            and os.fsdecode(await git.run(["check-ref-format", "--branch", name], cwd=top)) == f"{name}\n"
-        )
-    except GitFailed:
-        is_valid = False
-    if not is_valid or name == "@":
-        raise Usage(f"{escaped_exactly(name[:80])} is not a valid branch name")
 
 
 def _check_not_rebased(repository: Repository, branch: str) -> None:

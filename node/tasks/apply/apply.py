@@ -22,7 +22,7 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId
-from mesh.base.printable import escaped_exactly, one_line
+from mesh.base.printable import one_line
 from node.base.agents.prompt_text import as_written
 from node.base.git.bare import update_alternates
 from node.base.git.command import GitFailed, last_line
@@ -35,14 +35,14 @@ from node.tasks.apply.applied_files import APPLIED_FILES
 from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.ignored_at_home import save_endangered
 from node.tasks.apply.merge import TreeMerge, list_changes
+from node.tasks.apply.new_branch import build_commits, check_branch_name, create_branch, held_back, own_branch
 from node.tasks.apply.originals import FOLDER
 from node.tasks.apply.plan import MergePlan, runs_later
 from node.tasks.requester.import_result import WAITS, import_result
 from node.tasks.requester.kept_result import find_renamed
-from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.left_output import pattern_of
-from node.tasks.state.result import applied_ref_of, ref_of
+from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
 from node.tasks.worker.left_work import untaken_result
 from node.undo.replaceable import check_replaceable
@@ -96,6 +96,21 @@ class ApplyJob:
     def repository(self) -> Repository:
         """The user's repository."""
         return self.change.repository
+
+
+@dataclass(frozen=True, slots=True)
+class NewBranch:
+    """A branch with a task's result.
+
+    Attributes:
+        held: Files whose changes it lacks.
+        warning: That of :func:`save_endangered`.
+    """
+
+    name: str
+    commit: str
+    held: list[str]
+    warning: str
 
 
 class Results:
@@ -358,43 +373,6 @@ class Results:
                 await self._drop_download(job.task)
         return written
 
-    async def _copy_kept(self, task: Task, repository: Repository) -> None:
-        """Copy the commits of a kept result into the user's repository.
-
-        Raises:
-            Refused: The repository lacks a part of their history, so a ref to them would damage it.
-        """
-        assert task.result is not None
-        if not task.result.is_kept:
-            return
-        git, tip, top = self._context.own_git, task.result.tip, repository.top
-        try:
-            new = [tip, "--not", f"{task.spec.tree}^@"]
-            await copy_missing(self._context.isolated_git, git, self.repository_of(task), top, new)
-            await git.run(["rev-list", "--objects", "--quiet", tip, "--not", "--all"], cwd=top)
-        except GitFailed as failed:
-            raise Refused(
-                f"the repository cannot take the commits of that run, as when git has deleted the commit on which it "
-                f"ran: {last_line(failed.text)}",
-                reason="git",
-                hint=f"its changes need no commit: hivemesh apply {task.text_id[:12]}",
-            ) from failed
-
-    async def with_ref(self, task: Task, repository: Repository) -> Task:
-        """Give a kept result the ref that others have from the start; the task is unchanged if git refuses."""
-        assert task.result is not None
-        if not task.result.is_kept:
-            return task
-        ref = ref_of(task.text_id, task.key.attempt)
-        try:
-            await self._copy_kept(task, repository)
-            await self._context.own_git.run(["update-ref", "--no-deref", ref, task.result.tip], cwd=repository.top)
-        except (GitFailed, Refused):
-            return task
-        task = dataclasses.replace(task, result=dataclasses.replace(task.result, ref=ref))
-        await self._context.store.put(task)
-        return task
-
     async def _drop_download(self, task: Task) -> None:
         """Delete the download of a kept result, which then no longer counts as an only copy; its stashes still do."""
         folder = self._context.folder_of(task.key)
@@ -402,106 +380,45 @@ class Results:
         if head is not None and not head.unmerged:
             await remove_parts(folder, ("result",), task.inode)
 
-    async def branch(self, task: Task, cwd: Path | None, name: str) -> tuple[str, str]:
-        """Create a branch with the result's commit; an existing branch is never changed.
+    async def branch(self, task: Task, cwd: Path | None, name: str | None = None) -> NewBranch:
+        """Create a branch with a result's own changes. The result waits on if some of them are held back.
 
-        Returns:
-            Id of the commit, and the warning of :func:`save_endangered`.
+        Args:
+            task: Task from :meth:`load`.
+            cwd: User's current directory.
+            name: Name of the branch; by default ``hivemesh/ID``.
 
         Raises:
             Usage: The name is not valid for a branch.
-            Refused: The branch exists or cannot be created.
+            Refused: The branch exists or cannot be created, or all changes are held back.
         """
         assert task.result is not None
         if is_from_plain_folder(task.spec):
             raise Usage("the folder of that task is not in a git repository", hint="leave out --branch")
-        repository, git = await self.find(task, cwd), self._context.own_git
-        try:
-            await git.run(["check-ref-format", "--branch", name], cwd=repository.top)
-            valid = name.isprintable()
-        except GitFailed:
-            valid = False
-        if not valid:
-            raise Usage(f"{escaped_exactly(name[:80])} is not a valid branch name")
-        await self._copy_kept(task, repository)
-        try:
-            commit = await self._as_users_commit(task, repository)
-            warning = await save_endangered(self._context, repository, commit)
-            await git.run(["update-ref", f"refs/heads/{name}", commit, len(commit) * "0"], cwd=repository.top)
-        except GitFailed as failed:
-            why = "a branch with that name exists" if "already exists" in failed.text else last_line(failed.text)
-            raise Refused(f"the branch cannot be created: {why}", reason="branch", hint="choose another name") from None
-        await self.dismiss(task)
-        return commit, warning
-
-    async def own_branch(self, task: Task) -> tuple[str, str]:
-        """Put a terminal's result on ``hivemesh/ID``; returns name and warning. Later work gets ``-2``."""
-        assert task.result is not None
-        stem = f"hivemesh/{task.text_id[:12]}"
-        args = ["for-each-ref", "--format=%(refname:lstrip=2) %(objectname)", f"refs/heads/{stem}*"]
-        repository = await self.find(task, None)
-        listed = await self._context.own_git.run(args, cwd=repository.top)
-        tips = dict(os.fsdecode(line).split(" ") for line in listed.splitlines())
-        names = [stem, *(f"{stem}-{number}" for number in range(2, len(tips) + 2))]
-        name = next(name for name in names if tips.get(name) in (None, task.result.tip))
-        if name not in tips:
-            return name, (await self.branch(task, None, name))[1]
-        await self.dismiss(task)
-        return name, await save_endangered(self._context, repository, task.result.tip)
-
-    async def _as_users_commit(self, task: Task, repository: Repository) -> str:
-        """Return a result's commit; what an agent left uncommitted gets the user's name, and the prompt as a title."""
-        assert task.result is not None
-        git, tip = self._context.own_git, task.result.tip
-        if task.spec.agent is None or not (task.result.uncommitted and repository.user_name and repository.user_email):
-            return tip
-        title = one_line(redact(as_written(task.spec.agent.prompt)).strip().partition("\n")[0], TITLE_CHARS_MAX)
-        user = dict.fromkeys(("GIT_AUTHOR_NAME", "GIT_COMMITTER_NAME"), repository.user_name)
-        user |= dict.fromkeys(("GIT_AUTHOR_EMAIL", "GIT_COMMITTER_EMAIL"), repository.user_email)
-        args = ["commit-tree", f"{tip}^{{tree}}"]
-        for parent in (await git.run(["rev-parse", f"{tip}^@"], cwd=repository.top)).decode().split():
-            args += ["-p", parent]
-        return (await git.run(args, cwd=repository.top, env=user, feed=f"{title}\n".encode())).decode().strip()
-
-    async def cherry_pick_command(self, task: Task, repository: Repository, name: str = "") -> str:
-        """Return the shell command that adds a task's own commits to the user's branch, after a commit of their changes
-        to the same files, if there are any.
-
-        A merge of the result would also bring the commit of the sent tree, in which submodules are plain files.
-
-        Args:
-            task: Task with changes.
-            repository: User's repository, in which the command is run.
-            name: Branch with the result; by default the task's own ref.
-        """
-        assert task.result is not None
-        git, top, sent = self._context.own_git, repository.top, str(task.spec.tree)[:12]
-        args = ["status", "--porcelain", "-z", "-uall", "--no-renames", "--ignore-submodules=dirty"]
-        status = os.fsdecode(await git.run(args, cwd=top, config=repository.filters))
-        staged = {entry[3:]: entry[0] for entry in status.split("\0") if entry}
-        paths = {str(change["path"]) for change in await self.changes(task)}
-        shared = sorted(staged.keys() & paths)
-        first = f"cd {shlex.quote(str(top))} && " if staged else ""
-        if untracked := [path for path in shared if staged[path] == "?"]:
-            first += f"git --literal-pathspecs add -- {shlex.join(untracked)} && "
-        if shared:
-            first += f"git --literal-pathspecs commit -m 'my changes' -- {shlex.join(shared)} && "
-        blocks_cherry_pick = any(staged[path] not in " ?" for path in staged.keys() - paths)
-        tip = shlex.quote(name or task.result.ref)
-        listed = await git.run(["ls-files", "-s", "-z"], cwd=top)
-        links = [
-            os.fsdecode(entry.partition(b"\t")[2]) for entry in listed.split(b"\0") if entry.startswith(b"160000 ")
-        ]
-        inside = [link for link in links if any(path.startswith(f"{link}/") for path in paths)]
-        merges = await git.run(["rev-list", "--merges", "--max-count=1", f"{sent}..{task.result.tip}"], cwd=top)
-        if inside or merges or blocks_cherry_pick:
-            excluded = "".join(" " + shlex.quote(f":(exclude){link}") for link in inside)
-            within = "".join(
-                f"; git diff --binary --relative={shlex.quote(link)} {sent} {tip} | git -C {shlex.quote(link)} apply"
-                for link in inside
+        repository, git, short = await self.find(task, cwd), self._context.own_git, task.text_id[:12]
+        if name is not None:
+            await check_branch_name(git, repository.top, name)
+        title = ""
+        if task.spec.agent and task.result.uncommitted and repository.user_name and repository.user_email:
+            title = one_line(redact(as_written(task.spec.agent.prompt)).strip().partition("\n")[0], TITLE_CHARS_MAX)
+        with on_disk():
+            built = await build_commits(
+                self._context, repository, self.repository_of(task), str(task.spec.tree), task.result.tip, title
             )
-            return f"{first}git diff --binary {sent} {tip} -- .{excluded} | git apply --3way{within}"
-        return f"{first}git cherry-pick --keep-redundant-commits {sent}..{tip}"
+        if not built.tip or (built.held and built.tip == built.base):
+            raise Refused(
+                f"no branch was created: {held_back(built.held) if built.held else 'there is nothing to commit'}",
+                reason="uncommitted",
+                hint=f"to take the changes uncommitted: hivemesh apply {short}",
+            )
+        warning = await save_endangered(self._context, repository, built.tip)
+        if name is None:
+            name = await own_branch(git, repository, short, built.tip)
+        else:
+            await create_branch(git, repository, name, built.tip)
+        if not built.held:
+            await self.dismiss(task)
+        return NewBranch(name, built.tip, built.held, warning)
 
     def applied_in(self, task: Task) -> str | None:
         """Return the path of the work tree in which a task's changes are applied; None if they are not, or

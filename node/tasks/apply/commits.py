@@ -1,8 +1,8 @@
-"""The commits that ``accept`` adds to a branch: the job's steps, without the uncommitted work that its base had.
+"""The one way into the user's history: the commits of a job, task or session, without what was only sent along.
 
-The job's branch itself is merged if the target has its start. Otherwise that start holds uncommitted files, or a
+The work's own commits are taken if the target has their start. Otherwise that start holds uncommitted files, or a
 history that was rewritten since, and each step is made again on top of the branch. A change that cannot be told apart
-from uncommitted work is *held back*: it goes into the work tree only.
+from uncommitted work, or that only the user's git can store, is *held back*: it goes into the work tree only.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.base.git.command import Git, GitFailed
+from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import Repository
 from node.tasks.apply.objects import GITLINK, Entry, Objects, Signature, conflict_paths, index_info
 
@@ -23,11 +23,11 @@ ROUNDS_MAX = 4
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """The part of a job's branch that the target does not have yet.
+    """The part of some work that the target does not have yet.
 
     Attributes:
-        since: The commit of the job's branch up to which the target has it.
-        end: The end of the job's branch.
+        since: The commit of the work up to which the target has it; at first the snapshot.
+        end: The work's last commit.
         tip: The commit that the steps go on top of; empty for none.
         staged: The tree of the index of the branch's work tree; empty if it is not checked out.
     """
@@ -44,6 +44,7 @@ class Trees:
 
     Attributes:
         held: Files whose changes are held back, with their versions at ``Delivery.since``.
+        transient: The same for files that only steps in between change, so that no diff of the work shows them.
         conflicts: Files that cannot be merged although others are held back; the trees are then of no use.
     """
 
@@ -51,6 +52,7 @@ class Trees:
     after: str
     staged: str
     held: dict[str, Entry | None]
+    transient: dict[str, Entry | None]
     conflicts: tuple[str, ...] = ()
 
 
@@ -74,9 +76,10 @@ class Commits:
         start, end = [(await objects.read_commit(commit)).tree for commit in (delivery.since, delivery.end)]
         before = (await objects.read_commit(delivery.tip)).tree if delivery.tip else await objects.empty_tree()
         log = await objects.run(
-            "log", "--format=", "--name-only", "--no-renames", "-z", delivery.end, f"^{delivery.since}"
+            "log", "-m", "--format=", "--name-only", "--no-renames", "-z", delivery.end, f"^{delivery.since}"
         )
-        touched = set(os.fsdecode(log).split("\0")) - {""}
+        changed = await objects.changed_paths(start, end)
+        touched = changed.union(os.fsdecode(log).split("\0")) - {""}
         originals = await objects.files(start)
         held = await self.not_storable(touched, before)
         for _ in range(ROUNDS_MAX):
@@ -96,23 +99,26 @@ class Commits:
             if (found & touched) <= held:
                 break
             held |= found & touched
-        return Trees(before, after, staged, versions, tuple(conflict_paths(conflicts)))
+        transient = {path: originals.get(path) for path in touched - changed}
+        return Trees(before, after, staged, versions, transient, tuple(conflict_paths(conflicts)))
 
-    async def write(
-        self, delivery: Delivery, trees: Trees, message: str, signature: Signature, *, with_merge: bool
-    ) -> str:
+    async def write(self, delivery: Delivery, trees: Trees) -> str:
         """Write the commits, and return the last one; the branch's own if it has all changes."""
-        objects, tip = self._objects, delivery.tip
         if trees.after == trees.before:
-            return tip
-        if not trees.held and (
-            delivery.since == tip
-            or (with_merge and await is_ancestor(self._git, self._repository.top, delivery.since, tip))
-        ):
+            return delivery.tip
+        if delivery.since == delivery.tip and not (trees.held or trees.transient):
+            return delivery.end
+        return await self._replay(delivery, trees)
+
+    async def write_merge(self, delivery: Delivery, trees: Trees, message: str, signature: Signature) -> str:
+        """Do as :meth:`write`, and merge the commits into the branch."""
+        if trees.after == trees.before:
+            return delivery.tip
+        if not trees.held and await is_ancestor(self._git, self._repository.top, delivery.since, delivery.tip):
             side = delivery.end
         else:
             side = await self._replay(delivery, trees)
-        return await objects.write_commit(trees.after, [tip, side], message, signature) if with_merge and tip else side
+        return await self._objects.write_commit(trees.after, [delivery.tip, side], message, signature)
 
     async def as_written(self, steps: Delivery, tip: str) -> str:
         """Return steps on the commit on which they were written, for a merge into ``tip``; empty if that has not this
@@ -132,10 +138,12 @@ class Commits:
         """Make each step again on top of the branch; one that conflicts by itself becomes part of the next."""
         objects, last, last_tree = self._objects, delivery.tip, trees.before
         start = (await objects.read_commit(delivery.since)).tree
-        for commit in (await objects.run("rev-list", "--reverse", delivery.end, f"^{delivery.since}")).decode().split():
+        unchanged = trees.held | trees.transient
+        steps = await objects.run("rev-list", "--reverse", "--first-parent", delivery.end, f"^{delivery.since}")
+        for commit in steps.decode().split():
             step = await objects.read_commit(commit)
             tree, conflicts = await objects.merge(
-                start, trees.before, await objects.with_files(step.tree, trees.held) if trees.held else step.tree
+                start, trees.before, await objects.with_files(step.tree, unchanged) if unchanged else step.tree
             )
             if not conflicts and tree != last_tree:
                 last, last_tree = (
@@ -146,20 +154,19 @@ class Commits:
 
     async def not_storable(self, paths: set[str], tree: str) -> set[str]:
         """Find the paths that only the user's own git can commit: those in submodules, and those that a filter such as
-        LFS converts.
+        LFS converts. Both the user's work tree and a tree of theirs count, since they may be on different branches.
         """
-        modules = tuple(
-            f"{path}/" for path, entry in (await self._objects.files(tree)).items() if entry.mode == GITLINK
-        )
+        top = self._repository.top
+        staged = split_paths(await self._git.run(["ls-files", "-s", "-z"], cwd=top))
+        links = [row.partition("\t")[2] for row in staged if row.startswith(GITLINK)]
+        links += [path for path, entry in (await self._objects.files(tree)).items() if entry.mode == GITLINK]
+        modules = tuple(f"{path}/" for path in links)
         found = {path for path in paths if f"{path}/".startswith(modules)}
         drivers = {"lfs", *(name.split(".", 1)[1].rpartition(".")[0] for name in self._repository.filters)}
-        output = await self._git.run(
-            ["check-attr", "-z", "--stdin", "filter"],
-            cwd=self._repository.top,
-            feed=os.fsencode("".join(f"{path}\0" for path in paths - found)),
-        )
-        fields = os.fsdecode(output).split("\0")
-        return found | {path for path, value in zip(fields[0::3], fields[2::3], strict=False) if value in drivers}
+        feed = os.fsencode("".join(f"{path}\0" for path in paths - found))
+        output = await self._git.run(["check-attr", "-z", "--stdin", "filter"], cwd=top, feed=feed)
+        fields = split_paths(output + await self._objects.filters(tree, feed))
+        return found | {path for path, value in zip(fields[0::3], fields[2::3], strict=True) if value in drivers}
 
 
 async def is_ancestor(git: Git, top: Path, commit: str, tip: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from unicodedata import normalize
 
@@ -28,7 +28,13 @@ async def find_endangered(git: Git, repository: Repository, commit: str) -> tupl
     args = ["diff-tree", "--stdin", "-r", "-m", "--root", "-z", "--name-only", "--no-commit-id", "--diff-filter=d"]
     written = set((await git.run(args, cwd=top, feed=commits)).split(b"\0"))
     written.difference_update((await git.run(["ls-files", "-z"], cwd=top)).split(b"\0"))
-    taken = await run_sync(_taken_places, top, list(map(os.fsdecode, written)))
+    return await ignored_among(git, repository, written)
+
+
+async def ignored_among(git: Git, repository: Repository, paths: Iterable[bytes]) -> tuple[bytes, ...]:
+    """List those of some paths at or below which the user has ignored files."""
+    top = repository.top
+    taken = await run_sync(_taken_places, top, list(map(os.fsdecode, paths)))
     found: set[bytes] = set()
     for at in range(0, len(taken), _BATCH):
         # The disk may ignore the case of names.
@@ -48,8 +54,11 @@ def _taken_places(top: Path, paths: Sequence[str]) -> list[str]:
 async def move_away_hint(git: Git, repository: Repository, commit: str) -> str:
     """Return the hint that must take the place of any git command for a commit; empty if none is needed."""
     files = await find_endangered(git, repository, commit)
-    if not files:
-        return ""
+    return move_away(files) if files else ""
+
+
+def move_away(files: tuple[bytes, ...]) -> str:
+    """Return the hint about ignored files that are in the way of a change."""
     return f"first: move your ignored {name_some(files)} away, which git would replace; then repeat this command"
 
 

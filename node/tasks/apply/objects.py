@@ -21,6 +21,7 @@ from node.base.git.command import Git, GitFailed
 from node.base.git.unpack import TAKE_CONFIG
 from node.base.system.remove import remove_folder
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import folders_of
 from node.tasks.state.task import FOLDER_CHARS
 
 TEXT_BYTES_MAX = 1 << 20
@@ -33,7 +34,7 @@ GITLINK = "160000"
 _CONFIG = {**TAKE_CONFIG, "merge.directoryRenames": "false", "core.quotePath": "false"}
 _CONFLICT = 1
 _SIDES = ("line", "step")
-_SIGNED = re.compile(rb"^committer (.*) <(.*)> ([0-9]{1,15}) [+-][0-9]{4}$", re.MULTILINE)
+_SIGNED = re.compile(rb"^author (.*) <(.*)> ([0-9]{1,15}) [+-][0-9]{4}$", re.MULTILINE)
 
 
 class Entry(NamedTuple):
@@ -173,6 +174,16 @@ class Objects:
             )
         return found
 
+    async def changed_paths(self, before: str, after: str) -> set[str]:
+        """List the paths of the files that differ between two trees or commits."""
+        return {one.path for one in await self.changes(before, after)}
+
+    async def filters(self, tree: str, paths: bytes) -> bytes:
+        """Run ``git check-attr -z filter`` with the attributes in a tree."""
+        env = {"GIT_INDEX_FILE": str(self._bare / "index")}
+        await self.run("read-tree", tree, env=env)
+        return await self.run("check-attr", "--cached", "-z", "--stdin", "filter", feed=paths, env=env)
+
     async def renames(self, before: str, after: str) -> list[tuple[str, str]]:
         """List the old and the new path of each file that was renamed between two trees or commits."""
         fields = os.fsdecode(
@@ -222,6 +233,11 @@ class Objects:
         """
         if base in (ours, theirs) or ours == theirs:
             return theirs if base == ours else ours, ()
+        # Changes of different files need no merge-tree, which git has only since 2.38.
+        left = await self.changed_paths(base, ours)
+        right = {one.path: one.after for one in await self.changes(base, theirs)}
+        if left.isdisjoint(folders_of(right)) and (left | folders_of(left)).isdisjoint(right):
+            return await self.with_files(ours, right), ()
         dated = dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), "@1 +0000")
         root = await self._id("commit-tree", base, "-m", "base", env=dated, is_durable=False)
         for name, tree in zip(_SIDES, (ours, theirs), strict=True):

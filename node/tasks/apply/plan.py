@@ -207,7 +207,7 @@ def check_plan(
             reason="conflict",
             hint="resolve these files by hand, then run the command again"
             if undo
-            else "to resolve the conflicts with git, create a branch with the result: add --branch NAME",
+            else "to merge with git, add --branch NAME",
         )
     if plan.later and not yes_executes:
         raise Refused(

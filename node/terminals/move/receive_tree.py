@@ -1,14 +1,15 @@
 """Receives the tree of a session: a new repository where it arrives first, and the merge of ``apply`` where it has been
 before.
 
-The pack is checked in a separate repository, as those of tasks are. In a checkout of the user only files change; HEAD
-and the index follow the source only in a repository that a move has made.
+The pack is checked in a separate repository, as those of tasks are. In a checkout of the user only files change,
+and commits go on a new branch. HEAD and the index follow the source only in a repository that a move has made.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -26,6 +27,8 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import removed_on_failure
 from node.tasks.apply.change import TreeChange, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge
+from node.tasks.apply.new_branch import build_commits, held_back, own_branch
+from node.tasks.apply.objects import GITLINK
 from node.tasks.apply.plan import MergePlan, check_plan
 from node.tasks.requester.received_objects import check_origin, copy_missing
 from node.tasks.worker.tree_refs import create_tree_refs
@@ -37,6 +40,7 @@ from node.terminals.move.snapshots import extended, keep, list_kept
 HEAD_LISTED_BYTES_MAX = 256 << 20
 """Size of the list of the files in an arriving HEAD; with a longer one the tree is refused."""
 _NAMES_A_LINE = 8
+_NO_FILTER = (b"unspecified", b"unset")
 
 
 def check_tree_untrusted(tree: Tree) -> None:
@@ -64,6 +68,20 @@ def _is_folder(path: bytes) -> bool:
 async def _list_seen(git: Git, top: Path) -> set[bytes]:
     """List the files that are tracked or not ignored."""
     return set((await git.run(["ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=top)).split(b"\0"))
+
+
+def _by_path(listed: bytes) -> dict[bytes, list[bytes]]:
+    """Read the output of ``git ls-tree -z`` or ``git ls-files -s -z``."""
+    rows = (row.partition(b"\t") for row in listed.split(b"\0")[:-1])
+    return {path: head.split() for head, _, path in rows}
+
+
+def _listed(paths: Iterable[bytes]) -> bytes:
+    return b"".join(path + b"\0" for path in paths)
+
+
+async def _update_index(git: Git, top: Path, paths: Iterable[bytes], *options: str) -> None:
+    await git.run(["update-index", *options, "-z", "--stdin"], cwd=top, feed=_listed(paths))
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,12 +223,25 @@ class TreeReceiver:
                 cwd=top,
             )
         await git.run(["read-tree", tree.head or "--empty"], cwd=top, config=TAKE_CONFIG)
-        # Files of submodules, and those that git ignores here, are staged: else the next snapshot would lack them, as
-        # if they were deleted.
-        seen = await _list_seen(git, top)
-        entries = (await git.run(["ls-tree", "-r", "-z", tree.snapshots[-1]], cwd=top)).split(b"\0")
-        if hidden := b"".join(entry + b"\0" for entry in entries if entry and entry.partition(b"\t")[2] not in seen):
-            await git.run(["update-index", "-z", "--index-info"], cwd=top, feed=hidden)
+        files = _by_path(await git.run(["ls-tree", "-r", "-z", tree.snapshots[-1]], cwd=top))
+        committed = _by_path(await git.run(["ls-files", "-s", "-z"], cwd=top))
+        # A submodule's files get a repository of their own, so that no commit here takes them for the project's.
+        links = [path for path, fields in committed.items() if fields[0] == GITLINK.encode()]
+        for link in links:
+            inside = [path for path in files if path.startswith(link + b"/")]
+            if inside and _is_folder(os.path.join(os.fsencode(top), link)):
+                folder, kind = top / os.fsdecode(link), "sha256" if len(tree.head) == 64 else "sha1"
+                await git.run(["init", "-q", "--template=", f"--object-format={kind}"], cwd=folder)
+                await _update_index(git, folder, [path[len(link) + 1 :] for path in inside], "--add", "--remove")
+                files = {path: fields for path, fields in files.items() if not path.startswith(link + b"/")}
+        # Without the source's filters, git here would commit these files as they are on disk: decrypted.
+        changed = [path for path, fields in files.items() if path in committed and committed[path][1] != fields[2]]
+        filters = await git.run(["check-attr", "-z", "--stdin", "filter"], cwd=top, feed=_listed(changed))
+        values = filters.split(b"\0")[2::3]
+        filtered = [path for path, value in zip(changed, values, strict=True) if value not in _NO_FILTER]
+        await _update_index(git, top, [*links, *filtered], "--assume-unchanged")
+        # Files that git ignores here are staged: else the next snapshot would lack them, as if they were deleted.
+        await _update_index(git, top, files.keys() - await _list_seen(git, top), "--add", "--remove", "--replace")
 
     async def _merge(self, record: Record, tree: Tree, base: Base) -> None:
         tasks, repository, commit = self.context.tasks, base.repository, tree.snapshots[-1]
@@ -228,8 +259,11 @@ class TreeReceiver:
                 await self._set_head(repository.top, tree)
         for sentence in sentences:
             await self.tell(sentence)
-        if not follows:
-            await self._report_commits(tree, base)
+        if tree.head and not follows:
+            try:
+                await self._put_on_branch(record, tree, base)
+            except (Refused, GitFailed) as fault:  # The files have arrived, and the source keeps the commits.
+                await self.tell(f"the session's commits arrive as uncommitted work only: {fault.message}")
 
     async def _write_merge(self, change: TreeChange, session: str) -> list[str]:
         """Change the files, and return the sentences that name those which were deleted, kept or set aside."""
@@ -283,27 +317,22 @@ class TreeReceiver:
         )
         return found.decode().strip() in ("", repository.head)
 
-    async def _report_commits(self, tree: Tree, base: Base) -> None:
-        repository = base.repository
-
-        async def count(*revisions: str) -> int:
-            return int(await self.context.tasks.own_git.run(["rev-list", "--count", *revisions], cwd=repository.top))
-
-        try:
-            new = await count(tree.head, "--not", base.commit, *filter(None, [repository.head])) if tree.head else 0
-            follows = bool(new) and not (repository.head and await count(repository.head, "--not", tree.head))
-        except GitFailed:
+    async def _put_on_branch(self, record: Record, tree: Tree, base: Base) -> None:
+        """Put the session's commits on a new branch; their changes are in the work tree already."""
+        tasks, repository = self.context.tasks, base.repository
+        if not await self._run("rev-list", "--max-count=1", tree.head, "--not", base.commit):
             return
-        if new:
-            commits = f"{new} commit{'s' * (new > 1)}"
-            command = (
-                f"to put them on your branch: git reset {tree.head[:12]}"
-                if follows
-                else f"to see them: git log {tree.head[:12]}"
-            )
+        built = await build_commits(tasks, repository, self.folder / "repo", base.commit, tree.head)
+        if built.tip != built.base:
+            name = await own_branch(tasks.own_git, repository, record.session[:8], built.tip)
             await self.tell(
-                f"the changes of the session's {commits} are in {repository.top} as uncommitted work; {command}"
+                f"the session's commits are on the new branch {name}, and their changes are uncommitted in "
+                f"{repository.top}"
             )
+            if built.base == (repository.head or ""):
+                await self.tell(f"to make them the next commits of your branch: git reset {name}")
+        if built.held:
+            await self.tell(f"{held_back(built.held)}; they are in the work tree")
 
 
 def check_space(context: MoveContext, size_bytes: int) -> None:

@@ -154,7 +154,13 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
     said = laptop.node.run("move", session, "--back", "--yes", "--yes-executes")
     assert "moved from box to laptop" in said.out
     assert "git now ignores them: new.sh" in " ".join(said.err.split())
-    assert f"git reset {git(box.node, far, 'rev-parse', 'HEAD')[:12]}" in " ".join(said.err.split())
+    assert f"git reset hivemesh/{session[:8]}" in " ".join(said.err.split())
+    assert git(laptop.node, top, "log", "--format=%s", "--name-only", f"..hivemesh/{session[:8]}").split("\n") == [
+        "by the agent",
+        "",
+        "src/cart.py",
+        "",
+    ]
     assert files_of(top) == files_of(far) | {"src/cart.py": (False, b"a = 2\n\n\n\nb = 2\n")}
     assert (git(laptop.node, top, "rev-parse", "HEAD"), (top / "build.log").exists()) == (head, True)
     assert words_of(laptop, session) == ["the first words", "on mini", "on box"]

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base.messages.agents import AgentSpec
@@ -14,7 +15,7 @@ from node.base.operations.call import Call
 from node.cli.tui.task_actions import applied_text
 from node.tasks.result_handlers import apply_change, show_change
 from node.tasks.state.task import Task
-from tests.fakes.trees import git, write
+from tests.fakes.trees import ENVIRON, git, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
 
 
@@ -82,11 +83,12 @@ async def test_a_conflict_comes_with_the_command_that_resolves_it(tmp_path: Path
         with pytest.raises(Refused) as refused:
             await apply_change(p.asks, Call("apply", {}), over)
         assert refused.value.reason == "conflict"
-        command = await p.asks.results.cherry_pick_command(over, await p.asks.results.find(over, None))
-        assert refused.value.hint == f"to resolve the conflicts with git, in {p.shop}: {command}"
-        found = await apply_change(p.asks, Call("apply", {"branch": "theirs"}), over)
-        assert isinstance(found, dict)
-        assert found["command"].endswith("..theirs")
+        assert refused.value.hint.startswith("to merge with git, add --branch NAME; or ")
+        found: Any = await apply_change(p.asks, Call("apply", {"branch": "their;s"}), over)
+        git(p.shop, "commit", "-qam", "mine")
+        merge = await trio.run_process(["sh", "-c", found["command"]], cwd=p.shop, env=ENVIRON, check=False)
+        assert merge.returncode == 1
+        assert git(p.shop, "status", "--porcelain") == "UU a.txt"
 
 
 async def test_the_reason_for_a_missing_result_is_given_once(tmp_path: Path):

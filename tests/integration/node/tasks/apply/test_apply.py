@@ -18,7 +18,7 @@ from node.tasks.apply.work_tree import FileStamp, WorkTree
 from node.tasks.gc import sweep_old
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import Task
-from tests.fakes.trees import ENVIRON, git, make_repository, write
+from tests.fakes.trees import git, make_repository, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair, remove
 
 TEXT = "".join(f"line {n}\n" for n in range(1, 21))
@@ -143,8 +143,8 @@ async def test_conflicts_change_nothing_and_the_result_fits_on_a_branch(tmp_path
         assert (tree(p.shop), p.state()) == before
         results = p.asks.results
         assert over.result is not None
-        assert await results.branch(over, None, "theirs") == (over.result.tip, "")
-        assert over.result.tip == git(p.shop, "rev-parse", "theirs")
+        made = await results.branch(over, None, "theirs")
+        assert (made.commit, made.warning) == (git(p.shop, "rev-parse", "theirs"), "")
         with pytest.raises(Refused, match="branch cannot be created"):
             await results.branch(over, None, "theirs")
         for invalid in ("..", "fix\u202egnp"):
@@ -366,76 +366,6 @@ async def test_an_edit_that_git_does_not_look_at_is_merged_and_comes_back(tmp_pa
         write(p.shop, {"a.txt": TEXT.replace("line 3\n", "mine\n")})
         with pytest.raises(Refused, match=r"conflicts with your work tree in a\.txt"):
             await apply(p, over, yes=True)
-
-
-def follow(folder: Path, command: str, code: int) -> str:
-    """Run a command that apply advises, and return the state of the repository."""
-    done = subprocess.run(["sh", "-c", command], cwd=folder, env=ENVIRON, capture_output=True, text=True, check=False)
-    assert done.returncode == code, f"{command}\n{done.stdout}{done.stderr}"
-    return git(folder, "status", "--porcelain")
-
-
-MERGE = (
-    "git config user.name W; git config user.email w@e.org; git checkout -q -b x; echo x > x; git add x; "
-    "git commit -qm x; git checkout -q -; "
-)
-
-
-@pytest.mark.parametrize("before", ["", MERGE + "echo y > y; git add y; git commit -qm y; git merge -q x -m merged; "])
-async def test_the_advice_on_a_conflict_works_in_a_dirty_tree_with_a_submodule(tmp_path: Path, before: str):
-    """The only conflict is the one in the file that both sides changed, and the submodule stays one."""
-    async with pair(tmp_path) as p:
-        lib = make_repository(tmp_path / "lib", {"lib.txt": TEXT})
-        git(p.shop, "-c", "protocol.file.allow=always", "submodule", "add", "-q", str(lib), "lib")
-        write(p.shop, {"a.txt": TEXT})
-        git(p.shop, "add", "-A")
-        git(p.shop, "commit", "-qm", "with a submodule")
-        write(p.shop, {"b.txt": "not committed\n", "free.txt": "untracked\n"})
-        over = await p.run(before + "sed -i 's/line 3$/theirs/' a.txt; echo n > n.txt; echo more >> b.txt")
-        write(p.shop, {"a.txt": TEXT.replace("line 3\n", "mine\n"), "lib/lib.txt": "mine\n"})
-        results = p.asks.results
-        repository = await results.find(over, None)
-        added = "A  n.txt\n" + ("A  x\nA  y" if before else "")
-        state = follow(p.shop, await results.cherry_pick_command(over, repository), 1)
-        assert sorted(state.splitlines()) == sorted(
-            ["UU a.txt", "M  b.txt", " M lib", "?? free.txt", *added.splitlines()]
-        )
-        assert (p.shop / "free.txt").read_text() == "untracked\n"
-        assert git(p.shop, "ls-files", "-s", "lib").startswith("160000")
-        git(p.shop, "reset", "-q", "--hard", "HEAD")
-        write(p.shop, {"a.txt": TEXT})
-        await results.branch(over, None, "their;s")
-        follow(p.shop, await results.cherry_pick_command(over, repository, "their;s"), 0)
-        assert (p.shop / "a.txt").read_text() == TEXT.replace("line 3\n", "theirs\n")
-
-
-@pytest.mark.parametrize("is_staged", [False, True])
-async def test_the_advice_for_a_branch_commits_no_unrelated_file(tmp_path: Path, is_staged: bool):
-    async with pair(tmp_path) as p:
-        write(p.shop, {"a.txt": "unrelated\n", "sub/notes.txt": "private\n", "*.txt": "mine\n"})
-        over = await p.run("echo theirs >> '*.txt'")
-        if is_staged:
-            git(p.shop, "add", "a.txt")
-        before = git(p.shop, "rev-parse", "HEAD")
-        results = p.asks.results
-        await results.branch(over, None, "theirs")
-        follow(p.shop / "sub", await results.cherry_pick_command(over, await results.find(over, None), "theirs"), 0)
-        assert git(p.shop, "diff", "--name-only", before, "HEAD") == "*.txt"
-        assert [(p.shop / name).read_text() for name in ("*.txt", "a.txt")] == ["mine\ntheirs\n", "unrelated\n"]
-
-
-async def test_the_advice_on_a_conflict_brings_changes_into_a_submodule(tmp_path: Path):
-    async with pair(tmp_path) as p:
-        lib = make_repository(tmp_path / "lib", {"lib.txt": TEXT})
-        git(p.shop, "-c", "protocol.file.allow=always", "submodule", "add", "-q", str(lib), "a lib")
-        git(p.shop, "commit", "-qm", "with a submodule")
-        over = await p.run("echo theirs > a.txt; echo more >> 'a lib/lib.txt'; echo n > 'a lib/new'")
-        write(p.shop, {"a.txt": "mine\n"})
-        results = p.asks.results
-        state = follow(p.shop, await results.cherry_pick_command(over, await results.find(over, None)), 0)
-        assert state.splitlines() == [' M "a lib"', "UU a.txt"]
-        assert (p.shop / "a lib" / "lib.txt").read_text() == TEXT + "more\n"
-        assert (p.shop / "a lib" / "new").read_text() == "n\n"
 
 
 async def test_a_file_that_became_a_directory_and_the_reverse_are_applied_and_undone(tmp_path: Path):

@@ -49,7 +49,7 @@ async def test_a_result_applies_after_git_has_deleted_the_commit_on_which_it_ran
         prune(p.shop)
         assert base not in git(p.shop, "cat-file", "--batch-all-objects", "--batch-check")
         assert [change["path"] for change in await p.asks.results.changes(task)] == ["moved", "src/a.txt", "src/gone"]
-        with pytest.raises(Refused, match="cannot take the commits"):
+        with pytest.raises(Refused, match="cannot make the commits"):
             await p.asks.results.branch(task, None, "result")
         await apply(p, task, yes=True)
         assert (p.shop / "src/a.txt").read_text() == TEXT.replace("line 3\n", "LINE 3\n") + "mine\n"
@@ -72,7 +72,7 @@ async def test_a_result_outlives_its_term_a_staged_file_and_the_name_of_its_fold
         await apply(p, task, yes=True)
         assert (p.shop / "report").read_text() == "ok\n"
         await p.asks.results.branch(await p.asks.results.load(task.key, None), None, "result")
-        assert git(p.shop, "show", "result:b.txt") == "staged"
+        assert git(p.shop, "diff", "--name-only", "HEAD", "result") == "report"
         await sweep(p, 100)
         assert p.asks.listed(all_=True) == []
         assert not list(p.asks.context.undo_dir.glob("*"))
