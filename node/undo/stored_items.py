@@ -9,7 +9,6 @@ from contextlib import suppress
 from typing import Any
 
 from node.base.storage.disk_budget import (
-    DISPOSABLE,
     FIXED,
     NEVER,
     OLDER,
@@ -50,7 +49,7 @@ def copy_items(copy: Copy, size_bytes: int, runs: int = 1) -> list[Item]:
         return [whole]
     if copy.is_announced:
         whole = whole._replace(expires_ms=copy.expires_at_ms, runs=runs if copy.series else 0)
-    older = whole._replace(worth=DISPOSABLE if copy.series else OLDER)
+    older = whole._replace(worth=OLDER)
     if copy.is_older:
         whole = older
     elif copy.newest_bytes:

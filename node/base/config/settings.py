@@ -308,8 +308,7 @@ SETTINGS: tuple[Setting, ...] = (
         "tasks.kept_bytes_max",
         "number",
         20 * _GIB,
-        "Bytes of received source trees, cached dependencies, workspaces and older versions of saved output; "
-        "workspaces are deleted first, and versions last.",
+        "Bytes of received source trees, cached dependencies and workspaces; workspaces are deleted first.",
         0,
         16 << 40,
     ),

@@ -41,9 +41,9 @@ REMOVALS = {
 DISPOSABLE, REPLACEABLE, OLDER, LOG, ONLY_COPY, PROMISED, UNAPPLIED, FIXED = range(8)
 """The worth of an item; the lower one goes first.
 
-``DISPOSABLE`` is an agent's workspace, or a run's file that a later run of its command has saved again. ``OLDER`` is
-any other older version, and ``LOG`` an ended task with what it printed. ``PROMISED`` is a copy from before there was a
-budget, which only its own bound deletes early.
+``DISPOSABLE`` is an agent's workspace. ``OLDER`` is a file of which a later version was saved; its input may have
+differed, so it is no cache. ``LOG`` is an ended task with what it printed. ``PROMISED`` is a copy from before there was
+a budget, which only its own bound deletes early.
 Only a person deletes the ``UNAPPLIED``, and nobody the ``FIXED``, such as a database or a cache in use.
 """
 
@@ -77,12 +77,12 @@ class Item(NamedTuple):
     @property
     def is_only_copy(self) -> bool:
         """True if it has files that may exist nowhere else."""
-        return self.runs > 0 or self.worth in (OLDER, ONLY_COPY, PROMISED, UNAPPLIED)
+        return self.worth in (OLDER, ONLY_COPY, PROMISED, UNAPPLIED)
 
     @property
     def is_cache(self) -> bool:
         """True if it can be made again."""
-        return self.worth <= REPLACEABLE and not self.runs
+        return self.worth <= REPLACEABLE
 
     def is_young(self, now_ms: int) -> bool:
         """Return whether its first day protects it from every limit."""
@@ -95,7 +95,6 @@ class Bound(NamedTuple):
     Attributes:
         first: A kind that goes before the others.
         by_project: Only the project that has the most loses items, so that none pushes out a smaller one.
-        of_runs: It counts the files of runs, which no other bound does.
     """
 
     kinds: tuple[str, ...]
@@ -103,7 +102,6 @@ class Bound(NamedTuple):
     count_max: int = NEVER
     first: str = ""
     by_project: bool = False
-    of_runs: bool = False
 
     def load(self, items: Sequence[Item]) -> float:
         """Return the part of the bound that some items fill."""
@@ -156,7 +154,6 @@ def plan_deletions(
     now_ms: int,
     bounds: Iterable[Bound] = (),
     *,
-    kept_bytes: int = NEVER,
     budget_bytes: int = NEVER,
     is_budget_set: bool = True,
     room_bytes: int = NEVER,
@@ -165,26 +162,19 @@ def plan_deletions(
 ) -> list[Deletion]:
     """Choose what has expired, then what exceeds its own bound, then what exceeds the budget or the room.
 
-    What stays may still exceed them, since some items are never chosen. ``kept_bytes`` limits the caches and the older
-    versions together. A budget that no person has set takes only caches and what goes before them. The ``spared``
-    items count for neither. They may also exceed the room, by at most ``lent_bytes``.
+    What stays may still exceed them, since some items are never chosen. A budget that no person has set takes only
+    caches. The ``spared`` items do not count for the budget. They may also exceed the room, by at most ``lent_bytes``.
     """
     left = sorted(items, key=lambda item: (item.worth, item.at_ms, item.key, item.part))
     plan = [Deletion(item, EXPIRED) for item in left if item.worth < UNAPPLIED and item.expires_ms <= now_ms]
     left = _without(left, plan)
     for bound in bounds:
         counted = [item for item in left if item.kind in bound.kinds and item.worth < UNAPPLIED]
-        counted = [item for item in counted if bool(item.runs) == bound.of_runs]
         choose = _from_largest_project if bound.by_project else _beyond_bound
-        if bound.of_runs:
-            choose = _from_frequent_commands
         plan += [Deletion(item, OVER_BOUND) for item in choose(counted, bound, now_ms)]
         left = _without(left, plan)
 
-    kept = [item for item in left if item.worth <= OLDER and item not in spared]
-    plan += [Deletion(item, OVER_BOUND) for item in _choose(kept, total_bytes(kept) - kept_bytes, now_ms)]
-
-    counted = [item for item in _without(left, plan) if item not in spared]
+    counted = [item for item in left if item not in spared]
     worth_max = ONLY_COPY if is_budget_set else REPLACEABLE
     allowed = [item for item in counted if item.worth <= worth_max]
     for item in _choose(allowed, total_bytes(counted) - budget_bytes, now_ms):
@@ -249,12 +239,6 @@ def _beyond_bound(items: list[Item], bound: Bound, now_ms: int) -> list[Item]:
             chosen.append(item)
             used_bytes -= item.size_bytes
     return chosen
-
-
-def _from_frequent_commands(items: list[Item], bound: Bound, now_ms: int) -> list[Item]:
-    """Choose the items beyond a number. Nothing goes in place of one that is in its first day."""
-    ordered = sorted(items, key=lambda item: (item.worth, -item.runs, item.size_bytes))
-    return [item for item in ordered[: -bound.count_max] if not item.is_young(now_ms)]
 
 
 def _from_largest_project(items: list[Item], bound: Bound, now_ms: int) -> list[Item]:

@@ -232,7 +232,6 @@ class SpaceKeeper:
                 items,
                 self._context.now_ms(),
                 [Bound((WORKSPACES,), count_max=lifecycle.WORKSPACES_MAX), *limits.bounds()],
-                kept_bytes=limits.kept_bytes,
                 budget_bytes=totals.budget_bytes,
                 is_budget_set=bool(limits.budget_bytes),
                 room_bytes=totals.room_bytes,

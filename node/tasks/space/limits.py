@@ -10,7 +10,6 @@ from node.base.storage.disk_budget import (
     COPIES,
     EXPIRED,
     NEVER,
-    OUTPUT,
     SNAPSHOTS,
     WORKSPACES,
     YOUNG_MS,
@@ -48,20 +47,11 @@ class SpaceLimits(NamedTuple):
         return [
             Bound(CACHES, self.kept_bytes, first=WORKSPACES),
             Bound((COPIES,), self.copies_bytes, COPIES_MAX, by_project=True),
-            Bound((OUTPUT,), count_max=COPIES_MAX),
-            Bound((OUTPUT,), count_max=COPIES_MAX, of_runs=True),
         ]
 
     def losses(self, items: Sequence[Item], now_ms: int, room_bytes: int = NEVER) -> set[Item]:
         """Return the only copies that go early, now or after their first day. Among snapshots it is an estimate."""
         bounds = [*self.bounds(), Bound((SNAPSHOTS,), self.snapshots_bytes)]
         budget_bytes = self.budget_bytes or NEVER
-        plan = plan_deletions(
-            items,
-            now_ms + YOUNG_MS,
-            bounds,
-            kept_bytes=self.kept_bytes,
-            budget_bytes=budget_bytes,
-            room_bytes=room_bytes,
-        )
+        plan = plan_deletions(items, now_ms + YOUNG_MS, bounds, budget_bytes=budget_bytes, room_bytes=room_bytes)
         return {item for item, reason in plan if item.is_only_copy and reason != EXPIRED}

@@ -373,7 +373,7 @@ async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) 
 
 
 def _replace_last_copy(folder: Path, copy: Copy) -> None:
-    """Make the workspace's last copy an older version if a new one has all its files, so that a limit bounds them."""
+    """Make the workspace's last copy an older version if a new one has all its files, so that they go first."""
     note, inside = folder / WORKSPACE / _LAST_COPY, os.path.relpath(copy.path, os.path.realpath(folder))
     with suppress(OSError, ValueError, KeyError):  # Then the last copy stays for its term.
         last_folder, last_inside = json.loads(note.read_bytes())

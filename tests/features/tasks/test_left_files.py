@@ -200,30 +200,37 @@ def test_outside_a_repository_files_come_into_the_current_folder(pair: Pair, tmp
     assert saved_files(pair.laptop) == ["result.csv"]
 
 
-def test_only_what_the_same_command_saved_again_is_an_older_version(pair: Pair):
+def leave_no_room(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.tasks.space.keeper.room_for", lambda *sizes: 0)
+    pair.clean_up()
+
+
+def test_only_what_the_same_command_saved_again_is_an_older_version(pair: Pair, monkeypatch: pytest.MonkeyPatch):
     checkpoint = pair.run("mkdir out; echo 1 > out/app")
     build = "mkdir out; touch out/app; test ! -e broken; seq 300000 > out/app; echo 2 > out/$HIVEMESH_TASK"
     first, _, last = (pair.run(build) for _ in range(3))
     (pair.top / "broken").touch()
     pair.run(build, code=1)
-    pair.mini.ask("config", "set", "tasks.kept_bytes_max", "1MB")
+    monkeypatch.setattr("node.tasks.space.keeper.budget_for", lambda setting, disk_bytes: 1)
+    ShiftedClock(monkeypatch).advance(48)
     pair.clean_up()
-    assert "deleted for a limit" in pair.refusal(first, "out/app")
-    assert list(pair.mini.home.glob("repos/*/*.git")), "caches go later"
+    assert not list(pair.mini.home.glob("repos/*/*.git")), "the default budget takes caches"
+    assert pair.fetch(first, "out/app").endswith("300000\n")
+    leave_no_room(pair, monkeypatch)
+    assert "deleted for space" in pair.refusal(first, "out/app")
     assert pair.fetch(first, f"out/{first['task']}") == "2\n"
     assert pair.fetch(checkpoint, "out/app") == "1\n"
     assert pair.fetch(last, "out/app").endswith("300000\n")
 
 
-def test_a_replaced_artifact_is_an_older_version_unless_it_was_edited(pair: Pair):
+def test_a_replaced_artifact_is_an_older_version_unless_it_was_edited(pair: Pair, monkeypatch: pytest.MonkeyPatch):
     build = ("mkdir out; echo $HIVEMESH_TASK | tee out/app out/notes", "--artifact", "out", "--apply")
     pair.run(*build)
     pair.run(*build)
     (pair.top / "out/notes").write_text("mine")
     pair.run(*build)
     assert saved_files(pair.laptop) == ["out/app", "out/app", "out/notes", "out/notes"]
-    pair.laptop.ask("config", "set", "tasks.kept_bytes_max", "0")
-    pair.clean_up()
+    leave_no_room(pair, monkeypatch)
     assert [path.read_text() for path in pair.laptop.home.glob("undo/*/files/out/*")] == ["mine"]
 
 

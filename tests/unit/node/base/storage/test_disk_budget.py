@@ -8,6 +8,9 @@ import pytest
 
 from node.base.storage import disk_budget as budget
 from node.base.storage.disk_budget import DAY_MS, Bound, Item, plan_deletions, total_bytes
+from node.tasks.space.limits import SpaceLimits
+from node.undo.store import MOVED, Copy
+from node.undo.stored_items import copy_items
 
 NOW_MS = 100 * DAY_MS
 MB, GB = 10**6, 10**9
@@ -55,8 +58,8 @@ def test_a_large_output_does_not_push_out_small_copies(limit: str, days: float, 
 def test_older_versions_go_after_caches_and_even_in_their_first_day():
     items = [item(f"version{days}", budget.OLDER, days, "output") for days in (0.1, 0.2)]
     items += [item("cache", budget.REPLACEABLE, 0), item("newest", budget.ONLY_COPY, 0, "output")]
-    assert deleted(items, kept_bytes=200 * MB) == "cache"
-    assert deleted(items, kept_bytes=100 * MB) == "cache version0.2"
+    assert deleted(items, room_bytes=300 * MB) == "cache"
+    assert deleted(items, room_bytes=200 * MB) == "cache version0.2"
     assert deleted(items, room_bytes=0) == "cache version0.2 version0.1"
     assert deleted(items, budget_bytes=1) == "cache"
 
@@ -117,13 +120,24 @@ def test_any_plan_keeps_a_set_budget_if_it_can_and_deletes_no_copy_in_vain():
         assert {deletion.item for deletion in by_default} == gone & caches, seed
 
 
-@pytest.mark.parametrize("worth", [budget.DISPOSABLE, budget.ONLY_COPY])
+def output_of_run(key: str, days: float, size: int, runs: int) -> list[Item]:
+    """Describe what a command has left; with more than one run, a later one has saved the same paths."""
+    at_ms = NOW_MS - int(days * DAY_MS)
+    copy = Copy(key, f"{key}{MOVED}", at_ms, is_budgeted=True, is_announced=True, series="same", is_older=runs > 1)
+    return [stored._replace(key=key) for stored in copy_items(copy, size, runs)]
+
+
 @pytest.mark.parametrize("days", [0.5, 2])
-def test_thousands_of_test_runs_push_out_no_checkpoint(worth: int, days: float):
-    of_workspace = item("checkpoint", budget.ONLY_COPY, 13, "output")
-    checkpoints = [of_workspace, of_workspace._replace(runs=1, size_bytes=1)]
-    reports = [item(str(runs), worth, days, "output", 2 * MB)._replace(runs=runs) for runs in range(1, 3_001)]
-    bounds = [Bound(("output",), count_max=2_000, of_runs=of_runs) for of_runs in (False, True)]
-    gone = deleted([*checkpoints, *reports], *bounds, budget_bytes=3 * GB).split()
-    assert "checkpoint" not in gone
-    assert len(gone) >= 1_000 or (worth, days) == (budget.ONLY_COPY, 0.5)
+def test_no_default_limit_takes_the_output_of_repeated_runs(days: float):
+    items = [stored for runs in range(1, 3_001) for stored in output_of_run(str(runs), days, 398 * MB, runs)]
+    items += [item(f"version{number}", budget.OLDER, days, "output", GB) for number in range(3_000)]
+    defaults = SpaceLimits(0, 20 * GB, 5 * GB, 2 * GB, 7)
+    assert deleted(items, *defaults.bounds(), budget_bytes=GB, is_budget_set=False) == ""
+
+
+@pytest.mark.parametrize("limit", ["budget_bytes", "room_bytes"])
+def test_thousands_of_test_runs_push_out_no_checkpoint(limit: str):
+    items = [item("checkpoint", budget.ONLY_COPY, 13, "output")]
+    items += [*output_of_run("checkpoint", 12, 100 * MB, 2), *output_of_run("checkpoint", 11, 100 * MB, 1)]
+    items += [stored for runs in range(1, 3_001) for stored in output_of_run(str(runs), 2, 2 * MB, runs)]
+    assert set(deleted(items, **{limit: 3 * GB}).split()) == set(map(str, range(1_351, 3_001)))
