@@ -11,12 +11,20 @@ from typing import Annotated
 
 from hive.knowledge.lessons import Lesson
 from hive.unit import GLOBAL, PERMISSION, PERSONAL, scope_of, short_id_of
-from mesh.base.codec import Count, Size
+from mesh.base.codec import Count, Size, added_later
 from mesh.base.errors import MeshError, Refused
 from node.base.agents.extras import LIBRARY
 from node.learning.observe.languages import languages_of
 from node.learning.sync import files, section, settings
-from node.learning.sync.hidden_instructions import RULES_FILE, SHARED, can_import, has_only_imports, with_imports
+from node.learning.sync.hidden_instructions import (
+    IMPORTS_MAX,
+    RULES_FILE,
+    SHARED,
+    can_import,
+    has_only_imports,
+    not_imported,
+    with_imports,
+)
 from node.learning.sync.store import Store, key_of
 from node.learning.sync.translate import left_out, note_of, rule_of
 from node.sessions.transcripts.workspace import read_place
@@ -50,12 +58,18 @@ class Copy:
 
 @dataclass(frozen=True, slots=True)
 class Receipt:
-    """All that was added to one file; ``created`` names the file, its folder and its parts that did not exist."""
+    """All that was added to one file.
+
+    Attributes:
+        created: Names the file, its folder and its parts that did not exist.
+        imports: The files whose import was added. The person's own imports look the same.
+    """
 
     file: Annotated[bytes, Size(1, 8192)]
     in_project: bool
     copies: Annotated[tuple[Copy, ...], Count(2 * COPIES_MAX)] = ()
     created: Annotated[tuple[Annotated[str, Size(1, 16)], ...], Count(8)] = ()
+    imports: Annotated[tuple[Annotated[str, Size(1, 8192)], ...], Count(IMPORTS_MAX)] = added_later(())
 
     @property
     def path(self) -> Path:
@@ -218,6 +232,7 @@ def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy], impor
     path = files.project_path(receipt.path) if receipt.in_project else files.own_path(receipt.path)
     before = files.read(path)
     text, created, keys = files.text_of(before, path), set(receipt.created), {copy.key for copy in added}
+    imported = receipt.imports
     if before is None:
         created |= {"file"} if os.path.isdir(path.parent) or not added else {"file", "folder"}
     if receipt.path.suffix == ".md":
@@ -228,12 +243,13 @@ def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy], impor
         for copy in added:
             if copy.lesson in edited and (copy.lesson, copy.text) not in known and copy.text not in notes[copy.lesson]:
                 raise _edited(path, copy)
+        imported = (*not_imported(text, imports), *imported)[:IMPORTS_MAX]
         text = with_imports(text, imports)
         text, made = section.add_notes(text, {copy.lesson: copy.text for copy in added if copy.lesson not in edited})
         created |= made
         needed = {(copy.lesson, copy.text) for copy in old if copy not in gone}
         text = section.remove_notes(text, {(copy.lesson, copy.text) for copy in gone} - needed, created)
-        if "file" in created and has_only_imports(text):
+        if "file" in created and has_only_imports(text, imported):
             text = ""
         settled = {name for name, _ in needed}
         stuck = [copy for copy in gone if copy.lesson not in settled and f"(lesson {copy.lesson})" in text]
@@ -262,5 +278,7 @@ def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy], impor
     )
     change = files.Change(path, before, after if text or before is not None else None)
     return Edit(
-        change, replace(receipt, copies=tuple(old)), replace(receipt, copies=tuple(new), created=tuple(sorted(created)))
+        change,
+        replace(receipt, copies=tuple(old)),
+        replace(receipt, copies=tuple(new), created=tuple(sorted(created)), imports=imported),
     )

@@ -25,7 +25,6 @@ RULES_FILE = f"{LIBRARY.project_folder}/rules/hivemesh-lessons.md"
 IMPORTS_MAX = 8
 """Files that an export imports. Each is then loaded in every session, and not only for work in its folder."""
 
-_IMPORT = re.compile(r"^@\S*AGENTS\.md\r?\n", re.MULTILINE)
 _IMPORTABLE = re.compile(r"(?!\.\./)[\w./-]+", re.ASCII)
 
 
@@ -60,6 +59,6 @@ def with_imports(text: str, names: Sequence[str]) -> str:
     return "".join(f"@{name}{line_end(text)}" for name in not_imported(text, names)) + text
 
 
-def has_only_imports(text: str) -> bool:
-    """Tell whether a text is empty without its imports of such files."""
-    return not _IMPORT.sub("", text)
+def has_only_imports(text: str, names: Sequence[str]) -> bool:
+    """Tell whether a text has no line but the imports of some files."""
+    return set(text.splitlines()) <= {f"@{name}" for name in names}

@@ -39,3 +39,19 @@ async def test_an_export_keeps_instructions_in_force(tmp_path, existing, into_sh
     assert ("Prices are cents." in text, [word for word in text.split() if "@" in word]) == (True, imports)
     exports.remove([copy for _, copy in exports.copies()])
     assert ((top / existing).read_text(), (top / written).exists()) == ("Feed the ocelot.\n", into_shared)
+
+
+@pytest.mark.parametrize("own", ["@~/team/backend/AGENTS.md\n", "@docs/AGENTS.md\n", "Use tabs.\n"])
+@pytest.mark.parametrize("hidden", [[], ["AGENTS.md"]])
+async def test_a_removal_leaves_the_lines_that_the_person_added(tmp_path, own, hidden):
+    top = tmp_path / "shop"
+    await trio.run_process(["git", "init", "-q", str(top)])
+    with open_machine(tmp_path) as machine:
+        lesson = await machine.curator.teach(Statement("Prices are cents.", project="shop"))
+    exports = Exports(tmp_path / "exports")
+    exports.apply(exports.plan([lesson], None, tmp_path / "agent", str(top), hidden=hidden).edits)
+    file = top / "CLAUDE.md"
+    file.write_text(own + file.read_text())
+    exports = Exports(tmp_path / "exports")
+    exports.remove([copy for _, copy in exports.copies()])
+    assert file.read_text() == own + "".join(f"@{name}\n" for name in hidden)
