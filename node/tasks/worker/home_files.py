@@ -24,7 +24,8 @@ _OF_TOOLS = (
     *(f"home/{name}" for name in (".cache", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg", "Library")),
     *(f"home/{name}" for name in (".bun/install", ".bundle/cache", ".cabal/packages", ".composer/cache", ".gem/ruby")),
     *(f"home/{name}" for name in (".hex/packages", ".ivy2/cache", ".nuget/packages", ".nv", ".pub-cache", ".triton")),
-    *(f"home/.local/{name}" for name in ("lib", "share", "state")),
+    *(f"home/.local/{name}" for name in ("lib", "state")),
+    *(f"home/.local/share/{name}" for name in ("NuGet", "claude", "fnm", "gem", "mise", "pipx", "virtualenv")),
     *(f"home/{name[2:]}" for one in INSTALLERS.values() for name in one.kept if name.startswith("~/")),
     *(f"tmp/{name}" for name in (".*", "hsperfdata_*", "jest*")),
     *(f"tmp/{name}" for name in ("*-compile-cache*", "go-build*", "pytest-of-*", "tsx-*", "gather.????????")),
@@ -32,13 +33,16 @@ _OF_TOOLS = (
 """Caches and state of tools and of the collect step, by their paths in a task's folder."""
 
 
-def find_home_files(folder: Path, kept: Iterable[str] = (), *, with_conversation: bool) -> OnlyCopies:
+def find_home_files(
+    folder: Path, kept: Iterable[str] = (), *, with_conversation: bool, with_links: bool = False
+) -> OnlyCopies:
     """List the files that are no tool's own. Of an agent's folder only a session's files count, and never its login.
 
     Args:
         folder: The task's folder, without links.
         kept: Folders that the worker keeps anyway, as in ``tasks.keep``.
         with_conversation: Include transcripts and what else only serves the conversation.
+        with_links: Include symbolic links.
 
     Raises:
         NotSaved: The search took too long.
@@ -58,7 +62,9 @@ def find_home_files(folder: Path, kept: Iterable[str] = (), *, with_conversation
     paths = [str(one) for top in tops for one in top.glob("*") if is_work(str(one)) and not is_tool_folder(str(one))]
     found = find_only_copies(Loss(paths, ignored=()))
     found.files = {
-        path: one for path, one in found.files.items() if stat.S_ISREG(one.st_mode) and one.st_size and is_work(path)
+        path: one
+        for path, one in found.files.items()
+        if (with_links or stat.S_ISREG(one.st_mode)) and one.st_size and is_work(path)
     }
     found.left_out = {path: reason for path, reason in found.left_out.items() if is_work(path)}
     return found

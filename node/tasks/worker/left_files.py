@@ -2,7 +2,7 @@
 
 Those of the tree become one copy, from which ``apply --artifact`` fetches them; a kept workspace does that itself.
 Those outside the tree and those that look secret become another, which never leaves the worker. A run's logins and
-the settings in its home are not saved, but named.
+the settings in its home are not saved, but named, and so are single links.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ async def keep_left_files(
     note = ""
     try:
         roots = await _ignored_roots(context, task, folder)
-        inside, outside, unreadable = await run_sync(_find, context, task, folder, roots)
+        inside, outside, unreadable, links = await run_sync(_find, context, task, folder, roots)
         if not context.is_mine(task.key.requester):  # Another person's tasks must not fill the store.
             note = _some("not in the result, and deleted on the worker", [*inside, *outside, *unreadable])
             return replace(event, note=note + event.note) if isinstance(event, Exited) else event
@@ -89,6 +89,7 @@ async def keep_left_files(
         set_aside = partial(_set_aside, context, task, event)
         ignored = await run_sync(set_aside, inside, folder / IGNORED_FILES, shared)
         other = await run_sync(set_aside, outside, folder / OTHER_FILES, {"tree", "home", "tmp"})
+        note += await run_sync(_links_note, folder, links)
         note += _secrets_note(task, ignored, in_tree, secrets) + _secrets_note(task, other, beside, secrets)
         left = replace(left, home=_without(left.home, list(outside)))  # A workspace has named them as deleted.
     except (OSError, NotSaved) as error:
@@ -122,6 +123,11 @@ def _drop_logins(found: Found) -> str:
     return deleted_logins_note(logins)
 
 
+def _links_note(folder: Path, links: list[str]) -> str:
+    """Name the links that go with a task's folder. A folder that was saved as a whole has taken its own along."""
+    return "" if is_kept(folder) else _some("not kept, as a link", list(find_states(folder, links)))
+
+
 def _secrets_note(task: Task, copy: OutputCopy | None, paths: list[str], secrets: list[bytes] | None) -> str:
     if copy is None or not task.spec.env:
         return ""
@@ -146,8 +152,10 @@ async def _ignored_roots(context: TaskContext, task: Task, folder: Path) -> set[
     return {path for path in roots if os.path.basename(path) not in TOOL_FOLDERS}
 
 
-def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None) -> tuple[Found, Found, list[str]]:
-    """List the files to keep, by their paths in the tree and in the task's folder, and the unreadable folders."""
+def _find(
+    context: TaskContext, task: Task, folder: Path, roots: set[str] | None
+) -> tuple[Found, Found, list[str], list[str]]:
+    """List the files to keep, by their paths in the tree and in the task's folder, unreadable folders and links."""
     spec, started_ns = task.spec, _started_ns(folder)
     made = read_made(folder)
     inside = find_output(folder / "tree", set(made[0] if made else ()), roots) if roots != set() else {}
@@ -159,7 +167,7 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
         start = start_folder(folder / "tree", spec.folder).relative_to(folder / "tree")
         is_returned = matcher(from_top(spec.artifacts, bytes(start)))
         inside = {name: state for name, state in inside.items() if not is_returned(name)}
-    home = find_home_files(folder, context.settings.keep, with_conversation=False)
+    home = find_home_files(folder, context.settings.keep, with_conversation=False, with_links=True)
     outside = {path.removeprefix(f"{folder}/"): state for path, state in home.files.items() if not is_tool_file(path)}
     if spec.step:
         for name in spec.step.letters:
@@ -175,7 +183,9 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
             name: state for name, state in new.items() if state.st_ctime_ns > started_ns or not name.startswith(own)
         }
 
-    return written(inside), written(outside), unreadable
+    both = {f"tree/{name}": state for name, state in inside.items()} | outside
+    links = [name for name, state in both.items() if stat.S_ISLNK(state.st_mode) and state.st_ctime_ns > started_ns]
+    return written(inside), written(outside), unreadable, links
 
 
 def _marked_folders(folder: Path, roots: set[str], kept: Found) -> list[str]:

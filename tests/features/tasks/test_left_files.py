@@ -99,6 +99,22 @@ def test_a_run_keeps_its_work_but_no_cache_and_secrets_stay_on_the_worker(pair: 
     assert pair.fetch(late, "ckpt/last") == "2\n"
 
 
+@pytest.mark.parametrize("options", [(), ("--warm",)])
+def test_data_of_programs_and_links_do_not_go_in_silence(pair: Pair, options: tuple[str, ...]):
+    script = "cd ~; mkdir -p .local/share; ln -s a latest; cd .local/share; mkdir big small uv; "
+    script += "seq 900000 | tee big/runs.db > uv/cache; echo 1 > small/notes"
+    said = pair.run(script, *options)["detail"]
+    assert saved_files(pair.mini) == ["home/.local/share/big/runs.db"]
+    assert ("~/.local/share/small/" in said, "link: home/latest" in said, "uv" in said) == (True, True, False)
+
+
+def test_a_link_in_the_tree_is_saved_or_named(pair: Pair):
+    task = pair.run("mkdir ckpt; echo 1 > ckpt/9.pt; ln -s 9.pt ckpt/last; ln -s ckpt/9.pt best.db")
+    saved = {path.name for path in pair.mini.home.glob("undo/*/files/**/*")}
+    assert ("link: best.db" in task["detail"], "best.db" in saved) == (True, False)
+    assert ("last" in saved) != ("and 1 more" in task["detail"])
+
+
 TOKEN = "s3cr3t-Value-0123"
 
 
