@@ -17,7 +17,6 @@ from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
 from mesh.replica.replica import Replica
 from node.base import replies
-from node.base.config.policy_rules import duration_text
 from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
 from node.base.messages.access import Access
@@ -34,6 +33,7 @@ from node.base.operations.task_command import why_moved
 from node.base.peers.machine_names import find_other, title
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
+from node.tasks.policy import TOO_LONG
 from node.tasks.requester.agent_builds import lacking_note
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions, LaterOption
@@ -69,7 +69,7 @@ STREAMS = {1: "stdout", 2: "stderr"}
 REPLY_S = 2.0
 """Longest wait of ``run --detach`` on a terminal for the reply of the worker, which may need approval."""
 LIMIT_REPLY_S = 30.0
-"""The same with ``--timeout``, also without a terminal: the reply follows the tree, and may shorten the time."""
+"""The same with ``--timeout``, also without a terminal: the reply follows the tree, and may refuse that time."""
 PROGRESS_S = 0.5
 SILENCE_LOOK_S = 2.0
 SILENCE_S = 10
@@ -411,17 +411,11 @@ class TaskHandlers:
     async def _tell_terms(self, call: Call, task: Task) -> None:
         """Send notes about what a task gets less than it asked for, by its worker's first reply."""
         name, access = self.tasks.machine_name(task.worker), task.spec.access
-        if 0 < task.caps.timeout_s < task.spec.timeout_s:
-            limit, asked = duration_text(task.caps.timeout_s), duration_text(task.spec.timeout_s)
-            text = f"{name} ends this task after {limit}, not {asked}"
-            await self._tell_note(call, task, text, "tasks.timeout_s or the policy there sets that")
         where = read_requirements(call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256))
         if task.caps.sandbox and not access.gpu and Requirement("gpu") in where:
-            await self._tell_note(call, task, f"the sandbox on {name} hides the GPU", "--gpu shows it")
-
-    async def _tell_note(self, call: Call, task: Task, text: str, hint: str) -> None:
-        if self.notes(call).is_due(task, f"{text}; {hint}"):
-            await call.event({"kind": "note", "text": text, "hint": hint})
+            text, hint = f"the sandbox on {name} hides the GPU", "--gpu shows it"
+            if self.notes(call).is_due(task, f"{text}; {hint}"):
+                await call.event({"kind": "note", "text": text, "hint": hint})
 
     async def _tell_approval(self, call: Call, key: Key, wait_s: float) -> None:
         """Wait shortly for the worker's reply to a detached task, and send an event if the task needs approval there or
@@ -430,6 +424,9 @@ class TaskHandlers:
         with trio.move_on_after(wait_s):
             async with aclosing(self.tasks.watch(key)) as states:
                 async for task in states:
+                    if task.reason == TOO_LONG:
+                        await self.given_up.mark_seen(task)
+                        raise Refused(task.detail, reason=TOO_LONG)
                     if task.state == "asking":
                         await call.event({"kind": "state", "state": task.state})
                     elif task.detail and not task.final:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from mesh.base.ports import Member
 from node.base.agents.catalog import keeps_budget
-from node.base.config.policy_rules import NO_CAPS, PolicyRule, TaskCaps, person_text, write_line
+from node.base.config.policy_rules import NO_CAPS, PolicyRule, TaskCaps, duration_text, person_text, write_line
 from node.base.config.run_settings import RunSettings
 from node.base.config.task_environment import denied_variable
 from node.base.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec, choice_in, has_setup
@@ -22,6 +22,9 @@ from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.peers.rights import RUN, SPEAK, Answer, RightSettings, may, naming_command
 from node.base.projects.clones import read_clones
 from node.base.projects.of_task import identity_of_task
+
+TOO_LONG = "too_long"
+"""Reason for refusing a ``--timeout`` that this machine would cut."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,6 +267,11 @@ def _decide_run(
         )
     if by_agent and not sandbox and isinstance(verdict, Allow) and not (line and line.narrowed):
         verdict = Ask(verdict.caps)
+    most_s = verdict.caps.limit_s(settings.own_timeout_s if requester.mine else settings.timeout_s)
+    if spec.has_chosen_timeout and spec.timeout_s > most_s and not by_agent:
+        source = "its policy" if most_s == verdict.caps.timeout_s else "tasks.timeout_s"
+        most = duration_text(most_s)
+        return Deny(TOO_LONG, f"{me.name} ends tasks after {most}; use --timeout {most}, or raise {source} there")
     return _check_task(settings, me, spec, verdict.caps, sandbox) or verdict
 
 

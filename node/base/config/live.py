@@ -18,11 +18,12 @@ from mesh.base.names import NodeId, base32, clean_name, unbase32
 from mesh.base.ports import Member
 from node.base.config.file import Value
 from node.base.config.lost_settings import remember_settings
-from node.base.config.run_settings import RunSettings
+from node.base.config.run_settings import CPU_S, TIMEOUT_S, RunSettings
 from node.base.config.sandbox_paths import refused_path
 from node.base.config.setting import DIALOG_WAIT_KEY
 from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting, value_of
 from node.base.home.paths import Home
+from node.base.messages.tasks import NO_LIMIT_S
 from node.base.peers.rights import SHARED_RIGHTS, MustAsk, RightSettings
 from node.base.storage.state_file import StateFile
 from node.base.system.power import PowerState
@@ -277,13 +278,15 @@ class LiveSettings:
             runs=now.runs,
             tools=now.tools == "on",
             slots=now.tasks_slots,
-            timeout_s=now.tasks_timeout_s,
+            timeout_s=now.tasks_timeout_s or TIMEOUT_S,
+            own_timeout_s=now.tasks_timeout_s or NO_LIMIT_S,
             output_bytes_max=now.tasks_output_bytes_max,
             keep_d=now.tasks_keep_d,
             sandbox=now.tasks_sandbox,
             partition=now.tasks_partition,
             partition_wait_s=now.tasks_partition_wait_s,
-            cpu_s=now.tasks_cpu_s,
+            cpu_s=now.tasks_cpu_s or CPU_S,
+            own_cpu_s=now.tasks_cpu_s or NO_LIMIT_S,
             memory_bytes_max=now.tasks_memory_bytes_max,
             processes_max=now.tasks_processes_max,
             files_max=now.tasks_files_max,

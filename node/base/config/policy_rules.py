@@ -26,7 +26,7 @@ from mesh.base.quantities import parse_duration_s, plain_usd
 from mesh.records.certificates import nobody
 from node.base.config.gate_rules import quoted
 from node.base.config.project_names import names_of
-from node.base.messages.tasks import TIMEOUT_S_MAX, TaskSpec
+from node.base.messages.tasks import NO_LIMIT_S, TIMEOUT_S_MAX, TaskSpec
 
 LINES_MAX = 64
 """Lines of one policy; a policy with more is an invalid setting."""
@@ -70,7 +70,7 @@ class TaskCaps:
 
     def limit_s(self, *limits_s: int) -> int:
         """Return the run time of a task: the shortest of some limits and this one, in seconds."""
-        return min(*limits_s, self.timeout_s or TIMEOUT_S_MAX)
+        return min(*limits_s, self.timeout_s or NO_LIMIT_S)
 
 
 NO_CAPS = TaskCaps()

@@ -8,7 +8,12 @@ from pathlib import Path
 
 from mesh.base.names import NodeId
 from node.base.config.policy_rules import PolicyRule
+from node.base.messages.tasks import NO_LIMIT_S
 from node.base.peers.rights import RightSettings
+
+TIMEOUT_S = 14_400
+CPU_S = 86_400
+"""The limits of agents and other people where the owner has set none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,12 +25,14 @@ class RunSettings:
             matches.
         slots: Tasks that run at once; further ones wait.
         timeout_s: Longest run time of a task here, also for a request without a time limit.
+        own_timeout_s: The same for a task that the owner has started in person.
         output_bytes_max: Size of one task's log on disk; a longer one is cut in the middle.
         keep_d: Days for which a finished task's log is kept.
         sandbox: ``auto``, ``require`` or ``off``.
         partition: ``finish`` or ``kill``: handling of a task whose requester is unreachable.
         partition_wait_s: Time for which the requester may be unreachable before ``kill`` applies.
         cpu_s: Processor time of each process, in seconds.
+        own_cpu_s: The same for a command that the owner has started in person.
         memory_bytes_max: Memory of all processes of one task together; 0 for three quarters of this machine's memory.
         processes_max: Processes and threads of one task.
         files_max: Open files of each process.
@@ -63,13 +70,15 @@ class RunSettings:
 
     runs: str = "ask"
     slots: int = 2
-    timeout_s: int = 14_400
+    timeout_s: int = TIMEOUT_S
+    own_timeout_s: int = NO_LIMIT_S
     output_bytes_max: int = 256 << 20
     keep_d: int = 7
     sandbox: str = "auto"
     partition: str = "finish"
     partition_wait_s: int = 600
-    cpu_s: int = 86_400
+    cpu_s: int = CPU_S
+    own_cpu_s: int = NO_LIMIT_S
     memory_bytes_max: int = 0
     processes_max: int = 4_096
     files_max: int = 65_536

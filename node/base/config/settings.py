@@ -197,7 +197,15 @@ SETTINGS: tuple[Setting, ...] = (
         64,
         details="Other people's tasks leave one slot free for yours.",
     ),
-    Setting("tasks.timeout_s", "number", 14_400, "Longest running time of a task, in seconds.", 1, 604_800),
+    Setting(
+        "tasks.timeout_s",
+        "number",
+        0,
+        "Longest running time of a task, in seconds; 0 is no limit for your own runs, and 4 h for other tasks.",
+        0,
+        604_800,
+        details="Another value limits every task here. It is also the default `--timeout` of tasks sent from here.",
+    ),
     Setting(
         "tasks.output_bytes_max",
         "number",
@@ -254,7 +262,14 @@ SETTINGS: tuple[Setting, ...] = (
         "Private addresses that tasks may reach through the sandbox's proxy: HOST or HOST:PORT.",
         details="Example: `mirror.lan,10.0.0.5:8080`.",
     ),
-    Setting("tasks.cpu_s", "number", 86_400, "Processor time of each process of a task, in seconds.", 1, 2_592_000),
+    Setting(
+        "tasks.cpu_s",
+        "number",
+        0,
+        "Processor time of each process of a task, in seconds; 0 is no limit for your own runs, and 1 day for others.",
+        0,
+        2_592_000,
+    ),
     Setting(
         "tasks.memory_bytes_max",
         "number",

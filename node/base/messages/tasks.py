@@ -53,6 +53,8 @@ OUTPUT_BYTES_MAX = 48 * 1024
 OFFSET_MAX = 1 << 50
 """Highest position in a task's output, in bytes."""
 TIMEOUT_S_MAX = 30 * 86_400
+NO_LIMIT_S = 100 * 365 * 86_400
+"""The running time of a task without a time limit; it is in no message."""
 """Seconds that a task may run; a longer ``--timeout`` is a usage error. The worker's setting ``tasks.timeout_s`` may be
 lower.
 """
@@ -175,6 +177,7 @@ class TaskSpec:
         empty_folders: Paths of the tree's empty folders, each followed by a NUL byte.
         private_paths: Its private files and folders, each as a byte with the mask, the path and a NUL byte.
         place: Where its command was given.
+        has_chosen_timeout: ``--timeout`` was given. Without it, a ``timeout_s`` of ``TIMEOUT_S_MAX`` means no limit.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -206,6 +209,12 @@ class TaskSpec:
     empty_folders: Annotated[bytes, Size(0, EMPTY_FOLDERS_BYTES_MAX)] = added_later(b"")
     private_paths: Annotated[bytes, Size(0, PRIVATE_PATHS_BYTES_MAX)] = added_later(b"")
     place: Place = added_later(NO_PLACE)
+    has_chosen_timeout: bool = added_later(False)
+
+    @property
+    def wanted_s(self) -> int:
+        """The running time that the requester wants; the worker may allow less."""
+        return NO_LIMIT_S if self.timeout_s == TIMEOUT_S_MAX and not self.has_chosen_timeout else self.timeout_s
 
     @property
     def cache_name(self) -> str:
@@ -502,6 +511,7 @@ class AskCapacity:
         cluster: Name of the machine's cluster that would run it, or empty.
         login: Name of the agent's login, or empty.
         access: The task's access to the machine.
+        has_chosen_timeout: As in :class:`TaskSpec`.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -514,6 +524,7 @@ class AskCapacity:
     cluster: Word = added_later("")
     login: LoginName = added_later("")
     access: Access = added_later(DEFAULT_ACCESS)
+    has_chosen_timeout: bool = added_later(False)
 
 
 ONLY_LOOK = AskCapacity(KIND_RUN, None, 1)
@@ -715,6 +726,11 @@ def packed_commit(spec: TaskSpec) -> str | None:
 def has_setup(spec: TaskSpec) -> bool:
     """Return whether a task has a setup script or automatic setup, which count alike for policy, paths and cache."""
     return bool(spec.setup) or spec.auto_setup is not None
+
+
+def seconds_or_none(limit_s: int) -> int | None:
+    """Return a running time, or None for ``NO_LIMIT_S``."""
+    return None if limit_s == NO_LIMIT_S else limit_s
 
 
 def is_trusted_command(spec: TaskSpec) -> bool:

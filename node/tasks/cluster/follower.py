@@ -19,7 +19,6 @@ import trio
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.printable import one_line
 from node.base.config.policy_rules import duration_text
-from node.base.config.run_settings import RunSettings
 from node.base.system.files import opened_inner
 from node.base.system.open_at import open_file, read_file
 from node.base.system.remove import remove_parts
@@ -90,8 +89,7 @@ class Ending:
 async def _time_to_ask_s(context: TaskContext, engine: Engine, task: Task) -> int:
     """Return the time of a task's job. The partition's limit cuts a default, but never a timeout that was chosen."""
     limit_s, most_s = context.limit_s(task), await engine.time_limit_s()
-    is_default = task.spec.timeout_s in (context.settings.timeout_s, RunSettings().timeout_s)
-    if most_s is not None and (is_default or limit_s <= most_s):
+    if most_s is not None and (not task.spec.has_chosen_timeout or limit_s <= most_s):
         return min(limit_s + SPARE_S, most_s)
     return limit_s + SPARE_S
 

@@ -1,7 +1,8 @@
 """The inbox item that names the detached tasks which did not get done, and which nobody has looked at.
 
-It follows from the stored tasks, so it outlives a restart. A task leaves it when it is dismissed, looked at, retried or
-deleted.
+A second item names the runs without a time limit that have gone on for hours.
+Both follow from the stored tasks, so they outlive a restart. A task leaves the first when it is dismissed, looked at,
+retried or deleted.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from mesh.base.clock import shown_time
 from mesh.base.errors import MeshError, write_fault
 from mesh.base.names import NodeId
 from node.base.messages.inbox import PROBLEM
+from node.base.messages.tasks import NO_LIMIT_S
 from node.base.operations.protocol import NOTE
 from node.base.peers.approvals import Effect
 from node.base.system.disk import replace_file
@@ -47,7 +49,13 @@ DISMISSED = "dismissed"
 """File in the folder of a task whose end the person has seen."""
 DISMISSED_GONE = "dismissed-gone"
 """The same for an unfinished task on a worker that is gone; its end is news again."""
+DISMISSED_LONG = "dismissed-long"
+"""The same for a run that the person knows to be going on."""
+LONG_MS = 4 * 3_600_000
+"""Time after which the inbox names a run that has no time limit."""
+LONG_LOOK_S = 60.0
 RETRY = "retry"
+_LONG_KEY = "long runs"
 _KEY = "tasks given up"
 
 _log = logging.getLogger(__name__)
@@ -69,7 +77,7 @@ class GivenUpTasks:
         """Take a task's new state, which may add it to the item or take its earlier attempt out."""
         if _why_named(task):
             self._ended.add(task.key)
-        if task.is_detached:
+        if task.is_detached or task.spec.wanted_s == NO_LIMIT_S:
             self._changed.set()
 
     @contextmanager
@@ -107,8 +115,30 @@ class GivenUpTasks:
                 await self._questions.ask_person(self._question(tasks))
             else:
                 self._questions.withdraw(_KEY)
-            await self._changed.wait(GONE_S / 3 if sent else LOOK_S)
+            unlimited = [task for task in store.live(REQUESTED) if task.caps.limit_s(task.spec.wanted_s) == NO_LIMIT_S]
+            await self._name_long_runs(unlimited)
+            pause_s = LONG_LOOK_S if unlimited else LOOK_S
+            await self._changed.wait(GONE_S / 3 if sent else pause_s)
             await trio.sleep(GATHER_S)
+
+    async def _name_long_runs(self, tasks: Sequence[Task]) -> None:
+        before_ms = self._context.now_ms() - LONG_MS
+        long = [task for task in tasks if task.started_ms and task.started_ms <= before_ms]
+        long = [task for task in long if self._is_unseen(task, DISMISSED_LONG)][:LISTED_MAX]
+        if not long:
+            self._questions.withdraw(_LONG_KEY)
+            return
+
+        async def settle(_option: str, _words: str) -> str:
+            await self._dismiss(long, DISMISSED_LONG)
+            return "noted; nothing was stopped"
+
+        lines = [f"{self._machine_of(task)}: {_sent_line(task)}" for task in long]
+        hint = f"  to end: hivemesh task cancel {' '.join(task.text_id[:12] for task in long)}"
+        summary = f"{len(long)} runs have" if long[1:] else f"a run on {self._machine_of(long[0])} has"
+        what = f"{summary} gone on for over 4 hours"
+        text = "\n".join([*lines, hint])
+        await self._questions.ask_person(Question(_LONG_KEY, PROBLEM, what, text, settle, ("ok",), hints=(hint,)))
 
     def _on_gone_workers(self, tasks: Sequence[Task]) -> list[Task]:
         now_s = trio.current_time()
@@ -118,11 +148,11 @@ class GivenUpTasks:
         stuck = [task for task in tasks if now_s - self._gone_since_s.get(task.worker, now_s) >= GONE_S]
         return list(filter(self._is_unseen, stuck))
 
-    def _is_unseen(self, task: Task) -> bool:
+    def _is_unseen(self, task: Task, mark: str = "") -> bool:
         if task.reason == OUTPUT_ONLY or self._context.store.get(task.key.next_attempt) is not None:
             return False
         with self._context.opened(task) as at:
-            return at >= 0 and not read_file(at, _mark_of(task), 1)
+            return at >= 0 and not read_file(at, mark or _mark_of(task), 1)
 
     def _question(self, tasks: Sequence[Task]) -> Question:
         by_cause: dict[object, list[Task]] = {}
@@ -171,11 +201,7 @@ class GivenUpTasks:
         if not first.final:
             why = "the machine is gone; its tasks may have run, and continue if it returns"
         lines = [f"{self._machine_of(first)}: {why}"]
-        for task in group[:COMMANDS_MAX]:
-            command = command_line(task.spec)
-            if len(command) > COMMAND_CHARS_MAX:
-                command = f"{command[:COMMAND_CHARS_MAX]}…"
-            lines.append(f"  {command} (sent {shown_time(task.created_ms)})")
+        lines += [f"  {_sent_line(task)}" for task in group[:COMMANDS_MAX]]
         if len(group) > COMMANDS_MAX:
             lines.append(f"  and {len(group) - COMMANDS_MAX} more")
         ids = " ".join(task.text_id[:12] for task in group[:IDS_MAX])
@@ -201,14 +227,21 @@ class GivenUpTasks:
         self._changed.set()  # The item opens again for the others.
         return f"{count} sent again{problem}"
 
-    async def _dismiss(self, tasks: Sequence[Task]) -> None:
-        for task in filter(self._is_unseen, tasks):
-            path = self._context.folder_of(task.key) / _mark_of(task)
+    async def _dismiss(self, tasks: Sequence[Task], mark: str = "") -> None:
+        for task in filter(partial(self._is_unseen, mark=mark), tasks):
+            path = self._context.folder_of(task.key) / (mark or _mark_of(task))
             try:
                 await trio.to_thread.run_sync(partial(replace_file, path, b"\n", durable=True))
             except OSError as error:
                 raise write_fault(path, error, hint="check the disk") from error
         self._changed.set()
+
+
+def _sent_line(task: Task) -> str:
+    command = command_line(task.spec)
+    if len(command) > COMMAND_CHARS_MAX:
+        command = f"{command[:COMMAND_CHARS_MAX]}…"
+    return f"{command} (sent {shown_time(task.created_ms)})"
 
 
 def _is_own_detached(task: Task) -> bool:

@@ -198,7 +198,7 @@ def question_of(task: Task) -> AskCapacity:
     spec = task.spec
     agent = spec.agent.agent if spec.agent else ""
     question = AskCapacity(spec.kind, spec.repository, spec.timeout_s, spec.project, agent, task.agent_depth > 0)
-    return replace(question, login=login_in(spec), access=spec.access)
+    return replace(question, login=login_in(spec), access=spec.access, has_chosen_timeout=spec.has_chosen_timeout)
 
 
 def _requirements_of(where: Sequence[str], agent: str, access: Access) -> tuple[Requirement, ...]:
@@ -353,12 +353,13 @@ class Placement:
             Refused: No machine fits; the message gives the reason for each.
         """
         context = self._context
-        timeout_s = checked_seconds(timeout_s, context.settings.timeout_s)
+        wanted_s = checked_seconds(timeout_s, context.settings.timeout_s)
         requirements = _requirements_of(where, agent, access)
         kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
         repository = await find_repository(context.own_git, cwd) if cwd is not None else None
         known = (repository.repository_id, repository.project) if repository else (None, "")
-        request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent, login=login, access=access)
+        request = AskCapacity(kind, known[0], wanted_s, known[1], agent, by_agent, login=login, access=access)
+        request = replace(request, has_chosen_timeout=timeout_s is not None)
         mine = [member for member in context.directory.members() if member.is_in_fleet]
         found = await self._ask_in_rounds(mine, request, requirements, asks_all=asks_all)
         if asks_all:

@@ -30,6 +30,7 @@ from node.base.messages.tasks import (
     KIND_TERMINAL,
     KIND_TTY,
     STATES,
+    TIMEOUT_S_MAX,
     Hop,
     TaskSpec,
     is_from_plain_folder,
@@ -237,7 +238,10 @@ class TaskSubmitter:
         request = _with_plain_prompt(request)
         command = () if request.agent else checked_command(request.argv)
         request = dataclasses.replace(request, artifacts=checked_patterns(request.artifacts))
-        timeout_s = checked_seconds(request.timeout_s, context.settings.timeout_s)
+        default_s = context.settings.timeout_s
+        if context.is_mine(request.node) and not (request.agent or request.terminal or request.cluster):
+            default_s = min(context.settings.own_timeout_s, TIMEOUT_S_MAX)  # An agent's run is cut when it is recorded.
+        timeout_s = checked_seconds(request.timeout_s, default_s)
         request, attached = await take_attached(context, request, repository)
         request, notes = await with_answer(context, request, repository)
         check_variables(request.env, as_me=request.access.as_me)
@@ -274,6 +278,7 @@ class TaskSubmitter:
             auto_setup=auto_setup,
             access=request.access,
             extra_files=extra_files,
+            has_chosen_timeout=request.timeout_s is not None,
         )
         if request.takes_input:
             spec = dataclasses.replace(spec, kind=KIND_TTY if request.tty else KIND_INPUT, tty=request.tty)

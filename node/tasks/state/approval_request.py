@@ -24,7 +24,15 @@ from mesh.base.names import base32, suffix
 from mesh.base.ports import Member
 from mesh.base.printable import escaped_exactly, truncate
 from node.base.config.policy_rules import NO_CAPS, NONE, duration_text, person_text, write_line
-from node.base.messages.tasks import SHOWN_BYTES_MAX, WHAT_BYTES_MAX, AnswerBody, TaskSpec, WaitingBody
+from node.base.messages.tasks import (
+    NO_LIMIT_S,
+    SHOWN_BYTES_MAX,
+    WHAT_BYTES_MAX,
+    AnswerBody,
+    TaskSpec,
+    WaitingBody,
+    seconds_or_none,
+)
 from node.inbox.check_answer import ALLOW, check_expiry
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.task import Task
@@ -185,9 +193,10 @@ def _limits(task: Task, sandbox: str) -> str:
         sandbox_text += f", with the files {escaped_exactly(shlex.join(task.spec.agent_config.attached))}"
     if access.gpu:
         sandbox_text += ", with the GPU"
-    if task.spec.terminal is not None and not task.agent_depth:
+    limit_s = task.caps.limit_s(task.spec.wanted_s)
+    if limit_s == NO_LIMIT_S or (task.spec.terminal is not None and not task.agent_depth):
         return f", with no time limit, {sandbox_text}"
-    return f", for up to {duration_text(task.caps.limit_s(task.spec.timeout_s))}, {sandbox_text}"
+    return f", for up to {duration_text(limit_s)}, {sandbox_text}"
 
 
 def policy_line(task: Task, requester: Member, allowed: bool, *, sandboxed: bool, network: str) -> str:
@@ -217,7 +226,7 @@ def policy_line(task: Task, requester: Member, allowed: bool, *, sandboxed: bool
             task.caps,
             sandbox=sandboxed,
             network=seen,
-            timeout_s=task.caps.limit_s(spec.timeout_s),
+            timeout_s=seconds_or_none(task.caps.limit_s(spec.wanted_s)) or 0,
             cost_cents=cost_cents,
         )
     return write_line(

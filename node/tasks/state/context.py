@@ -246,11 +246,14 @@ class TaskContext:
         probe.found = Sandbox(reason="the task has --as-me")
         return replace(self, probe=probe)
 
+    def is_persons(self, task: Task) -> bool:
+        """Check that this machine's owner has started a task, and neither an agent nor a job."""
+        return self.is_mine(task.key.requester) and not task.agent_depth and task.spec.step is None
+
     def limit_s(self, task: Task) -> int:
         """Return the time for which this machine lets a task run."""
-        if task.spec.access.as_me:
-            return task.caps.limit_s(task.spec.timeout_s)
-        return task.caps.limit_s(task.spec.timeout_s, self.settings.timeout_s)
+        most_s = self.settings.own_timeout_s if self.is_persons(task) else self.settings.timeout_s
+        return task.caps.limit_s(task.spec.wanted_s, most_s)
 
     def needs_briefing(self, worker: NodeId) -> bool:
         """Tell whether a worker gets lessons and the fleet's use only with a task."""

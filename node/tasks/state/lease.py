@@ -57,7 +57,7 @@ def is_given_up(task: Task, keep_d: int, now_ms: int, unreachable_s: float = 0) 
     since_ms = task.hops[-1].at_ms if task.hops else task.created_ms
     if task.state == "accepted" and task.reason:
         since_ms = max(since_ms, now_ms - int(unreachable_s * 1000))
-    return now_ms >= since_ms + task.spec.timeout_s * 1000 + keep_d * DAY_MS
+    return now_ms >= since_ms + task.spec.wanted_s * 1000 + keep_d * DAY_MS
 
 
 class LastSeen(Generic[Name]):

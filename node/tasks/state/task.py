@@ -23,7 +23,7 @@ from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
-from node.base.messages.tasks import STATES, AnswerRecord, Hop, Id, TaskReport, TaskSpec, Word
+from node.base.messages.tasks import STATES, AnswerRecord, Hop, Id, TaskReport, TaskSpec, Word, seconds_or_none
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
 from node.tasks.state.left_output import left_json
 from node.tasks.state.result import TaskResult, result_json
@@ -360,8 +360,8 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> replies.Task:
         ],
         "transitions": [{"state": STATES[hop.state], "at": rfc3339(hop.at_ms)} for hop in task.hops],
         "project": task.spec.project or None,
-        "timeout_s": task.spec.timeout_s,
-        "limit_s": None if task.spec.terminal else task.caps.limit_s(task.spec.timeout_s),
+        "timeout_s": seconds_or_none(task.spec.wanted_s),
+        "limit_s": None if task.spec.terminal else seconds_or_none(task.caps.limit_s(task.spec.wanted_s)),
         "artifact_patterns": list(task.spec.artifacts),
         "as_me": task.spec.access.as_me,
         "with": [path.decode("utf-8", "replace") for path in extra_files.paths] if extra_files else [],

@@ -72,6 +72,7 @@ class CapacityServer:
             step=asked.step,
             cluster=asked.cluster,
             access=asked.access,
+            has_chosen_timeout=asked.has_chosen_timeout,
         )
         cluster = context.clusters.named.get(asked.cluster)
         if asked.cluster and cluster is None:

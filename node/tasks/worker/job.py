@@ -18,7 +18,7 @@ from node.base.agents.registry import get_agent
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.config.task_environment import task_environment
-from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result, has_setup, program_words
+from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, NO_LIMIT_S, has_result, has_setup, program_words
 from node.base.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.environment.toolchains import manager_variables
@@ -194,6 +194,8 @@ def build_job_spec(
         notice="".join(f"hivemesh: {note}\n" for note in notes).encode(),
     )
     job = with_hidden_login(context, task, job)
+    if context.is_persons(task) and task.spec.agent is None:
+        settings = dataclasses.replace(settings, cpu_s=settings.own_cpu_s)
     return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))
 
 
@@ -230,6 +232,8 @@ def _with_limits(job: JobSpec, settings: RunSettings, *, is_mine: bool) -> JobSp
     if is_mine:
         # It counts reserved addresses, of which sanitizers take terabytes. The executor measures the real memory.
         del limits["data"]
+    if limits["cpu"] == NO_LIMIT_S:
+        del limits["cpu"]
     return dataclasses.replace(
         job,
         limits=limits,

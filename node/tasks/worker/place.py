@@ -29,7 +29,7 @@ from node.tasks.worker.tree_folders import make_tree_folder
 
 def is_persons_command(context: TaskContext, task: Task) -> bool:
     """Check that this machine's owner gave a command in person, for code that they trust."""
-    return is_trusted_command(task.spec) and not task.agent_depth and context.is_mine(task.key.requester)
+    return is_trusted_command(task.spec) and context.is_persons(task)
 
 
 def require_folder(context: TaskContext, task: Task) -> None:

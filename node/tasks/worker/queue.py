@@ -190,7 +190,7 @@ class TaskQueue:
         context = self._context.for_task(task.spec)
         limit_s = context.limit_s(task)
         return dataclasses.replace(
-            report, limit_s=limit_s if limit_s < task.spec.timeout_s else 0, is_sandboxed=context.sandbox != "none"
+            report, limit_s=limit_s if limit_s < task.spec.wanted_s else 0, is_sandboxed=context.sandbox != "none"
         )
 
     def _note_wait(self, key: Key, wait: Wait | None) -> None:

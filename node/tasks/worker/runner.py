@@ -566,7 +566,7 @@ class TaskRunner:
         if task.key.requester not in self._warned and task.spec.step is None and (warning := isolation_note(context)):
             self._warned.add(task.key.requester)
             return warning
-        if context.is_mine(task.key.requester) and task.spec.step is None and not task.agent_depth:
+        if context.is_persons(task):
             notes = await self._name_earlier_logins() + notes + context.space.take_news()
         return await failure_hint(context, task, exit_) + (notes and NOTE + notes)
 

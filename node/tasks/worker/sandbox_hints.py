@@ -119,7 +119,7 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
 def _time_hint(context: TaskContext, task: Task) -> str:
     """Name the limit that ended a task, and where it is set."""
     limit_s = context.limit_s(task)
-    if limit_s < task.spec.timeout_s:
+    if limit_s < task.spec.wanted_s:
         source = "the policy" if limit_s == task.caps.timeout_s else "tasks.timeout_s"
         return f"{source} there sets it to {duration_text(limit_s)}. "
     if task.spec.step or task.agent_depth:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 import socket
 import subprocess
@@ -231,14 +230,6 @@ def test_the_last_line_of_a_failure_names_a_flag_that_works(scene: Scene):
         assert scene.run(shop, "--", "sh", "-c", line, code=1, **environ).err.endswith("with exit code 1\n")
     untrusted = scene.run(shop, "--isolated", "--", "sh", "-c", "cat .env ~/data.csv", code=1)
     assert untrusted.err.endswith("with exit code 1\n")
-
-
-def test_a_shortened_time_limit_is_announced_and_as_me_has_none(scene: Scene):
-    home = scene.laptop.user
-    for options in ((), ("--detach",)):
-        assert "after 4h, not 12h" in scene.run(home, "--timeout", "12h", *options, "--", "sleep", "0.3").err
-    task = json.loads(scene.run(home, "--json", "--timeout", "12h", "--as-me", "--", "true").out.splitlines()[-1])
-    assert (task["limit_s"], scene.laptop.ask("task", "list")[1]["limit_s"]) == (12 * 3600, 4 * 3600)
 
 
 def test_a_check_of_changes_is_warned_that_they_arrive_committed(scene: Scene):

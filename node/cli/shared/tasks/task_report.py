@@ -187,7 +187,7 @@ def details(
         ("applied in", str(task.get("applied_in") or "")),
         ("artifacts", str(task.get("artifacts_in") or "")),
         *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
-        ("timeout", elapsed(task.get("limit_s") or task["timeout_s"] or 0) if task.get("timeout_s") else ""),
+        ("timeout", elapsed(limit_s) if (limit_s := task.get("limit_s") or task.get("timeout_s")) else ""),
         *_further_files(task),
         ("access", _access(task)),
     ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import shlex
+from dataclasses import replace
 
 import pytest
 
@@ -248,3 +249,22 @@ def test_only_the_owner_chooses_a_login_and_options_need_the_right_to_speak():
     for spec in (delegated, login, options):
         assert reason(spec, ben, (ben.node,)) == "other_person"
         assert reason(spec, speakers=(laptop.node,), by_agent=True) == "agent_caller"
+
+
+@pytest.mark.parametrize(
+    ("mine", "cap", "own_s", "most_s"),
+    [(True, "", 0, 0), (True, "", 600, 600), (True, " timeout=1h", 0, 3_600), (False, "", 0, 4 * 3_600)],
+)
+def test_a_chosen_timeout_is_refused_rather_than_cut(mine: bool, cap: str, own_s: int, most_s: int):
+    requester = member("laptop", mine=mine)
+    line = read_line(f"allow owner={person_text(requester.owner_name, requester.owner)}{cap}")
+    settings = RunSettings(policy=(line,), own_timeout_s=own_s or RunSettings().own_timeout_s)
+
+    def is_allowed(timeout_s: int, *, is_chosen: bool = True, by_agent: bool = False) -> bool:
+        spec = replace(SPEC, timeout_s=timeout_s, has_chosen_timeout=is_chosen)
+        return isinstance(decide(settings, member("mini"), requester, spec, sandbox=True, by_agent=by_agent), Allow)
+
+    assert is_allowed(most_s or 30 * 86_400)
+    assert is_allowed(most_s + 1) == (not most_s)
+    assert is_allowed(most_s + 1, is_chosen=False)
+    assert is_allowed(most_s + 1, by_agent=True)

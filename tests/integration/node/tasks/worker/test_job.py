@@ -8,7 +8,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import TaskId
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.config.run_settings import RunSettings
-from node.base.messages.tasks import TaskSpec
+from node.base.messages.tasks import NO_LIMIT_S, TIMEOUT_S_MAX, TaskSpec
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.executor_handle import prepare_folder
@@ -20,7 +20,13 @@ FOUND = Sandbox("/usr/bin/bwrap", b"filter", ("--disable-userns",))
 
 
 async def prepared(
-    folder: Path, found: Sandbox, *, owner: str = "me", caps: TaskCaps = NO_CAPS, **settings: object
+    folder: Path,
+    found: Sandbox,
+    *,
+    owner: str = "me",
+    caps: TaskCaps = NO_CAPS,
+    agent_depth: int = 0,
+    **settings: object,
 ) -> JobSpec | Refused:
     fleet = Fleet(folder)
     mini = fleet.machine("mini", settings=RunSettings(runs="mine", **settings))  # type: ignore[arg-type]
@@ -32,10 +38,11 @@ async def prepared(
         task = Task(
             Key(WORKED, other.node, TaskId(b"t" * 16), 1),
             mini.node,
-            TaskSpec(1, (b"true",), "", None, None, 60),
+            TaskSpec(1, (b"true",), "", None, None, TIMEOUT_S_MAX),
             "starting",
             1,
             caps=caps,
+            agent_depth=agent_depth,
         )
         prepare_folder(context.folder_of(task.key))
         try:
@@ -72,6 +79,16 @@ async def test_limits_of_the_policy_apply_at_the_start(tmp_path: Path):
     refused = await prepared(tmp_path / "b", Sandbox(reason="bubblewrap is not installed"), caps=TaskCaps(sandbox=True))
     assert isinstance(refused, Refused)
     assert refused.reason == "sandbox"
+
+
+async def test_agents_and_other_people_keep_their_limits_whatever_they_ask_for(tmp_path: Path):
+    jobs = [
+        await prepared(tmp_path / "person", FOUND),
+        await prepared(tmp_path / "agent", FOUND, agent_depth=1),
+        await prepared(tmp_path / "colleague", FOUND, owner="ben"),
+    ]
+    limits = [(job.timeout_s, job.limits.get("cpu")) for job in jobs if isinstance(job, JobSpec)]
+    assert limits == [(NO_LIMIT_S, None), (14_400, 86_400), (14_400, 86_400)]
 
 
 async def test_without_a_sandbox_only_the_owners_tasks_run_and_only_under_auto(tmp_path: Path):

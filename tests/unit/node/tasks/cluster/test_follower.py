@@ -40,7 +40,7 @@ class Site:
         self.context = SimpleNamespace(
             entropy=os.urandom, signals=signals, store=self.tasks, limit_s=lambda task: 60, folder_of=top.joinpath
         )
-        self.context.settings, self.most_s, self.asked_s = SimpleNamespace(timeout_s=60), None, []
+        self.is_chosen, self.most_s, self.asked_s = False, None, []
         self.gateway = Gateway(self.context, Cluster("hpc", "slurm", str(top)), self)
 
     async def submit(self, name, commands, limit_s):
@@ -80,7 +80,11 @@ class Site:
         with opened_folder(self.top / name) as at:
             write_ticket(at, {"secret": "canary"})
         self.tasks[name] = SimpleNamespace(
-            key=name, inode=0, cancel_asked=False, caps=NO_CAPS, spec=SimpleNamespace(timeout_s=60, step=step)
+            key=name,
+            inode=0,
+            cancel_asked=False,
+            caps=NO_CAPS,
+            spec=SimpleNamespace(timeout_s=60, has_chosen_timeout=self.is_chosen, step=step),
         )
         self.nursery.start_soon(self.follow, name)
 
@@ -253,9 +257,11 @@ async def test_only_a_step_gets_a_reason_for_each_end(autojump_clock, site, step
     assert (await site.ending()).reason == (reason if step else "")
 
 
-@pytest.mark.parametrize(("default_s", "most_s", "asked_s"), [(60, None, 360), (60, 30, 30), (9, 30, 360), (9, 90, 90)])
-async def test_only_a_default_time_is_cut_to_the_partitions_limit(autojump_clock, site, default_s, most_s, asked_s):
-    site.context.settings.timeout_s, site.most_s = default_s, most_s
+@pytest.mark.parametrize(
+    ("is_chosen", "most_s", "asked_s"), [(False, None, 360), (False, 30, 30), (True, 30, 360), (True, 90, 90)]
+)
+async def test_only_a_default_time_is_cut_to_the_partitions_limit(autojump_clock, site, is_chosen, most_s, asked_s):
+    site.is_chosen, site.most_s = is_chosen, most_s
     site.begin("a")
     await trio.sleep(1)
     assert site.asked_s == [asked_s]
