@@ -74,11 +74,13 @@ def test_clean_builds_leave_one_copy_which_only_a_permitted_person_frees(fleet: 
     assert last.split()[2:] == ["by", "you", "built", "2.7MB", "dist/app"]
 
 
-def test_each_task_gets_its_own_version_until_a_limit_takes_it_and_its_owner_is_told(fleet: Fleet) -> None:
+def test_each_task_gets_its_own_version_until_a_short_disk_takes_it_and_its_owner_is_told(
+    fleet: Fleet, monkeypatch
+) -> None:
     laptop, mini = fleet.nodes
     top, tasks, said = project(laptop, "trained"), [], []
     for text in "1223":
-        script = f"echo begun >&2; mkdir dist; printf {text} > dist/model; echo same > dist/words; kill -9 $$"
+        script = f"echo begun >&2; mkdir dist; seq {text} 400000 > dist/model; echo same > dist/words; kill -9 $$"
         said.append(laptop.run("run", "mini", "--warm", "--", "sh", "-c", script, cwd=top, code=137).err)
         tasks.append(laptop.ask("task", "list")[0]["task"][:12])
     assert ["an earlier run's version stays" in text for text in said] == [False, True, False, True]
@@ -87,19 +89,21 @@ def test_each_task_gets_its_own_version_until_a_limit_takes_it_and_its_owner_is_
     mini.run("self", "disk", "--free", "caches", "--yes", code=None)
     for task, text in zip(tasks, "1223", strict=True):
         laptop.run("apply", task, "--artifact", "dist", cwd=top)
-        assert (top / "dist/model").read_text() == text
+        assert (top / "dist/model").read_text()[0] == text
 
-    mini.ask("config", "set", "tasks.kept_bytes_max", "0")
-    until("the tasks know", lambda: all(laptop.ask("task", "show", task)["output_deleted"] for task in tasks[:3]))
-    mini.ask("config", "unset", "tasks.kept_bytes_max")
+    with monkeypatch.context() as patch:
+        patch.setattr("node.tasks.space.keeper.room_for", lambda *sizes: 0)
+        mini.ask("config", "set", "tasks.keep_d", "8")  # A changed limit starts a check.
+        until("the tasks know", lambda: all(laptop.ask("task", "show", task)["output_deleted"] for task in tasks[:3]))
+    mini.ask("config", "unset", "tasks.keep_d")
     assert laptop.ask("task", "show", tasks[3])["output_deleted"] is None
     until("status says so", lambda: "mini deleted saved output" in str(laptop.ask("status")["warnings"]))
     for task in tasks[:3]:
-        assert "deleted for a limit" in laptop.fault("apply", task, "--artifact", "dist", cwd=top, code=5)["message"]
+        assert "deleted for space" in laptop.fault("apply", task, "--artifact", "dist", cwd=top, code=5)["message"]
     laptop.run("apply", tasks[0], "--artifact", "dist/words", cwd=top)
 
     mini.run("undo", laptop.ask("task", "show", tasks[3])["output_set_aside"][0]["id"])
-    resumed = laptop.run("run", "mini", "--warm", "--", "cat", "dist/model", cwd=top)
+    resumed = laptop.run("run", "mini", "--warm", "--", "head", "-c1", "dist/model", cwd=top)
     assert (resumed.out, "starts without" in resumed.err) == ("3", False)
     laptop.run("self", "disk", "--deleted")
     assert "deleted" not in str(laptop.ask("status")["warnings"])

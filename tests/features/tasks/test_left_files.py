@@ -240,7 +240,7 @@ def test_only_what_the_same_command_saved_again_is_an_older_version(pair: Pair, 
 
 
 def test_a_replaced_artifact_is_an_older_version_unless_it_was_edited(pair: Pair, monkeypatch: pytest.MonkeyPatch):
-    build = ("mkdir out; echo $HIVEMESH_TASK | tee out/app out/notes", "--artifact", "out", "--apply")
+    build = ("mkdir out; (echo $HIVEMESH_TASK; seq 100000) | tee out/app > out/notes", "--artifact", "out", "--apply")
     pair.run(*build)
     pair.run(*build)
     (pair.top / "out/notes").write_text("mine")
