@@ -25,7 +25,7 @@ _OF_TOOLS = (
     *(f"home/{name}" for name in (".bun/install", ".bundle/cache", ".cabal/packages", ".composer/cache", ".gem/ruby")),
     *(f"home/{name}" for name in (".hex/packages", ".ivy2/cache", ".nuget/packages", ".nv", ".pub-cache", ".triton")),
     *(f"home/.local/{name}" for name in ("lib", "state")),
-    *(f"home/.local/share/{name}" for name in ("NuGet", "claude", "fnm", "gem", "mise", "pipx", "virtualenv")),
+    *(f"home/.local/share/{name}" for name in ("NuGet", "fnm", "gem", "mise", "pipx", "virtualenv")),
     *(f"home/{name[2:]}" for one in INSTALLERS.values() for name in one.kept if name.startswith("~/")),
     *(f"tmp/{name}" for name in (".*", "hsperfdata_*", "jest*")),
     *(f"tmp/{name}" for name in ("*-compile-cache*", "go-build*", "pytest-of-*", "tsx-*", "gather.????????")),

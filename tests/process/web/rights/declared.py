@@ -264,7 +264,7 @@ ITEMS: dict[str, list[Effect]] = {
     "machines/membership/scripted_joins.py": [ONLY_THERE],
     "machines/update/receiver.py": [ONLY_THERE],
     "tasks/agent/prompts.py": [STARTS_TASK],
-    "tasks/requester/given_up.py": [RETRIES],
+    "tasks/requester/given_up.py": [DISMISSES, RETRIES],
     "tasks/worker/approvals.py": [STARTS_TASK],
 }
 """By file of ``node``, the effect of the strongest answer to each ``Question`` or ``Proposal`` that it makes, in their
