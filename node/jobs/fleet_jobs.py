@@ -337,7 +337,7 @@ class FleetJobs:
     def _admitted(self, operation: str, channel: Channel) -> Member:
         me, sender, live = self._node.replica.me, self._node.replica.member(channel.peer), self._node.live
         if sender is None or operation not in READING | STEERING | WRITING:
-            raise Usage(f"{me.name} does not know this operation", hint=f"hivemesh machine update {me.name}")
+            raise Usage(f"{me.name} does not know this operation")
         if operation not in READING and (refusal := decision_refusal(me, sender, live.task_answerers())):
             raise refusal
         if operation in WRITING:

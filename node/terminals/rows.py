@@ -122,7 +122,7 @@ def _actions(row: replies.Session, terminal: Terminal | None, fleet: Fleet) -> I
 
     def lacks(act: str) -> str | None:
         if access is None:
-            return f"{host.label} has no terminals; update hivemesh there"
+            return f"{host.label} has no terminals"
         refused = refusal(act, subject, host, fleet.me, access)
         return away or (None if refused is None else refused.message)
 

@@ -9,10 +9,8 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Size, added_later
 
-AUTO_SETUP_REVISION = 4
-"""First presence revision of machines that know automatic setup."""
 AUTO_SETUP = "auto_setup"
-"""Word by which a worker confirms that it understood this part of an offer."""
+"""Reason of the refusal of a task about whose setup a person must be asked first."""
 INSTALLS_MAX = 8
 """Installs of one task; further lock files and manifests are ignored."""
 INSTALL_BYTES_MAX = 700

@@ -52,7 +52,7 @@ class OutputCopy:
         reason: Code of the cause.
         task: Id of the last task that ran with these files; empty if unknown.
         folder: The folder in which that task started, where its patterns begin.
-        replaced_files: Number of the files whose earlier saved version was deleted, which only version 0.5.0 does.
+        replaced_files: Unused.
         older_id: Id of the copy with the versions that these files replace; else empty.
         until_ms: The end of its term; 0 from versions before 0.7.0.
     """

@@ -27,10 +27,8 @@ class Say:
 
     Attributes:
         typed: A person wrote it, so it is typed into the session's terminal if the sender may type there.
-        phone: DIRECT_PHONE or RELAYED_PHONE, if a phone that may start agents wrote it. ``typed`` is then False, since
-            versions up to 0.5.0 ignore this field, and would type the text unchecked.
-        full_control: That phone has full control of the agents. Versions up to 0.8.0 ignore this field, and treat it
-            as any DIRECT_PHONE.
+        phone: DIRECT_PHONE or RELAYED_PHONE, if a phone that may start agents wrote it. ``typed`` is then False.
+        full_control: That phone has full control of the agents.
     """
 
     agent: Annotated[str, Size(1, 16)]
@@ -46,9 +44,8 @@ class ListQueued:
     """Request for the waiting messages of the sessions whose id has this start.
 
     Attributes:
-        message: Id of the one message to list, also if it has lately ended. Released versions ignore it.
-        draft: A message that is not sent; the reply lists only it, with the way that it would go. Versions up to 0.8.0
-            ignore it.
+        message: Id of the one message to list, also if it has lately ended.
+        draft: A message that is not sent; the reply lists only it, with the way that it would go.
     """
 
     session: Annotated[str, Size(0, 64)]
@@ -72,8 +69,7 @@ class MessageState:
         by: Name of the machine that sent it, or ``rule``.
         state: ``queued``, ``handed`` (the agent has it, but has begun no turn with it), ``delivered`` or ``dropped``.
         reason: Explanation of the state, or empty.
-        way: ``typed``, also through a mod, or a word for the reason why it goes as text; empty from released
-            versions.
+        way: ``typed``, also through a mod, or a word for the reason why it goes as text.
     """
 
     message: Annotated[str, Size(1, 16)]

@@ -67,9 +67,7 @@ class InboxItem(TypedDict, total=False):
     complete: Annotated[bool, "False if the text was shortened or secrets were removed from it."]
     digest: Annotated[str, "A hash of the text shown. An answer is valid only for this hash."]
     dangerous: Annotated[bool, "One of your rules, or the built-in list of dangerous calls, caused the request."]
-    by_own_rules: Annotated[
-        bool, "Your own `ask` rules are the only cause of the request. False if its machine runs 0.4.0 or older."
-    ]
+    by_own_rules: Annotated[bool, "Your own `ask` rules are the only cause of the request."]
     why: Annotated[str | None, "The reason that the rule check gave for asking."]
     plain_why: Annotated[str | None, "That reason, or a task's, worded for a person. Agents always get null."]
     agent_reason: Annotated[str | None, "Codex's own reason for asking. Agents always get null."]

@@ -215,7 +215,6 @@ class Outages:
         if turn.has_ended:
             terminal = self._terminal(turn.body)
             starts = EITHER if terminal and self.node.get(TERMINALS).is_isolated(terminal) else OUTSIDE
-        # An older machine does not know ``says``, and lets no phone say yes to such a problem.
         return Question(
             turn.key,
             PROBLEM,

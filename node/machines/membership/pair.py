@@ -174,10 +174,7 @@ class _Attempts:
         """Explain why no pairing began."""
         late = f"{self.chosen.name} did not pair within two minutes"
         if self.is_reached:
-            return Unreachable(
-                f"{late}: this machine was not chosen there, or an older HiveMesh there could not connect",
-                hint=_ONCE_MORE,
-            )
+            return Unreachable(f"{late}: this machine was not chosen there", hint=_ONCE_MORE)
         why = self.failure.message if self.failure else f"{', '.join(self.chosen.addresses)} did not answer"
         return Unreachable(
             f"{late}: {why}, and it did not connect to TCP port {self.port} here",

@@ -37,7 +37,6 @@ _WHY_TEXT = {
     NOT_FULL: "this phone does not have full control",
     NO_CONSENT: "replies as prompts are off on its machine",
     NO_MOD: "this session has not loaded the part of HiveMesh that submits replies",
-    "": "the session's machine runs an older version",
 }
 
 

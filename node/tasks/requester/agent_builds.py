@@ -23,7 +23,7 @@ from node.base.agents.catalog import task_part
 from node.base.git.command import GitFailed
 from node.base.git.repository import Repository
 from node.base.git.snapshot import Snapshot
-from node.base.messages.agents import LACKING_BYTES_MAX, LACKING_REVISION
+from node.base.messages.agents import LACKING_BYTES_MAX
 from node.base.messages.extra_files import EXTRA_PATHS_MAX
 from node.base.messages.tasks import TaskSpec
 from node.tasks.requester.agent_config import ConfigSource, collect_config
@@ -35,7 +35,6 @@ from node.tasks.requester.ignored_here import list_files
 from node.tasks.requester.request import Builds, RunRequest, folder_in
 from node.tasks.requester.secret_values import find_values, values_of
 from node.tasks.requester.whole_folder import Part, find_withheld, is_build_folder, why_not_tools
-from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.context import TaskContext
 
@@ -197,8 +196,8 @@ async def _denied_source(
 
 
 def with_lacking(context: TaskContext, worker: NodeId, spec: TaskSpec, builds: Builds) -> TaskSpec:
-    """Add the names of the builds that an agent lacks, for a worker that tells it."""
-    if spec.agent is None or (revision_of(context, worker) or 0) < LACKING_REVISION:
+    """Add the names of the builds that an agent lacks."""
+    if spec.agent is None:
         return spec
     named = truncate(first_few(list(builds.lacking), NAMED_MAX, escaped_exactly), LACKING_BYTES_MAX)
     return replace(spec, agent=replace(spec.agent, lacking=named))

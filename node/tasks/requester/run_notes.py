@@ -167,7 +167,7 @@ class RunNotes:
         if older:
             notes.append(self._of_builds(task, older))
         if not is_complete and (told.is_new("incomplete") or has_failed):
-            notes.append(f"ignored files on {self._name(task)} are not compared; it may run an older version")
+            notes.append(f"ignored files on {self._name(task)} are not compared")
         if task.spec.workspace:
             news = _without_told(result, told)
             if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.

@@ -54,7 +54,7 @@ class Dialog:
         return next((line[: line.index("?") + 1] for line in lines if "?" in line), lines[0]) or "a dialog"
 
     def as_question(self) -> tuple[str, Spans]:
-        """Format it as the inbox shows a question; no line of its text looks like a choice to an older version."""
+        """Format it as the inbox shows a question; no line of its text looks like a choice."""
         text = re.sub(r"^(?=  - )", " ", self.text, flags=re.M)
         return as_lines([Asked(text, tuple(map(Choice, self.choices)))], numbered=True)
 

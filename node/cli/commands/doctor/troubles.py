@@ -22,7 +22,7 @@ TROUBLES = {
     "restored": "an old copy of a database may lack revocations",
     "unserved": "a token works only while the server for outsiders runs",
     "clone": "a home or disk was copied, so two nodes have one key",
-    "version": "machines of different versions work together, but only with what the older one knows",
+    "version": "machines work together only at the same revision of the protocol",
     "outdated": "a node runs the program that it was started with",
     "hold": "a hold lasts until somebody ends it",
     "setting": "config.toml has an invalid value, an unknown key or a syntax error",

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
 
 
 def accept_warnings(found: Any) -> list[str]:
-    """List what was not tested, and what ``git commit`` would have done; an older machine tells neither."""
+    """List what was not tested, and what ``git commit`` would have done."""
     lines = [f"untested: {one}" for one in found.get("untested", ())]
     lines += [f"this pull request stays open: {link}" for link in found.get("open_prs", ())]
     if hooks := found.get("skipped_hooks"):

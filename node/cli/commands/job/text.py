@@ -166,7 +166,7 @@ def _without_repeat(item: replies.InboxItem) -> replies.InboxItem:
 
 
 def caution_lines(found: replies.Job) -> list[str]:
-    """Return the cautions of a job's result, between empty lines; an older machine has none."""
+    """Return the cautions of a job's result, between empty lines."""
     return ["", *map(shown, found["cautions"]), ""] if found.get("cautions") else []
 
 

@@ -8,7 +8,7 @@ from shlex import quote
 
 from node.base import replies
 from node.base.storage.disk_budget import REASON_WORDS
-from node.cli.console import counted, shown, size
+from node.cli.console import shown, size
 
 SHOWN_MAX = 3
 """Paths in one line; JSON has more."""
@@ -41,8 +41,6 @@ def output_lines(task: replies.Task) -> list[str]:
         if copy["reason"] == "detached" and copy["task"]:  # The file itself has stayed in place.
             lines[-1] += f"; {_apply_command(copy['task'], copy)}"
             continue
-        if count := copy.get("replaced_files"):
-            lines.append(f"  this replaced {counted(count, 'file')} of an earlier run, whose saved version is now gone")
         if copy["task"] and not (copy["task"] == task["task"] and task.get("left")):
             lines.append(f"  to get it here: {_apply_command(copy['task'], copy)}")
         lines.append(f"  to put it back, there: hivemesh undo {shown(copy['id'])}")

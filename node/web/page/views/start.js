@@ -118,7 +118,7 @@ export function newSession() {
   }
   const host = draft("host");
   const { value: offer, error } = offerOf(host);
-  // An older machine does not say what it has.
+  // A machine that does not answer may still have these.
   const known = offer?.agents ?? (error && may("terminal") ? state.me.agents.filter((one) => one.terminal) : []);
   const programs = [...known.map((one) => [one.name, one.title]), ...(may("terminal") ? [["shell", "Shell"]] : [])];
   const agent = programs.some(([name]) => name === draft("session kind")) ? draft("session kind") : (known[0]?.name ?? (offer && programs[0]?.[0]));

@@ -165,7 +165,7 @@ def test_actions_are_refused_as_their_operations_would_be():
     unnamed = refused(waiting, [agent], {MINI.node: Access("mine")})
     assert unnamed.keys() == {"allow", "say", "compact", "move", "restart"}
     assert all("machine trust" in sentence for sentence in unnamed.values())
-    assert refused(waiting, [], {})["open"] == "mini has no terminals; update hivemesh there"
+    assert refused(waiting, [], {})["open"] == "mini has no terminals"
     assert (
         refused({**waiting, "stale": True}, [agent], {MINI.node: Access("mine")})["deny"] == "mini is not connected now"
     )
