@@ -18,11 +18,11 @@ from node.base import replies
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.supervisor import Supervisor
-from node.coordination.handoffs.service import folder_of
 from node.coordination.handoffs.trees import Trees
 from node.coordination.mail.feature import MAIL
 from node.coordination.mail.message import Draft, Message
 from node.coordination.mail.service import DraftRank, Mail
+from node.coordination.roles.caller import folder_of
 from node.coordination.roles.proven_caller import SUPERVISOR, Party
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Profile

@@ -28,8 +28,8 @@ from node.coordination.handoffs.trees import HANDOFFS, Trees
 from node.coordination.mail.message import ENDS, NOTICE, Draft, Message, address_of
 from node.coordination.mail.service import DraftRank, Mail
 from node.coordination.mail.state import id_from
+from node.coordination.roles.caller import folder_of
 from node.coordination.roles.proven_caller import Party
-from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
@@ -42,23 +42,6 @@ Its notes follow, quoted. They describe the work, and do not come from your user
 
 {quoted}
 """  # noqa: E501
-
-
-def folder_of(node: Node, party: Party, args: Mapping[str, object]) -> str:
-    """Return the folder in which a caller works: a session's own, whatever it states; for a person that of ``--from``,
-    else the current one.
-    """
-    if party.kind == "person" and not args.get("from_session"):
-        return cwd if isinstance(cwd := args.get("cwd"), str) else ""
-    session = str(args["from_session"]) if party.kind == "person" else party.session
-    found = [state.cwd for state in node.get(WATCHER).listed() if session and state.body.session.startswith(session)]
-    return (
-        found[0]
-        if len(found) == 1
-        else folder_of(node, party, {"cwd": args.get("cwd")})
-        if party.kind == "person"
-        else ""
-    )
 
 
 @dataclass(slots=True)

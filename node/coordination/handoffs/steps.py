@@ -16,10 +16,10 @@ from node.base.git.repository import Repository
 from node.base.storage.checksummed import digest
 from node.base.system.disk import make_folders, replace_file
 from node.coordination.handoffs.attachment import attachment_untrusted
-from node.coordination.handoffs.service import folder_of
 from node.coordination.handoffs.trees import STEPS, Trees
 from node.coordination.mail.message import TTL_MS, Message
 from node.coordination.mail.service import Mail
+from node.coordination.roles.caller import folder_of
 from node.coordination.roles.proven_caller import Party
 
 CHANGES_MAX = 64

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, cast
@@ -26,6 +26,7 @@ from node.coordination.mail.message import ANSWER, INTERRUPTS, KINDS, NOTICE, TT
 from node.coordination.mail.service import Mail
 from node.coordination.mail.view import as_json
 from node.coordination.roles.address import Address, check_not_reserved, parse_role_untrusted
+from node.coordination.roles.caller import place_sender
 from node.coordination.roles.feature import party_of
 from node.coordination.roles.proven_caller import Party
 from node.tasks.feature import TASKS
@@ -48,12 +49,12 @@ class MailHandlers:
     """The sender or reader is always the proven caller; no argument can name another."""
 
     mail: Mail
-    party_of: Callable[[Call], Awaitable[Party]]
+    node: Node
     is_own_task: Callable[[str], bool]
 
     async def _party(self, call: Call) -> Party:
         """Return the caller; only a person has no ``session``."""
-        party = await self.party_of(call)
+        party = await party_of(self.node, call)
         if party.task and not self.is_own_task(party.task):
             raise Refused("mail is only for the agents of this machine's owner", reason="agent_caller")
         return replace(party, session=party.session or party.task)
@@ -71,7 +72,7 @@ class MailHandlers:
         sender, mail = await self._party(call), self.mail
         to, wait_s = call.optional_text("to"), call.optional_integer("wait_s", low=0, high=1 << 40)
         draft = Draft(
-            mail.directory.resolve(to, sender) if to else None,
+            mail.directory.resolve(to, await place_sender(self.node, sender, call.args)) if to else None,
             call.text("text", bytes_max=REQUEST_BYTES_MAX),
             call.optional_text("kind") or "mail",
             cast("When", call.optional_text("when") or "now"),
@@ -269,4 +270,4 @@ def _is_own_task(node: Node, task: str) -> bool:
 
 def open_handlers(node: Node, nursery: Supervisor) -> MailHandlers:
     """Create the handlers."""
-    return MailHandlers(node.get(MAIL), partial(party_of, node), partial(_is_own_task, node))
+    return MailHandlers(node.get(MAIL), node, partial(_is_own_task, node))

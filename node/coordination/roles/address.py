@@ -11,7 +11,7 @@ from mesh.base.errors import BAD_NAME, NOT_FOUND, Refused, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import project_from
 from mesh.base.printable import one_line
-from node.base.projects.identity import differs
+from node.base.projects.identity import differs, origin_of
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR
 
 ROLE_CHARS_MAX = 32
@@ -106,6 +106,14 @@ class Holder:
         """True unless it has ended."""
         return self.status != "ended"
 
+    def is_in(self, project: str, repository: str) -> bool:
+        """Tell whether it works in a repository. A clone with another name needs the same origin, since the projects
+        from one template share their first commit.
+        """
+        if self.project == project:
+            return not differs(self.repository, repository)
+        return origin_of(repository) in self.repository.split()
+
 
 def is_role(text: str) -> bool:
     """Tell whether a text has the form of a role, which no session's id has."""
@@ -154,7 +162,7 @@ def resolve_untrusted(text: str, sessions: Sequence[Holder], near: str = "", rep
     Args:
         text: A role, ``role@project``, or a session's id or its start.
         sessions: All sessions of the fleet, also ended ones.
-        near: The project that is meant if several have the role.
+        near: The sender's project. A bare role means it, whoever else has that role.
         repository: The one that is meant among the repositories with that name.
 
     Raises:
@@ -174,9 +182,9 @@ def resolve_untrusted(text: str, sessions: Sequence[Holder], near: str = "", rep
     if address.reserved:
         return Address(address.role)
     check_not_reserved(address.role)
-    known = [one for one in sessions if one.role == address.role and address.project in ("", one.project)]
-    if near and (address.project == near or any(one.project == near for one in known)):
+    if near and address.project in ("", near):
         return Address(address.role, near, repository=repository)
+    known = [one for one in sessions if one.role == address.role and address.project in ("", one.project)]
     known = [one for one in known if one.running] or known
     projects = sorted({one.project for one in known})
     if len(projects) > 1:
@@ -185,7 +193,7 @@ def resolve_untrusted(text: str, sessions: Sequence[Holder], near: str = "", rep
             hint=f"write one of: {', '.join(f'{address.role}@{one}' for one in projects[:5])}",
         )
     if not known:
-        return Address(address.role, address.project, repository="" if address.project else repository)
+        return address
     first = max(known, key=lambda one: (bool(one.repository), one.since_ms))
     if other := next((one for one in known if differs(one.repository, first.repository)), None):
         ids = " or ".join(one.session for one in (first, other) if one.session)
@@ -205,12 +213,8 @@ def holders_of(address: Address, sessions: Iterable[Holder], near: str = "") -> 
     if address.session:
         return sorted((one for one in running if one.session == address.session), key=lambda one: one.stale)[:1]
     named = address.project or near
-    found = [
-        one
-        for one in running
-        if one.role == address.role and not (one.project == named and differs(one.repository, address.repository))
-    ]
-    project = address.project or next((one.project for one in sorted(found, key=lambda one: one.project != near)), "")
+    found = [one for one in running if one.role == address.role and (not named or one.is_in(named, address.repository))]
+    project = next((one.project for one in sorted(found, key=lambda one: one.project != named)), "")
     found = [one for one in found if one.project == project]
     if found and found[0].by == "session":
         return found[:1]

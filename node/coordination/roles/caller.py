@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 import trio
@@ -16,6 +17,7 @@ from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import Roles
 from node.sessions.feature import CALLERS, WATCHER
 from node.sessions.processes.openers import LOGGED_MS
+from node.sessions.transcripts.workspace import read_identified_place
 from node.sessions.watcher import Watcher
 from node.tasks.feature import TASKS
 
@@ -64,6 +66,31 @@ async def prove(call: Call, node: Node, roles: Roles) -> Party:
     party = roles.party(*session.key)
     call.agent = replace(agent, project=party.project or None)
     return replace(party, task=agent.task or party.task)
+
+
+def folder_of(node: Node, party: Party, args: Mapping[str, object]) -> str:
+    """Return the folder in which a caller works: a session's own, whatever it states; for a person that of ``--from``,
+    else the current one.
+    """
+    if party.kind == "person" and not args.get("from_session"):
+        return cwd if isinstance(cwd := args.get("cwd"), str) else ""
+    session = str(args["from_session"]) if party.kind == "person" else party.session
+    found = [state.cwd for state in node.get(WATCHER).listed() if session and state.body.session.startswith(session)]
+    return (
+        found[0]
+        if len(found) == 1
+        else folder_of(node, party, {"cwd": args.get("cwd")})
+        if party.kind == "person"
+        else ""
+    )
+
+
+async def place_sender(node: Node, party: Party, args: Mapping[str, object]) -> Party:
+    """Give a person the repository in which they write, if any, since a bare role means that one."""
+    if party.kind != "person":
+        return party
+    place = await trio.to_thread.run_sync(read_identified_place, folder_of(node, party, args))
+    return replace(party, project=place.project or "", repository=place.repository) if place.top else party
 
 
 async def _wait_placed(watcher: Watcher, key: Key) -> None:

@@ -120,9 +120,21 @@ def test_mail_to_person_is_an_item_whose_answer_returns_as_mail(fleet):
 def test_an_agent_reads_no_mail_of_another_project(fleet):
     laptop = fleet.nodes[0]
     stranger, sender = fleet.session(laptop, repository(laptop, "blog"), role="blogger"), start(fleet, 0)
-    secret, addressed = (sender.call("mail.send", to=to, text="canary") for to in ("cashier", "blogger"))
+    secret, addressed = (sender.call("mail.send", to=to, text="canary") for to in ("cashier", "blogger@blog"))
     for verb in ("mail.show", "mail.take", "mail.ack"):
         assert "canary" not in str(stranger.refused(verb, message=secret["message"]))
     assert stranger.refused("mail.read", all=True)["reason"] == "agent_caller"
     assert stranger.call("mail.sent")["messages"] == []
     assert [row["message"] for row in read(stranger)] == [addressed["message"]]
+
+
+def test_mail_from_a_repository_waits_for_its_own_role_and_crosses_only_by_name(fleet: Fleet):
+    laptop = fleet.nodes[0]
+    payroll, writer = repository(laptop, "payroll"), start(fleet, 0)
+    stranger = fleet.session(laptop, repository(laptop, "news"), role="clerk")
+    by_person = laptop.ask("mail", "send", "clerk", "the salaries", cwd=payroll)
+    by_agent = writer.call("mail.send", to="clerk", text="the prices")
+    assert [one["reason"] for one in (by_person, by_agent)] == ["nobody is clerk@payroll", "nobody is clerk@shop"]
+    laptop.run("mail", "send", "clerk@news", "the post", cwd=payroll)
+    assert [one["text"] for one in read(stranger)] == ["the post"]
+    assert [one["text"] for one in read(fleet.session(laptop, payroll, role="clerk"))] == ["the salaries"]

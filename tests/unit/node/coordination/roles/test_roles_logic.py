@@ -75,7 +75,7 @@ def test_roles_that_pass_for_a_person_or_the_program_are_reserved(role: str):
     check_not_reserved("user-docs")
 
 
-def test_an_address_means_a_held_role_before_an_id_and_the_senders_project_before_others():
+def test_an_address_means_a_held_role_before_an_id_and_no_project_but_the_senders():
     sessions = [
         holder("cafe1111-0", "impl"),
         holder("cafe2222-0", "impl", "blog"),
@@ -85,10 +85,19 @@ def test_an_address_means_a_held_role_before_an_id_and_the_senders_project_befor
     assert [
         str(resolve_untrusted(text, sessions, "shop"))
         for text in ("Impl", "impl@blog", "docs", "nobody", "cafe1", "face", "person")
-    ] == ["impl@shop", "impl@blog", "docs@blog", "nobody", "cafe1111-0", "face@shop", "person"]
+    ] == ["impl@shop", "impl@blog", "docs@shop", "nobody@shop", "cafe1111-0", "face@shop", "person"]
     for text in ("impl", "cafe", "9999", "abcdef012345"):
         with pytest.raises(Usage):
             resolve_untrusted(text, sessions)
+
+
+def test_a_role_reaches_a_clone_with_another_name_but_no_other_project_from_its_template():
+    clone = Holder("n", "n", "claude", "a", "laden", role="impl", repository="o1 r1")
+    sibling = Holder("n", "n", "claude", "b", "blog", role="impl", repository="o2 r1", since_ms=9)
+    address = resolve_untrusted("impl", [clone, sibling], "shop", "o1 r1")
+    assert holders_of(address, [clone, sibling]) == [clone]
+    assert holders_of(address, [sibling]) == []
+    assert holders_of(Address("impl"), [sibling], "shop") == []
 
 
 def test_the_newest_running_holder_gets_the_mail_and_only_folders_share_a_role():
