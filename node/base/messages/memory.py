@@ -55,7 +55,8 @@ class NotedRepository:
     """The repository that notes are about.
 
     Attributes:
-        key: Mark of its origin, or without one of its root commits; see :mod:`node.base.projects.identity`.
+        key: Mark of its origin, or without one of its root commits and name; see
+            :mod:`node.base.projects.identity`.
         roots: Mark of its root commits; empty if they are unknown.
         project: Its name, for people only.
     """

@@ -21,6 +21,7 @@ from node.base.agents.extras import NOTES
 from node.base.messages.memory import ENTRIES_MAX, NOTE_BYTES_MAX, TEXT_BYTES_MAX, NotedRepository
 from node.base.projects.owners import folder_of
 from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
+from node.base.storage.checksummed import digest
 from node.base.system.files import read_plain
 from node.base.system.processes import DARWIN
 from node.learning.memory.index import hash_of
@@ -56,8 +57,14 @@ def repository_at(top: str) -> NotedRepository | None:
     """Identify the repository of a work tree; None if it is gone, or has neither an origin nor a commit."""
     tree = WorkTree(top)
     marks = {mark[0]: mark for mark in source_identity(tree).split() if MARK.fullmatch(mark)}
-    key = marks.get("o") or marks.get("r")
-    return NotedRepository(key, marks.get("r", ""), truncate(tree.project() or "", 64)) if key else None
+    roots, project = marks.get("r", ""), truncate(tree.project() or "", 64)
+    key = marks.get("o") or marks.get("n") or (roots and named_key(roots, project))
+    return NotedRepository(key, roots, project) if key else None
+
+
+def named_key(roots: str, project: str) -> str:
+    """Return the key of a repository without an origin. The projects from one template differ only in their names."""
+    return "n" + digest(f"{roots} {project}")[:12]
 
 
 def folder_name(path: str) -> str:

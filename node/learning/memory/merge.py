@@ -37,7 +37,7 @@ from node.learning.memory.outline import contexts_of
 from node.learning.memory.text_merge import merge_texts
 
 INDEX = "MEMORY.md"
-MARK = re.compile(r"[or][0-9a-f]{12}")
+MARK = re.compile(r"[orn][0-9a-f]{12}")
 DEPTH_MAX = 8
 """Levels of subfolders; deeper notes stay on their machine."""
 MERGES_MAX = 8

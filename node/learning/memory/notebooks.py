@@ -93,6 +93,9 @@ class Notebooks:
         self._database, self.agent_dirs, self.author = database, agent_dirs, author
         self._turn = trio.CapacityLimiter(1)
         self._tops = database.read(store.clones)
+        for one in database.read(store.digests).values():
+            if one.key == one.roots:  # Versions up to 0.9.0 left the name out of the key.
+                database.write_now(store.change_key, one, folders.named_key(one.roots, one.project))
         self.digests = database.read(store.digests)
         self.folders: dict[Path, Folder] = {}
         self.revision = 0
@@ -189,8 +192,9 @@ class Notebooks:
         marker = files.read(path / folders.MARKER)
         if marker is None and not before and not folders.listing(path):
             return
-        # A repository that gets its first origin is still the same.
-        is_other = self.read(store.shown_key, path) not in (None, key, repository.roots)
+        # A repository that gets its first origin, or another name while it has none, is still the same.
+        earlier = [one.key for one in self.digests.values() if one.key[0] == "n" and one.roots == repository.roots]
+        is_other = self.read(store.shown_key, path) not in (None, key, *earlier)
         if is_other:
             marker = doubts.OTHER_REPOSITORY.marker
             files.write(path / folders.MARKER, marker)
@@ -307,7 +311,8 @@ class Notebooks:
                 self._write(store.put_waiting, repository, source, label, Notes())
         for key in sorted({one.repository.key for one in self.folders.values() if one.repository}):
             for other in self.digests.values():
-                if other.key != key and other.roots and other.roots == known[key].roots:
+                is_clone = other.project == known[key].project or key[0] == other.key[0] == "o"
+                if other.key != key and other.roots and other.roots == known[key].roots and is_clone:
                     label = f"a clone with another origin ({other.project})"
                     if change := self._proposal(known[key], self.read(store.notes, other.key), other.key, label):
                         found.append(change)

@@ -66,7 +66,7 @@ class TaskNotes:
         if self.exchange.states.get(requester.node) == "off":
             return None
         roots, known = identity_of_roots(task.spec.repository), await self.books.run(self.books.repositories)
-        related = [one for one in known.values() if roots and one.roots == roots]
+        related = [one for one in known.values() if roots and (one.roots, one.project) == (roots, task.spec.project)]
         return related[0] if len(related) == 1 else None
 
     def _copy(self, task: Task, repository: NotedRepository) -> str:

@@ -14,7 +14,7 @@ from node.learning.memory import folders
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet
 from tests.process.lessons import SECRETS
-from tests.process.nodes import repository, until
+from tests.process.nodes import git, repository, until
 from tests.process.notes import Clone, share_notes
 
 LINE = "- [Cents](cents.md) \u2014 prices\n"
@@ -265,3 +265,32 @@ def test_a_machine_without_the_setting_and_another_person_get_nothing(fleet: Fle
     assert b"pelicans" not in mini.bytes_at_rest() + bens.bytes_at_rest()
     assert list(here.notes()) == ["cents"]
     assert not (mini.home / "memory.db").exists()
+
+
+def test_projects_from_one_starter_keep_their_notes_apart_and_notes_stored_by_first_commit_stay(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    laptop, mini = fleet.nodes
+    starter = repository(laptop, "starter")
+    shop, blog, there = Clone(laptop, starter, "shop"), Clone(laptop, starter, "blog"), Clone(mini, starter, "shop")
+    for one in (shop, blog, there):
+        git(one.node, one.top, "remote", "remove", "origin")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(folders, "named_key", lambda roots, _: roots)
+        share_notes(laptop, mini)
+        shop.write(cents="whole cents\n", old="gone\n")
+        shop.look()
+        blog.wait_for(cents="whole cents\n", old="gone\n")
+        (shop.folder / "old.md").unlink()
+        blog.wait_for(cents="whole cents\n")
+        laptop.end()
+    laptop.up(listen=laptop.facts["listen"][0])
+    share_notes(mini, laptop)
+
+    blog.write(posts="on Fridays\n")
+    blog.look()
+    laptop.run("lesson", "memory", "--restore", "old", cwd=shop.top)
+    there.wait_for(cents="whole cents\n", old="gone\n")
+    assert shop.notes() == there.notes()
+    assert blog.notes() == {"cents": "whole cents\n", "posts": "on Fridays\n"}
+    assert [one.look()["waiting"] for one in (shop, blog, there)] == [[], [], []]
