@@ -16,7 +16,6 @@ from query.indexing.approvals import ADDED_LANGUAGES, OPTIONAL_FORMATS, Approval
 from query.indexing.git_source import NOTEBOOK_BYTES_MAX, BlobReader, blob_sizes, bytes_max_of, list_tree, open_blobs
 from query.indexing.ignore_warnings import IGNORE_FILE, lines_digest
 from query.indexing.ledger import Ledger, Outcome, Screened
-from query.indexing.outsiders_copy import renew_copy
 from query.indexing.parser_pool import ParserPool
 from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.indexing.selection import excluded_files, rule_files, rule_texts
@@ -172,7 +171,6 @@ class _Run:
             write_index(files.index, meta, added, self._lacks)
         elif self._numbers or self._removed or (self._old.commit, self._old.rule_files) != (meta.commit, self._rules):
             update_index(files.index, meta, self._removed, added, self._lacks)
-        renew_copy(files)
         ledger = Ledger(
             meta.repository,
             meta.commit,

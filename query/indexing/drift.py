@@ -1,72 +1,74 @@
-"""Drift of a repository from its index: the branch that was indexed, and the indexed files that are deleted now."""
+"""Drift of a branch from its index: the quotes that the branch has lost, and whether it has new ones."""
 
 from __future__ import annotations
 
-import os
+from collections import defaultdict
+from collections.abc import Generator, Mapping
 from contextlib import closing
-from functools import lru_cache
+from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
-from mesh.base.errors import MeshError
-from query.indexing.git_source import commit_of, git_folder_of, list_tree, run_git
-from query.indexing.project_files import ProjectFiles, read_json
-from query.search.index import Index, IndexMeta
-
-
-def indexed_branch(index_dir: Path, meta: IndexMeta, git: Path) -> str | None:
-    """Return the full name of the branch from which an index was built; None if there was none, or it is unknown."""
-    match read_json(ProjectFiles(index_dir, meta.project).branch):
-        case [meta.commit, str() | None as branch]:
-            return branch
-    # Versions up to 0.5.0 did not store it.
-    if not commit_of(git, meta.commit):
-        return None
-    listing = run_git(git, "for-each-ref", "--count=2", "--format=%(refname)", "--contains", meta.commit, "refs/heads")
-    branches = (listing or b"").splitlines()
-    return os.fsdecode(branches[0]) if len(branches) == 1 else None
+from query.indexing.approvals import read_approvals
+from query.indexing.build import preview_files, read_ledger
+from query.indexing.extract.embedded.prose import unescape
+from query.indexing.git_source import bytes_max_of, list_tree, open_blobs
+from query.indexing.parser_pool import ParserPool
+from query.indexing.project_files import ProjectFiles
+from query.search.index import IndexMeta
+from query.search.quotes import TRAIL_MARK
 
 
-def deleted_files(index_dir: Path, project: str) -> list[str]:
-    """List the indexed files that later commits have deleted, or all if the repository is gone. Blocks.
+class StoredQuote(NamedTuple):
+    """A span of an index, with the path and the blob id of its file."""
 
-    The list is empty for a host's copy, and if the index or the repository cannot be read.
+    row: int
+    path: str
+    sha: str
+    trail: str
+    heading: str
+    text: str
+
+
+def lost_rows(git: Path, files: ProjectFiles, quotes: list[StoredQuote], tip: str) -> set[int]:
+    """Return the rows of the quotes that a commit does not have in the same file and under the same headings.
+
+    The indexed commit is not read, since git may have deleted it after an amend or a reset.
     """
-    files = ProjectFiles(index_dir, project)
-    try:
-        with closing(Index(files.index)) as index:
-            meta = index.meta
-            paths = index.paths()
-        if meta.repository == os.devnull:
-            return []
-        git = git_folder_of(Path(meta.repository))
-        if git is None:
-            return sorted(paths)
-        return sorted({path for commit in _later_commits(files, meta, git) for path in _missing(git, commit, paths)})
-    except (MeshError, OSError):
-        return []
+    tree = {entry.path: entry.sha for entry in list_tree(git, tip)}
+    changed = [quote for quote in quotes if tree.get(quote.path) != quote.sha]
+    shas = {quote.path: tree[quote.path] for quote in changed if quote.path in tree}
+    sections = defaultdict[tuple[str, str, str], str](str)
+    for path, trail, heading, text in _read_quotes(git, files, shas):
+        sections[path, trail, heading] += f" {text}"
+    return {one.row for one in changed if _one_line(one.text) not in sections[one.path, one.trail, one.heading]}
 
 
-def deleted_warning(project: str, count: int) -> str:
-    """Return the warning about deleted files. It has no paths, since agents of other projects can read ``status``."""
-    files = "1 file that has" if count == 1 else f"{count} files that have"
-    return (
-        f"links to {project} still serve {files} since been deleted; "
-        f"to fix it, in its repository: hivemesh share index build --project {project}"
-    )
+def has_new_quotes(git: Path, files: ProjectFiles, meta: IndexMeta, quotes: list[StoredQuote], tip: str) -> bool:
+    """Tell whether an index of a commit would show outsiders a quote that this index lacks."""
+    ledger = read_ledger(files)
+    indexed = {(path, outcome.sha) for path, outcome in ledger.read.items()} if ledger else set()
+    shown = set(preview_files(git, files, replace(meta, commit=tip)))
+    shas = {path: sha for _, sha, path in list_tree(git, tip) if path in shown and (path, sha) not in indexed}
+    known = {(one.path, one.trail, one.heading, _one_line(one.text)) for one in quotes if one.path in shas}
+    with closing(_read_quotes(git, files, shas)) as found:
+        return not known.issuperset(found)
 
 
-def _later_commits(files: ProjectFiles, meta: IndexMeta, git: Path) -> set[str]:
-    """Return the tip of the indexed branch, and HEAD unless it is on an older branch, which never had some files."""
-    followed = files.followed_branch(meta.repository)
-    branch = followed or indexed_branch(files.index_dir, meta, git)
-    head = commit_of(git)
-    commits = {commit_of(git, branch or "HEAD") or head}
-    is_elsewhere = head and head not in commits and not followed and commit_of(git, meta.commit)
-    if is_elsewhere and run_git(git, "merge-base", "--is-ancestor", meta.commit, head) is not None:
-        commits.add(head)
-    return commits - {"", meta.commit}
+def _read_quotes(git: Path, files: ProjectFiles, shas: Mapping[str, str]) -> Generator[tuple[str, str, str, str]]:
+    """Yield the path, trail, heading and text of each quote in some blobs."""
+    approvals = read_approvals(files)
+    with closing(ParserPool()) as pool, open_blobs(git) as blobs:
+        contents = ((path, blobs.read(sha, bytes_max_of(path)) or b"") for path, sha in shas.items())
+        for path, blob, screened in pool.screen_all(contents):
+            found, _ = approvals.restore(path, blob, screened)
+            data = blob.decode(found.encoding).encode() if found.spans else b""
+            for span in found.spans:
+                raw = data[span.start : span.end]
+                text = (unescape(raw) if span.is_escaped else raw).decode()
+                yield path, TRAIL_MARK.join(span.trail), span.heading, _one_line(text)
 
 
-@lru_cache(16)
-def _missing(git: Path, commit: str, paths: frozenset[str]) -> frozenset[str]:
-    return paths - {entry.path for entry in list_tree(git, commit)}
+def _one_line(text: str) -> str:
+    """Drop the layout, since a paragraph that was wrapped anew is not lost."""
+    return " ".join(text.split())

@@ -146,7 +146,8 @@ def index_repository(
 
 
 def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = None) -> IndexReport | None:
-    """Update an existing index if its chosen branch has moved or an ignore file has changed, and renew its stamp.
+    """Update an existing index if its chosen branch has moved or an ignore file has changed, and renew its stamp
+    and its copy for outsiders.
 
     Args:
         index_dir: Folder of the index files.
@@ -181,8 +182,7 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
             return _index(git, files, branch, stamp, began_s, None, rebuild=False, is_automatic=True)
         write_json(files.stamp, stamp)
         if has_new_ignores := bool(unapplied_ignores(files)):
-            same_commit = IndexMeta(project, meta.commit, meta.repository, 0)
-            build_index(git, files, same_commit, None, rebuild=False, is_automatic=True)
+            _index_again(git, files, meta)
         if chosen[1] or has_new_ignores:
             refresh_vectors(index_dir, project)
     return None
@@ -198,8 +198,7 @@ def add_to_index(index_dir: Path, project: str, formats: Sequence[str]) -> None:
         meta = read_meta(index_dir, project)
         git = locate(Path(meta.repository))[1]
         write_json(files.approvals, read_approvals(files).changed(None, formats, (), ()), durable=True)
-        same_commit = IndexMeta(project, meta.commit, meta.repository, 0)
-        build_index(git, files, same_commit, None, rebuild=False, is_automatic=True)
+        _index_again(git, files, meta)
         refresh_vectors(index_dir, project)
 
 
@@ -242,6 +241,8 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
             files.follow,
             files.branch,
             files.stamp,
+            files.checked,
+            files.drift,
             files.ledger,
             files.ignores,
         ):
@@ -264,6 +265,12 @@ def _delete(path: Path) -> None:
     if path.exists():
         path.unlink()
         sync(path.parent)
+
+
+def _index_again(git: Path, files: ProjectFiles, meta: IndexMeta) -> None:
+    same_commit = IndexMeta(meta.project, meta.commit, meta.repository, 0)
+    build_index(git, files, same_commit, None, rebuild=False, is_automatic=True)
+    renew_copy(files)
 
 
 def _index(
@@ -290,6 +297,8 @@ def _index(
     )
     write_json(files.stamp, stamp)
     write_json(files.branch, [stamp.commit, branch])
+    write_json(files.checked, None)  # The same index may be that of another branch now.
+    renew_copy(files)
     warning = refresh_vectors(files.index_dir, files.project, vector_progress)
     follows = files.followed_branch(stamp.repository)
     return IndexReport(

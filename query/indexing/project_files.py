@@ -16,12 +16,15 @@ from typing import Any
 from mesh.base.db import replace_private
 from mesh.base.errors import write_fault
 from query.search.instruction_files import outsiders_path
-from query.search.stale import file_states, stamp_path
+from query.search.stale import checked_path, file_state, stamp_path
 
 
 class ProjectFiles:
-    """Paths of a project's files. The outsiders' server can read ``index``, ``outside`` and ``stamp``; the others
-    are in a folder beside theirs.
+    """Paths of a project's files. The outsiders' server can read ``index``, ``outside``, ``stamp`` and
+    ``checked``; the others are in a folder beside theirs.
+
+    Attributes:
+        drift: Holds ``behind`` if a rebuild would add quotes, and ``gone`` if the repository is.
     """
 
     def __init__(self, index_dir: Path, project: str) -> None:
@@ -29,10 +32,12 @@ class ProjectFiles:
         self.index = index_dir / f"{project}.db"
         self.outside = outsiders_path(self.index)
         self.stamp = stamp_path(index_dir, project)
+        self.checked = checked_path(index_dir, project)
         self._private = index_dir.with_name(f"{index_dir.name}-private")
         self.ledger = self._private / f"{project}.ledger"
         self.follow = self._private / f"{project}.follow"
         self.branch = self._private / f"{project}.branch"
+        self.drift = self._private / f"{project}.drift"
         self.approvals = self._private / f"{project}.approvals"
         self.ignores = self._private / f"{project}.ignores"
         self.incoming = self._private / f"{project}.incoming"
@@ -41,11 +46,11 @@ class ProjectFiles:
 
     def index_state(self) -> str:
         """Return a text that changes with the index file; empty if there is none."""
-        return file_states([self.index])[str(self.index)]
+        return file_state(self.index)
 
     def published_state(self) -> str:
         """Return the version of the index that a host is to have."""
-        return f"{self.index_state()} outside" if self.outside.exists() else self.index_state()
+        return file_state(self.outside) or self.index_state()
 
     def followed_branch(self, repository: str) -> str | None:
         """Return the full name of the branch whose commits the node indexes, if the owner chose one in this
@@ -55,6 +60,15 @@ class ProjectFiles:
             case [chosen, str(branch)] if chosen == repository:
                 return branch
         return None
+
+    def indexed_branch(self, commit: str) -> str | None:
+        """Return the full name of the branch from which a commit was indexed; None for a detached HEAD, and ``HEAD``
+        if there is no record.
+        """
+        match read_json(self.branch):
+            case [indexed, str() | None as branch] if indexed == commit:
+                return branch
+        return "HEAD"
 
     @contextmanager
     def open_lock(self, on_wait: Callable[[], None] | None = None) -> Iterator[None]:

@@ -130,24 +130,26 @@ def update_index(
     """
 
     def change(connection: Connection) -> int:
-        _remove_files(connection, removed)
+        of_file = "SELECT id FROM span WHERE blob = (SELECT id FROM blob WHERE path = ?)"
+        _remove_spans(connection, [row for name in removed for (row,) in connection.execute(of_file, (name,))])
         return _fill(connection, meta, files, lacks, is_new=False)
 
     return change_whole(path, change)
 
 
-def write_without(source: Path, path: Path, removed: Collection[str], meta: Mapping[str, str]) -> None:
-    """Write a copy of an index without any byte of some paths; the other spans keep their row ids."""
+def write_without(source: Path, path: Path, removed: Collection[int], meta: Mapping[str, str]) -> None:
+    """Write a copy of an index without any byte of some spans; the others keep their row ids."""
 
     def change(connection: Connection) -> None:
-        _remove_files(connection, removed)
+        _remove_spans(connection, sorted(removed))
         spans = str(connection.execute("SELECT count(*) FROM span").get)
         connection.executemany("INSERT OR REPLACE INTO meta VALUES(?, ?)", {**meta, "spans": spans}.items())
 
     def rewrite(old: Connection) -> None:
-        blobs: dict[int, Any] = {row[0]: row for row in old.execute("SELECT * FROM blob") if row[1] not in removed}
-        spans = old.execute("SELECT id, blob, kind, heading, trail, b0, b1, l0, l1, sha256, text FROM span")
-        write_rows(path, meta, blobs.values(), (row for row in spans if row[1] in blobs))
+        rows = old.execute("SELECT id, blob, kind, heading, trail, b0, b1, l0, l1, sha256, text FROM span")
+        spans = [row for row in rows if row[0] not in removed]
+        used = {row[1] for row in spans}
+        write_rows(path, meta, [row for row in old.execute("SELECT * FROM blob") if row[0] in used], spans)
 
     if meta.get("terms") == str(terms.TERMS_VERSION):
         change_whole(path, change, source)
@@ -156,13 +158,17 @@ def write_without(source: Path, path: Path, removed: Collection[str], meta: Mapp
             file.read(rewrite, time_ms_max=3_600_000)
 
 
-def _remove_files(connection: Connection, removed: Collection[str]) -> None:
+def _remove_spans(connection: Connection, rows: Iterable[int]) -> None:
+    """Remove spans, and the files that have no other."""
     # FTS5's secure-delete keeps removed terms as the keys of pages. Merging all segments does not, and is as fast.
     tables = [name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE sql LIKE '%USING fts5(%'")]
     for table in tables:
         connection.execute(f"INSERT INTO {table}({table}, rank) VALUES('secure-delete', 0)")
-    for name in removed:
-        _remove_file(connection, name)
+    columns = "SELECT path, kind, heading, trail, b0, text FROM span JOIN blob ON blob.id = span.blob WHERE span.id = ?"
+    for row in rows:
+        terms.remove_span(connection, row, _span_text(*connection.execute(columns, (row,)).get))
+        connection.execute("DELETE FROM span WHERE id = ?", (row,))
+    connection.execute("DELETE FROM blob WHERE NOT EXISTS (SELECT 1 FROM span WHERE span.blob = blob.id)")
     for table in tables:
         connection.execute(f"INSERT INTO {table}({table}) VALUES('optimize')")
 
@@ -216,16 +222,6 @@ def _add_file(connection: Connection, number: int, file: IndexedFile) -> None:
                 text,
             ),
         )
-
-
-def _remove_file(connection: Connection, path: str) -> None:
-    number = connection.execute("SELECT id FROM blob WHERE path = ?", (path,)).get
-    for row, *stored in list(
-        connection.execute("SELECT id, kind, heading, trail, b0, text FROM span WHERE blob = ? ORDER BY id", (number,))
-    ):
-        terms.remove_span(connection, row, _span_text(path, *stored))
-    connection.execute("DELETE FROM span WHERE blob = ?", (number,))
-    connection.execute("DELETE FROM blob WHERE id = ?", (number,))
 
 
 def _span_text(path: str, kind: str, heading: str, trail: str, start: int, text: str) -> terms.SpanText:

@@ -33,5 +33,5 @@ def withheld_files(connection: Connection) -> list[str]:
 
 
 def outsiders_path(index: Path) -> Path:
-    """Return the path of the copy of an index that lacks them; it exists only if the index has any."""
+    """Return the path of the copy of an index for outsiders; it exists only if they may not read all."""
     return index.with_suffix(".outside")

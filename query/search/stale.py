@@ -44,6 +44,25 @@ def stamp_path(index_dir: Path, project: str) -> Path:
     return index_dir / f"{project}.head"
 
 
+def checked_path(index_dir: Path, project: str) -> Path:
+    """Return the path of the record that :func:`is_checked` reads."""
+    return index_dir / f"{project}.checked"
+
+
+def read_checked(index_dir: Path, project: str) -> dict[str, str]:
+    """Return the states of an index, its copy for outsiders and its branch's files, as of their last comparison."""
+    try:
+        return dict(json.loads(checked_path(index_dir, project).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return {}
+
+
+def is_checked(index_dir: Path, project: str) -> bool:
+    """Return whether what outsiders read of an index was compared with its branch as that is now."""
+    states = read_checked(index_dir, project)
+    return bool(states) and file_states(states) == states
+
+
 def file_state(path: str | Path) -> str:
     """Return a text that changes when a file is written or replaced; empty for a missing one."""
     try:

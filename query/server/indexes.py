@@ -32,7 +32,7 @@ class Indexes:
     Args:
         folder: Folder of the index files.
         reranker: Second stage of each search, if any.
-        for_outsiders: Leave out agents' instruction files.
+        for_outsiders: Read the copy for outsiders, if an index has one.
     """
 
     def __init__(self, folder: Path, reranker: Reranker | None = None, *, for_outsiders: bool = False) -> None:

@@ -25,6 +25,7 @@ from query.search.answer import ANSWER_BYTES_MAX
 from query.search.browse import NotIndexed
 from query.search.index import Reranker
 from query.search.question import QUESTION_BYTES_MAX, BadQuestion
+from query.search.stale import checked_path, is_checked
 from query.server.indexes import Indexes
 from query.server.operations import OPERATIONS, Caller, Result, describe_grant
 
@@ -32,6 +33,8 @@ SEARCHES_MAX = 4
 """Searches that run at one time, each for another grant; further ones wait."""
 SEARCH_WAIT_S = 3.0
 """Time that a question waits for a free search, in seconds; then the token's holder gets a 429 and has to retry."""
+CHECKED_S = 5
+"""Seconds that a request waits for the comparison of an index with its branch; then the caller must try later."""
 INLINE_CHARS_MAX = 200
 """Characters of a question that is first tried in the event loop; a longer one goes to a thread."""
 INLINE_S = 0.01
@@ -111,6 +114,7 @@ class QueryService:
         self, register: Register, index_dir: Path, clock: Callable[[], Now], reranker: Reranker | None = None
     ) -> None:
         self._register = register
+        self._index_dir = index_dir
         self._indexes = Indexes(index_dir, reranker, for_outsiders=True)
         self._clock = clock
         self._slots = trio.CapacityLimiter(SEARCHES_MAX)
@@ -168,6 +172,7 @@ class QueryService:
             if operation.read is None:
                 operation.check(arguments)
                 return Answered(describe_grant(permit), permit.scopes)
+            is_current = await self._wait_checked(permit.project)
             caller = Caller(bytes_max, permit, self._register.cursor_mac, began_s)
             work = partial(self._indexes.run_untrusted, permit.project, name, arguments, caller)
             is_short = name == "ask" and len(subject) <= INLINE_CHARS_MAX and self._indexes.is_quick(permit.project)
@@ -176,7 +181,7 @@ class QueryService:
             return InvalidQuestion(error.message)
         except MeshError as error:
             return NotFound(None if isinstance(error, NotIndexed) else error, is_proven=True)
-        if body is None:
+        if body is None or not is_current:  # After the read, which tells a missing or damaged index apart.
             return TryLater(1)
         found = body.get("answers") or body.get("closest", ())
         quotes = [body["span"]] if name == "span" else body["spans"] if name == "doc" else found
@@ -184,6 +189,13 @@ class QueryService:
             permit, body["index_commit"], [quote["id"] for quote in quotes], (time.monotonic() - began_s) * 1000
         )
         return Answered(body, permit.scopes)
+
+    async def _wait_checked(self, project: str) -> bool:
+        """Wait until the node has taken out what a new commit deletes; returns False if it has not."""
+        with trio.move_on_after(CHECKED_S) as waiting:
+            while checked_path(self._index_dir, project).exists() and not is_checked(self._index_dir, project):  # noqa: ASYNC110
+                await trio.sleep(0.1)
+        return not waiting.cancelled_caught
 
     async def _authorise(self, attempt: AccessAttempt) -> Permit | NotFound | TryLater:
         try:

@@ -69,17 +69,14 @@ def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
         laptop.up(listen=laptop.facts["listen"][0])
         assert until("it serves", served) == {"README.md", "docs/agents.md"}
         assert "faked" in laptop.run("share", "index", "ask", "shop", "export").out
-        until("the update says so", lambda: "no longer serve agents' instruction files" in warnings())
-        assert "mini may still serve agents' instruction files" in warnings()
+        until("it warns of the host", lambda: "mini may serve shop with an old index" in warnings())
         mini.program = PROGRAM
         mini.environ["PYTHONPATH"] = PYTHONPATH
         mini.up(listen=mini.facts["listen"][0])
-        until("mini has the new index", lambda: "mini may still" not in warnings())
-        assert b"fake" not in (mini.home / "index/shop.db").read_bytes()
+        until("mini has the new index", lambda: b"fake" not in (mini.home / "index/shop.db").read_bytes())
 
         assert "the whole repository" in build({"web/.gitattributes": "AGENTS.md query-include\n"})
         assert served() == {"README.md", "docs/agents.md", "web/AGENTS.md"}
-        assert "instruction files" not in warnings()
         assert laptop.ask("inbox") == []
         laptop.run("share", "remove", "--outsider", "shop", "--yes")
         assert "docs/ (1), web/ (1)\n  README.md\n" in laptop.run("share", "add", "shop", "--outsider").err

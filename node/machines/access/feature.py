@@ -2,16 +2,32 @@
 
 from __future__ import annotations
 
-from node.base import replies
+from functools import partial
+
+from mesh.base.clock import read_clock
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.machines.access.audit_anchor import AuditAnchor
-from node.machines.access.deleted_files import DeletedFiles
 from node.machines.access.handlers import AccessHandlers
 from node.machines.access.index_updates import IndexUpdates
 from node.machines.access.publishing.feature import INDEX_SOURCE
 from node.machines.mesh import MESH
+from query.indexing.project_files import ProjectFiles, read_json
+
+_DRIFT = {
+    "behind": "links to {0} lack newer text; to add it, in its repository: hivemesh share index build --project {0}",
+    "gone": "links to {0} serve nothing, since its repository is gone; to end one: hivemesh share remove --outsider ID",
+}
+
+
+def _drift_warnings(node: Node) -> list[str]:
+    """Name the projects with active links that serve less than they could."""
+    found = []
+    for project in sorted({row.project for row in node.get(MESH).grants.active(read_clock())}):
+        if text := _DRIFT.get(read_json(ProjectFiles(node.home.index_dir, project).drift)):
+            found.append(text.format(project))
+    return found
 
 
 def _open(node: Node, nursery: Supervisor) -> AccessHandlers:
@@ -20,9 +36,7 @@ def _open(node: Node, nursery: Supervisor) -> AccessHandlers:
         node.replica, mesh.grants, node.sealer, node.home, mesh.issuer.open, lambda: node.load(INDEX_SOURCE)
     )
     node.on_resume.append(handlers.apply)
-    deleted = DeletedFiles(node.home.index_dir, mesh.grants)
-    node.wrap(replies.STATUS, deleted.look_before)
-    node.warnings += [handlers.warnings, indexes.warnings, deleted.warnings]
+    node.warnings += [handlers.warnings, indexes.warnings, partial(_drift_warnings, node)]
     for run in (AuditAnchor(node.replica, mesh.grants, node.sealer).run, handlers.run, indexes.run):
         nursery.keep_running(ACCESS.name, run)
     return handlers
@@ -37,5 +51,4 @@ ACCESS: Feature[AccessHandlers] = Feature(
         Operation("access.rotate", "rotate", agents="refused"),
         Operation("access.revoke", "revoke", agents="refused"),
     ),
-    wraps=(replies.STATUS,),
 )

@@ -1,7 +1,8 @@
 """Index updates by the node: when git changes the HEAD of an indexed repository, a child process catches up.
 
 The node itself only calls ``stat`` and reads ignore files. The child indexes the commit if the owner chose that branch
-with ``query index --follow``; otherwise it applies a changed ignore file, and records whether the index is stale.
+with ``query index --follow``; otherwise it applies a changed ignore file, and records whether the index is stale. In
+both cases it first takes the quotes that the branch has lost out of the copy for outsiders.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from mesh.link.ticks import next_tick
 from node.base.system.program import call_in_child
 from query.indexing.ignore_warnings import unapplied_ignores
 from query.indexing.project_files import ProjectFiles, indexed_projects
-from query.search.stale import file_states, read_stamp
+from query.search.stale import file_states, is_checked, read_checked, read_stamp
 
 POLL_S = 2.0
 """Seconds between two looks at the repositories."""
@@ -60,7 +61,8 @@ class IndexUpdates:
             if state != self._handled.get(project) or is_retry_due:
                 self._failed.pop(project, None)
                 reason = await self._catch_up(project)
-                if reason and ProjectFiles(self._index_dir, project).follow.exists():
+                is_followed = ProjectFiles(self._index_dir, project).follow.exists()
+                if reason and (is_followed or not await trio.to_thread.run_sync(is_checked, self._index_dir, project)):
                     self._failed[project] = (trio.current_time() + RETRY_S, reason)
                     log.warning("the index of %s cannot be updated: %s", project, reason)
         self._handled = states
@@ -70,14 +72,14 @@ class IndexUpdates:
         """Return the state of the watched files of each project that is followed or needs an update."""
         states = {}
         for project in projects:
-            stamp = read_stamp(self._index_dir, project)
-            head, follow = (
-                file_states(stamp.files if stamp else ()),
-                file_states([ProjectFiles(self._index_dir, project).follow]),
-            )
-            ignores = unapplied_ignores(ProjectFiles(self._index_dir, project))
-            if stamp is None or head != stamp.files or any(follow.values()) or ignores:
-                states[project] = head | follow | ignores
+            files, stamp = ProjectFiles(self._index_dir, project), read_stamp(self._index_dir, project)
+            head, follow = file_states(stamp.files if stamp else ()), file_states([files.follow])
+            ignores, is_current = unapplied_ignores(files), is_checked(self._index_dir, project)
+            if stamp is None or head != stamp.files or any(follow.values()) or ignores or not is_current:
+                branch = read_checked(self._index_dir, project).keys() - {str(files.index), str(files.outside)}
+                states[project] = head | follow | ignores | file_states(branch)
+            if not is_current and project not in self._failed:
+                self._handled.pop(project, None)  # A build that was killed leaves the branch as it was.
         return states
 
     async def _catch_up(self, project: str) -> str | None:

@@ -9,6 +9,7 @@ import re
 
 from query.indexing.extract.code import languages
 from query.indexing.extract.embedded.prose import Prose
+from query.search.not_indexed import phrase_of
 from query.search.spans import Span, hidden_ranges, without
 
 _DOCUMENTS = {
@@ -70,6 +71,11 @@ def format_of(path: str) -> str | None:
         is_data = _TOOL_TEXT.fullmatch(name) or (_DATA_TEXT.search(folded) and not _DOCS_FOLDER.search(folded))
         return None if is_data else "text"
     return languages.language_of(path)
+
+
+def is_document(path: str) -> bool:
+    """Return whether a file is written for readers, in a format that is indexed or not."""
+    return format_of(path) in (*_PROSE, *_EMBEDDED) or (phrase_of(path) or "").endswith(("documents", "pages"))
 
 
 def allows_long_lines(path: str) -> bool:

@@ -54,3 +54,22 @@ def test_a_host_that_a_third_machine_removes_drops_the_index(tmp_path: Path):
         publish(tower, mini)
         laptop.run("machine", "remove", "mini", "--yes")
         until("it is gone", lambda: not (mini.home / "index/shop.db").exists())
+
+
+def test_a_host_loses_what_was_deleted_while_its_source_was_down(fleet: Fleet):
+    laptop, mini = fleet.nodes
+    shop, hosted = publish(laptop, mini), mini.home / "index/shop.db"
+    (shop / "guide.md").write_text("# Boiling\n\nPress the lever.\n\n# Margin\n\nIt is ninety percent.\n")
+    git(laptop, shop, "add", "-A")
+    git(laptop, shop, "commit", "-qm", "guide")
+    laptop.run("share", "index", "build", str(shop))
+    until("mini has the guide", lambda: b"ninety" in hosted.read_bytes())
+
+    laptop.end()
+    (shop / "guide.md").write_text("# Boiling\n\nPress the lever.\n")
+    git(laptop, shop, "commit", "-qa", "--amend", "--no-edit")
+    laptop.up(listen=laptop.facts["listen"][0])
+    until("mini has lost the passage", lambda: b"ninety" not in hosted.read_bytes())
+    assert b"Press the lever" in hosted.read_bytes()
+    shop.rename(shop.with_name("away"))
+    until("mini serves nothing", lambda: b"lever" not in hosted.read_bytes())

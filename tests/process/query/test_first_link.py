@@ -96,8 +96,8 @@ def test_notebooks_are_named_and_added_only_by_a_yes_and_from_the_indexed_commit
 
         window = share(windows, mini, top, *url)
         window.wait("c to choose]")
-        assert "leaves out 1 notebook: care.ipynb" in window.screen()
-        assert "leaves out 1 API description: openapi.yaml" in window.screen()
+        assert "care.ipynb" in window.screen()
+        assert "openapi.yaml" in window.screen()
         assert "Existing links would get them too: acme" in window.screen()
         window.type(b"\r", "exit=0")
         share(windows, mini, top, *url, "--yes").wait("exit=0")

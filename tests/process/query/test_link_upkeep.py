@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import http.client
+import json
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -62,25 +65,52 @@ def active(node: Node) -> set[str]:
     return {row["label"] for row in node.ask("share", "list", "--outsider") if row["state"] == "active"}
 
 
-def test_a_deleted_file_is_named_and_goes_only_after_a_typed_yes(mini: Node, windows: Windows):
-    top = mini.user / "kettle"
-    mini.ask("config", "set", "query.serve", f"127.0.0.1:{free_port()}")
-    said = mini.run(*ADD, "--label", "acme").err
-    assert f"commit {git(mini, top, 'rev-parse', 'HEAD')[:12]}, indexed " in said
-    assert "has changed" not in said
-    git(mini, top, "rm", "margin.md")
+def ask(address: str, token: str) -> str:
+    """Ask as the partner; returns the paths of the answers, or the status of a refusal."""
+    with closing(http.client.HTTPConnection(address, timeout=30)) as connection:
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+        connection.request("POST", "/v1/projects/kettle/ask", '{"question": "margin"}', headers)
+        reply = connection.getresponse()
+        if reply.status != 200:
+            return str(reply.status)
+        return " ".join(one["citation"]["path"] for one in json.load(reply)["answers"])
+
+
+def test_a_deleted_file_goes_at_once_and_new_text_comes_only_after_a_typed_yes(mini: Node, windows: Windows):
+    top, address = mini.user / "kettle", f"127.0.0.1:{free_port()}"
+    mini.ask("config", "set", "query.tls", "false")
+    mini.ask("config", "set", "query.serve", address)
+    token = mini.ask(*ADD, "--label", "acme")["token"]
+    assert ask(address, token) == "margin.md"
+    git(mini, top, "mv", "margin.md", "new.md")
     git(mini, top, "commit", "-qm", "tidy")
+    assert ask(address, token) in ("", "429")
+    until("the server answers again", lambda: ask(address, token) == "")
 
-    until("status warns", lambda: "serve 1 file that has since been deleted" in warnings(mini))
-    for words in (("share", "list"), ("share", "list", "--outsider"), (*ADD, "--yes")):
-        assert "margin.md" in mini.run(*words).err
-    typed(windows, mini, *ADD, "--yes").wait("margin.md")
+    until("status says so", lambda: "lack newer text" in warnings(mini))
     typed(windows, mini, *ADD, "--parent", "acme", answer=("from main", ""))
-    assert serves_margin(mini)
-
+    assert ask(address, token) == ""
     assert "rotate" not in typed(windows, mini, *ADD, answer=("from main", "y")).screen()
-    assert not serves_margin(mini)
-    until("the warning ends", lambda: "deleted" not in warnings(mini))
+    assert ask(address, token) == "new.md"
+    assert "lack newer text" not in warnings(mini)
+
+    top.rename(top.with_name("away"))
+    until("status names the way out", lambda: "share remove --outsider" in warnings(mini))
+    assert ask(address, token) == ""
+
+
+def test_a_new_link_names_its_commit_and_the_documents_that_it_leaves_out(mini: Node):
+    top = mini.user / "kettle"
+    for name in ("manual.html", "prices.pdf", "logo.png"):
+        (top / name).write_text("Descale it.\n")
+    (top / "huge.md").write_text("Descale it.\n" * 100_000)
+    git(mini, top, "add", "-A")
+    git(mini, top, "commit", "-qm", "manual")
+    mini.run("share", "index", "build", cwd=top)
+    said = mini.run(*ADD).err
+    assert f"commit {git(mini, top, 'rev-parse', 'HEAD')[:12]}, indexed " in said
+    assert [name in said for name in ("manual.html", "prices.pdf", "huge.md", "logo.png")] == [True, True, True, False]
+    assert "has changed" not in said
 
 
 @pytest.mark.parametrize("knows_branch", [True, False], ids=["new index", "index of 0.5.0"])

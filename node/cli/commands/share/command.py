@@ -218,9 +218,6 @@ def _print_unshared(console: Console, found: Any, pending: str, arguments: argpa
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    from node.cli.commands.share.link_checks import warn_deleted
-
-    warn_deleted(console)
     SHARES.show(console, arguments, lambda: (call(console.home, "share.list"), ()), _print_shares)
     if not console.as_json:
         _print_outsiders(console)

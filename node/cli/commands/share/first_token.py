@@ -17,11 +17,10 @@ from node.cli.commands.share.index.start_server import (
     offer_move,
     start_server,
 )
-from node.cli.commands.share.link_checks import describe_index, name_deleted, name_served
+from node.cli.commands.share.link_checks import describe_index, name_served
 from node.cli.console import Console, shown
 from node.machines.query_server.places import free_port
 from query.indexing.build import preview_files
-from query.indexing.drift import deleted_files
 from query.indexing.git_source import commit_of, git_folder_of, locate
 from query.indexing.head import read_head, read_meta
 from query.indexing.project_files import ProjectFiles
@@ -99,6 +98,5 @@ def _offer_rebuild(console: Console, project: str) -> None:
     if stamp.commit in ("", meta.commit):
         return
     console.warn(f"{project} has changed since {describe_index(console, meta)}.")
-    name_deleted(console, deleted_files(index_dir, project))
     if console.ask(f"Rebuild the index first, from {branch_name(branch or 'HEAD')} at {stamp.commit[:12]}?"):
         build_for_link(console, root, project)

@@ -22,7 +22,6 @@ from node.cli.commands.share.index.build import build_command
 from node.cli.commands.share.index.local_grants import active_here, publication_of
 from node.cli.console import Console, age, counted, shown
 from node.machines.query_server.dead_links import lost_address
-from query.indexing.drift import deleted_files, deleted_warning
 from query.indexing.head import check_stale, read_meta
 from query.indexing.project_files import ProjectFiles, read_json
 from query.search.index import Index, IndexMeta, index_path
@@ -32,9 +31,9 @@ from query.server.address import PublicAddress, is_served, read_address
 PROBE_S = 4.0
 """Seconds for the server's answer, with the look-up of its name."""
 NAMED_MAX = 5
-"""Deleted files that are named."""
+"""Links or people that are named."""
 TOPS_MAX = 20
-"""Top folders, and top files, that are named before a first link."""
+"""Top folders, top files, and left-out documents of one reason, that are named before a link."""
 
 
 def name_served(console: Console, paths: Collection[str]) -> None:
@@ -70,7 +69,6 @@ def note_index(console: Console, project: str) -> None:
             console.warn(f"warning: {serves}, and {project} has changed since; to rebuild: {update}")
         elif not console.as_json:
             console.note(serves)
-        name_deleted(console, deleted_files(console.home.index_dir, project))
         files = ProjectFiles(console.home.index_dir, project)
         host = publication_of(console, project)
         if (
@@ -82,20 +80,6 @@ def note_index(console: Console, project: str) -> None:
                 f"warning: {shown(host.name)} may still serve an older index; before you send the link, "
                 f"see: hivemesh share index status {project}"
             )
-
-
-def warn_deleted(console: Console) -> None:
-    """Warn of each project whose links from this machine serve deleted files."""
-    for project in sorted({row.project for row in active_here(console)}):
-        if paths := deleted_files(console.home.index_dir, project):
-            console.warn(f"warning: {deleted_warning(project, len(paths))}")
-            name_deleted(console, paths)
-
-
-def name_deleted(console: Console, paths: list[str]) -> None:
-    """Print the first of the deleted files, if there are any."""
-    if paths:
-        console.warn(f"deleted, but still in the index: {shown(first_few(paths, NAMED_MAX))}")
 
 
 def warn_unanswered(console: Console, url: str) -> None:

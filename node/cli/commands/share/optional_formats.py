@@ -1,4 +1,4 @@
-"""Names the notebooks and API descriptions that a new link does not serve, and offers to add them."""
+"""Names the documents that a new link does not serve, and offers to add notebooks and API descriptions."""
 
 from __future__ import annotations
 
@@ -9,27 +9,39 @@ from mesh.base.printable import first_few
 from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.commands.share.index.local_grants import active_here
-from node.cli.commands.share.link_checks import NAMED_MAX
+from node.cli.commands.share.link_checks import NAMED_MAX, TOPS_MAX
 from node.cli.console import Console, counted, shown
 from query.indexing.build import read_ledger
+from query.indexing.extract.formats import is_document
 from query.indexing.indexer import add_to_index
+from query.indexing.ledger import REASONS
 from query.indexing.project_files import ProjectFiles
 
 _NOUNS = {"notebooks": "notebook", "openapi": "API description"}
 
 
+def name_left_out(console: Console, project: str) -> dict[str, list[str]]:
+    """Name the documents that the project's index leaves out; returns their paths by reason."""
+    ledger = read_ledger(ProjectFiles(console.home.index_dir, project))
+    documents: dict[str, list[str]] = {}
+    for path, reason in sorted(ledger.left_out().items()) if ledger else ():
+        if is_document(path):
+            documents.setdefault(reason, []).append(path)
+    for reason, paths in documents.items():
+        console.warn(f"The link leaves out {counted(len(paths), 'document')} ({REASONS[reason]}):")
+        console.warn(f"  {shown(first_few(paths, TOPS_MAX))}")
+    if any(len(paths) > TOPS_MAX for paths in documents.values()):
+        console.warn(f"To list them all: hivemesh share index status {project} --all")
+    return documents
+
+
 def offer_formats(console: Console, project: str) -> None:
     """Name what the project's index leaves out. Only a person's yes adds it, and never ``--yes``."""
-    ledger = read_ledger(ProjectFiles(console.home.index_dir, project))
-    if ledger is None:
-        return
+    documents = name_left_out(console, project)
     questions = {}
     for name, noun in _NOUNS.items():
-        paths = [path for path, reason in ledger.excluded.items() if reason == f"unapproved_{name}"]
-        if paths:
-            files = counted(len(paths), noun)
-            console.warn(f"The link leaves out {files}: {shown(first_few(paths, NAMED_MAX))}")
-            questions[name] = f"Add {files}?"
+        if paths := documents.get(f"unapproved_{name}"):
+            questions[name] = f"Add {counted(len(paths), noun)}?"
     if not questions or not console.asks_person():
         return
     _name_readers(console, project)

@@ -152,7 +152,10 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         else:
             offer_updates(console, _project_of(console, str(given["parent"])), **wants)
     elif project and not console.as_json:
+        from node.cli.commands.share.optional_formats import name_left_out
+
         name_indexed(console, project)
+        name_left_out(console, project)
     return _issue(console, "access.grant", given)
 
 
@@ -312,12 +315,10 @@ def _read_by_parent() -> set[str]:
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
     from node.base.storage.restore_mark import ACCEPT_HINT, read_mark
-    from node.cli.commands.share.link_checks import warn_deleted
 
     with suppress(MeshError):  # The list does not need the mark.
         if (mark := read_mark(console.home.mark_file)) and mark.restored:
             console.warn(f"warning: a backup was restored, so this machine's tokens are refused; {ACCEPT_HINT}")
-    warn_deleted(console)
     return TOKENS.show(console, arguments, lambda: (all_grants(console), ()), _print_grants)
 
 

@@ -19,7 +19,7 @@ from node.cli.commands.share.index.local_grants import active_here, publication_
 from node.cli.commands.share.index.publish import print_unpublished, warn_old_tokens
 from node.cli.commands.share.index.start_server import Place, ask_place, offer_certificate
 from node.cli.commands.share.link_checks import answers
-from node.cli.commands.share.optional_formats import offer_formats
+from node.cli.commands.share.optional_formats import name_left_out, offer_formats
 from node.cli.console import Console, counted, shown
 from node.machines.query_server.places import in_url
 from query.search.index import index_path
@@ -48,6 +48,8 @@ def serve_via(console: Console, project: str, via: str, *, url: str | None, self
             build_for_link(console, Path(root), project)
     if console.may_ask() and console.is_typed():
         offer_formats(console, project)
+    elif not console.as_json:
+        name_left_out(console, project)
     if place is not None and not self_signed:
         is_ordered = offer_certificate(console, plan, place.host, partial(on_host, "order", host=place.host))
     try:

@@ -256,7 +256,7 @@ def _install(files: ProjectFiles) -> None:
         write_json(files.stamp, Stamp(os.devnull, "", {}))  # It is stale until the source says otherwise.
         os.replace(files.incoming / "checked", files.index)
         sync(files.index_dir)
-        renew_copy(files)  # An older source sends agents' instruction files too.
+        renew_copy(files)
 
 
 def _copy_meta(files: ProjectFiles) -> dict[str, str]:

@@ -91,12 +91,6 @@ class Source:
     def _warnings(self) -> list[str]:
         found = []
         for name, one in self._publications().items():
-            files = ProjectFiles(self._node.home.index_dir, name)
-            match read_json(files.on_host):
-                case [_, str(version)] if not version or version.endswith("outside"):
-                    pass
-                case _ if files.outside.exists():
-                    found.append(f"{one.name} may still serve agents' instruction files of {name}, until it is reached")
             if problem := self._progress[name].problem:
                 found.append(f"{one.name} may serve {name} with an old index or ended tokens: {problem}")
             elif self._progress[name].lacks_server:
@@ -228,7 +222,12 @@ class Source:
                 for project, one in (published := self._publications()).items():
                     progress, files = self._progress[project], ProjectFiles(self._node.home.index_dir, project)
                     copies = self._register.copies(project)
-                    state = (one.state, file_states([files.index, files.stamp]), copies, progress.lacks_server)
+                    state = (
+                        one.state,
+                        file_states([files.index, files.checked, files.stamp]),
+                        copies,
+                        progress.lacks_server,
+                    )
                     is_due = state != progress.tried or trio.current_time() >= progress.due_s
                     if is_due and not progress.sending.locked():
                         progress.tried = state
@@ -251,11 +250,9 @@ class Source:
             if one.state == "withdrawn":
                 await self._send_removal(one)
             else:
-                try:
-                    on_host = await self._send_grants(one)
-                finally:  # After the grants, which must not wait; and also for the warning about a host that is away.
-                    with suppress(MeshError):
-                        await trio.to_thread.run_sync(ensure_copy, files, abandon_on_cancel=True)
+                on_host = await self._send_grants(one)
+                # After the grants, which must not wait.
+                await trio.to_thread.run_sync(ensure_copy, files, abandon_on_cancel=True)
                 if on_host != files.published_state():
                     await self._send_index(one, files)
                     await self._send_grants(one)  # Says whether the index is still current.

@@ -182,15 +182,16 @@ def _admit(console: Console, project: str, root: Path, *, may_replace: bool = Fa
 
 def _replaced_branch(console: Console, project: str, git: Path, new: str | None) -> str | None:
     """Name what outsiders have read so far, unless it is known to be the branch ``new``."""
-    from query.indexing.drift import indexed_branch
     from query.indexing.git_source import commit_of
     from query.indexing.head import read_meta
+    from query.indexing.project_files import ProjectFiles
 
     with suppress(MeshError):
         meta = read_meta(console.home.index_dir, project)
-        old = indexed_branch(console.home.index_dir, meta, git)
+        old = ProjectFiles(console.home.index_dir, project).indexed_branch(meta.commit)
         is_same = old == new if new else commit_of(git) == meta.commit
-        return None if is_same else old or f"commit {meta.commit[:12]}"
+        if not is_same:
+            return f"commit {meta.commit[:12]}" if old in (None, "HEAD") else old
     return None
 
 

@@ -96,7 +96,7 @@ def _show_address(console: Console, endpoint: Endpoint) -> None:
 
 
 def _ensure_copies(console: Console) -> None:
-    """Prepare the indexes of older versions, since the server can write nothing."""
+    """Compare the indexes with their branches, since the server can write nothing."""
     from query.indexing.outsiders_copy import ensure_copy
     from query.indexing.project_files import ProjectFiles, indexed_projects
 

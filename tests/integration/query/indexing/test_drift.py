@@ -1,0 +1,106 @@
+"""What outsiders read of an index after its branch has moved, with real git."""
+
+import shutil
+
+import pytest
+
+from query.indexing.indexer import add_to_index, catch_up, index_repository
+from query.indexing.project_files import ProjectFiles, read_json
+from query.indexing.verify import stored_citations
+from query.search.stale import is_checked
+from tests.fakes.indexes import commit, git
+
+BOIL = "# Guide\n\n## Boiling\n\nPress the lever to boil water.\n"
+CODE = 'def pour(cups):\n    """Pour some cups."""\n    return {}\n'
+KEPT = {"guide.md": BOIL, "kettle.py": CODE.format(1)}
+LOST = {
+    "file": {"canary.md": "# Margin\n\nIt is canary percent.\n"},
+    "section": {"guide.md": BOIL + "\n## Margin\n\nIt is canary percent.\n"},
+    "signature": {"kettle.py": CODE.format(1) + "\n\ndef canary(price):\n    pass\n"},
+    "docstring": {"kettle.py": CODE.format(1) + '\n\ndef sell():\n    """At canary percent."""\n'},
+}
+
+
+@pytest.fixture
+def top(tmp_path):
+    git(tmp_path, "init", "-qb", "main", "r")
+    commit(tmp_path / "r", KEPT)
+    return tmp_path / "r"
+
+
+def build(top):
+    index_repository(top, "r", top.parent / "index")
+    return ProjectFiles(top.parent / "index", "r")
+
+
+def served(files):
+    """Catch up as the node does; returns every byte of the file that outsiders read, and its quotes."""
+    catch_up(files.index_dir, "r")
+    assert is_checked(files.index_dir, "r")
+    path = files.outside if files.outside.exists() else files.index
+    return path.read_bytes().lower(), " ".join(one.text for one in stored_citations(path))
+
+
+@pytest.mark.parametrize(
+    ("lost", "way"), [*((name, "commit") for name in LOST), ("section", "amend"), ("file", "reset"), ("file", "rename")]
+)
+def test_no_byte_of_lost_text_is_served_and_the_rest_stays(top, lost, way):
+    commit(top, LOST[lost])
+    files = build(top)
+    assert b"canar" in served(files)[0]
+    if way == "rename":
+        git(top, "branch", "-m", "trunk")
+    if way == "reset":
+        git(top, "reset", "-q", "--hard", "HEAD~")
+    else:
+        git(top, "read-tree", "-u", "--reset", "HEAD~")
+        git(top, "commit", "-qm", "tidy", *["--amend", "--allow-empty"] * (way == "amend"))
+    git(top, "reflog", "expire", "--expire=now", "--all")
+    git(top, "gc", "-q", "--prune=now")
+    assert not is_checked(files.index_dir, "r")
+    data, quotes = served(files)
+    assert b"canar" not in data
+    assert "Press the lever" in quotes
+    assert "Pour some cups" in quotes
+
+
+@pytest.mark.parametrize("now", ["# Plans\n\n## When\n\nIn May.\n", "# Canary\n\n<!--\n## When\n\nIn May.\n-->\n"])
+def test_a_quote_goes_with_a_heading_above_it_and_when_it_is_commented_out(top, now):
+    commit(top, {"plans.md": "# Canary\n\n## When\n\nIn May.\n"})
+    files = build(top)
+    commit(top, {"plans.md": now})
+    assert "In May" not in served(files)[1]
+
+
+def test_a_commit_adds_nothing_and_only_new_text_asks_for_a_rebuild(top):
+    files = build(top)
+    before = served(files)
+    commit(top, {"kettle.py": CODE.format(2), "data.csv": "1,2\n", "AGENTS.md": "# Agents\n\nBe brief.\n"})
+    assert (served(files), read_json(files.drift)) == (before, "")
+    commit(top, {"guide.md": BOIL.replace("to boil", "to\nboil") + "\nThe canary sings.\n"})
+    assert (served(files), read_json(files.drift)) == (before, "behind")
+    assert (b"canary" in served(build(top))[0], read_json(files.drift)) == (True, "")
+
+
+def test_only_the_indexed_branch_counts_and_a_tag_stays(top):
+    commit(top, LOST["file"])
+    git(top, "tag", "v1")
+    files = build(top)
+    git(top, "checkout", "-qb", "other", "HEAD~")
+    assert b"canary" in served(files)[0]
+    git(top, "branch", "-f", "main", "other")
+    assert b"canary" not in served(files)[0]
+    add_to_index(files.index_dir, "r", ["notebooks"])
+    assert b"canary" not in files.outside.read_bytes()
+    git(top, "checkout", "-q", "v1")
+    build(top)
+    git(top, "checkout", "-q", "main")
+    assert b"canary" in served(files)[0]
+
+
+def test_nothing_is_served_while_the_repository_is_gone(top):
+    files = build(top)
+    shutil.move(top, top.with_name("away"))
+    assert (served(files)[1], read_json(files.drift)) == ("", "gone")
+    shutil.move(top.with_name("away"), top)
+    assert "Press the lever" in served(files)[1]
