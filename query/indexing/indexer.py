@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -163,9 +163,10 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
     """
     began_s = time.monotonic()
     files = ProjectFiles(index_dir, project)
-    with files.open_lock():
+    with files.open_lock(), ExitStack() as finish:
         meta = read_meta(index_dir, project)
-        renew_copy(files)
+        # Last, so that a link that follows gets an edited quote without a gap; and also after a failure.
+        finish.callback(renew_copy, files)
         root = Path(meta.repository)
         git = git_folder_of(root)
         if git is None:

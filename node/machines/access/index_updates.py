@@ -2,7 +2,7 @@
 
 The node itself only calls ``stat`` and reads ignore files. The child indexes the commit if the owner chose that branch
 with ``query index --follow``; otherwise it applies a changed ignore file, and records whether the index is stale. In
-both cases it first takes the quotes that the branch has lost out of the copy for outsiders.
+both cases it takes the quotes that the branch has lost out of the copy for outsiders.
 """
 
 from __future__ import annotations

@@ -92,7 +92,7 @@ def test_notebooks_are_named_and_added_only_by_a_yes_and_from_the_indexed_commit
         commit_notebook("vinegar")
         mini.run("share", "index", "build", cwd=top)
         url = ("--url", f"https://127.0.0.1:{free_port()}")
-        assert "leaves out" not in mini.run("share", "add", "--outsider", "kettle", "--label", "acme", *url).err
+        assert "care.ipynb" in mini.run("share", "add", "--outsider", "kettle", "--label", "acme", *url).err
 
         window = share(windows, mini, top, *url)
         window.wait("c to choose]")

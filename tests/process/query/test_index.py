@@ -52,7 +52,7 @@ def test_a_second_indexer_waits_and_cleans_up_after_a_killed_one(tmp_path):
 
         report = index_repository(folder, "p", indexes, on_wait=on_wait)
     assert search(report.path, "soda")
-    assert sorted(path.name for path in indexes.iterdir()) == ["p.db", "p.head"]
+    assert sorted(path.name for path in indexes.iterdir()) == ["p.checked", "p.db", "p.head"]
 
 
 def test_watch_pauses_on_another_branch_and_ends_with_the_index(node, tmp_path):
@@ -95,6 +95,8 @@ def test_the_server_follows_swaps_staleness_and_removal(node, tmp_path):
     def serves(head):
         with ThreadPoolExecutor(2) as pool:
             for found in pool.map(lambda _: ask(), range(2)):
+                if found == 429:  # On a busy machine the node needs longer than a request waits.
+                    return False
                 assert words[found["index_commit"]] in found["answers"][0]["text"]
         return (found["index_commit"], found["stale"]) == (head, False)
 
@@ -104,11 +106,11 @@ def test_the_server_follows_swaps_staleness_and_removal(node, tmp_path):
         until("the node has indexed the commit", lambda head=head: serves(head), 120)
     assert node.end(signal.SIGTERM) == 0
     folder.rename(tmp_path / "away")
-    assert ask()["stale"] is True
+    assert ask() == 429  # No node can tell what the branch still has.
     (tmp_path / "away").rename(folder)
     assert serves(head)
     commit(folder, page("sand"))
-    assert ask()["stale"] is True
+    assert ask() == 429
     node.run("query", "index", "--remove", "shop")
     assert ask() == 404
     assert b"kettle with" not in node.bytes_at_rest()
