@@ -27,6 +27,7 @@ from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
+from node.tasks.state.ref_store import open_store, tidy_stores
 from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, OUTPUT_ONLY, REQUESTED, WORKED, Task, folder_name
 from node.tasks.worker.left_work import has_files, has_restored_files, has_work
@@ -49,6 +50,7 @@ ORPHAN_S = 10.0
 """Longest wait for the content of a directory that may be an orphan; then it is left for the next start."""
 MANY, START_S = 10_000, 2.0
 
+
 _log = logging.getLogger(__name__)
 
 
@@ -59,7 +61,7 @@ async def run_sweeps(context: TaskContext) -> None:
     """
     await let_node_start(context)
     while True:
-        for sweep in (sweep_old, sweep_uncollected, tidy_caches):
+        for sweep in (sweep_old, sweep_uncollected, tidy_caches, tidy_stores):
             try:
                 await sweep(context)
             except (MeshError, OSError) as fault:
@@ -115,7 +117,7 @@ async def delete_early(
 
 
 def has_only_copy(task: Task) -> bool:
-    """Return whether a requested task has artifacts, or changes that are not in the user's repository."""
+    """Return whether a requested task has artifacts, or changes that only its record keeps in sight."""
     if task.key.side == WORKED or not task.result_bytes:
         return False
     result = task.result
@@ -201,22 +203,20 @@ async def _delete(context: TaskContext, tasks: list[Task], *, keeps_records: boo
 
 
 async def _delete_applied_ref(context: TaskContext, task: Task) -> None:
-    """Delete the ref with a task's result from the user's repository if the result was applied. Otherwise the ref may
-    be the only copy, and it stays.
+    """Delete the ref with a task's result if that was applied, or expires and was dismissed. Otherwise the ref may be
+    the only copy, and it stays.
     """
-    if task.spec.terminal is not None and task.origin:
-        with suppress(MeshError):
-            await context.own_git.run(
-                ["update-ref", "--no-deref", "-d", applied_ref_of(task.text_id)], cwd=Path(os.fsdecode(task.origin))
-            )
-    if task.result is None or not task.result.ref or Results(context).applied_in(task) is None:
+    results, result = Results(context), task.result
+    orders = [f"delete {applied_ref_of(task.text_id)}"] if task.spec.terminal is not None and task.origin else []
+    if result and result.ref and (results.applied_in(task) or (result.expires and results.decided_ms(task))):
+        orders.append(f"delete {result.ref} {result.tip}")
+    if not orders:
         return
     try:
-        await context.own_git_of(task).run(
-            ["update-ref", "--no-deref", "-d", task.result.ref, task.result.tip], cwd=Path(os.fsdecode(task.origin))
-        )
+        store = await open_store(context, Path(os.fsdecode(task.origin)), context.own_git_of(task))
+        await store.change(orders)
     except MeshError as fault:
-        _log.info("%s was not deleted: %s", task.result.ref, fault.message)
+        _log.info("the refs of task %s were not deleted: %s", task.text_id, fault.message)
 
 
 async def tidy_caches(context: TaskContext) -> None:

@@ -106,7 +106,7 @@ async def show_change(tasks: Tasks, call: Call, task: Task) -> dict[str, object]
         "repository": str(results.repository_of(task)),
         "from": task.spec.tree,
         "to": task.result.tip,
-        "ref": task.result.ref or None,
+        "ref": task.result.revision,
         "files": files,
     }
 

@@ -77,6 +77,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CancelAsked
 from node.tasks.state.lease import DAY_MS
 from node.tasks.state.output_reader import READ_BYTES, LogReader, Piece, log_end
+from node.tasks.state.ref_store import find_by_hand
 from node.tasks.state.repository_identity import follow_repositories
 from node.tasks.state.result import result_json
 from node.tasks.state.run_times import RunTimes
@@ -192,7 +193,7 @@ class Tasks:
         if task.reason == OUTPUT_ONLY and not with_expired:
             hint = f"for its output: hivemesh apply {task.text_id[:12]} --artifact PATH (. for all)"
             if task.origin:
-                hint += f"; for changes that you did not apply: git for-each-ref 'refs/hivemesh/{task.text_id[:12]}*'"
+                hint += f"; for changes that you did not apply: {find_by_hand(self.context, task)}"
             raise Usage("that task has expired, with its log", reason=NOT_FOUND, hint=hint)
         return self._counted(task)
 

@@ -5,11 +5,10 @@ runs.
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from mesh.base.errors import MeshError, OurFault, PeerFault, Refused
+from mesh.base.errors import OurFault, PeerFault, Refused
 from mesh.base.ports import Channel
 from mesh.base.printable import truncate
 from node.base.messages.terminals import TERMINAL_MESSAGES, OrderDone
@@ -20,6 +19,7 @@ from node.tasks.apply.apply import NOTE, Results
 from node.tasks.apply.originals import FOLDER
 from node.tasks.requester.import_result import import_result
 from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import open_store
 from node.tasks.state.result import HEAD_BYTES_MAX, applied_ref_of, note_of, read_result_head_untrusted, ref_of
 from node.tasks.state.task import DETAIL_BYTES_MAX, Task
 from node.terminals.host.changes import version_of
@@ -85,15 +85,13 @@ async def _receive(context: TaskContext, channel: Channel, path: Path) -> bytes:
 
 async def _give_up_result(context: TaskContext, results: Results, task: Task) -> Task:
     assert task.terminal is not None
-    ref, top = ref_of(task.text_id, 1), Path(os.fsdecode(task.origin))
+    ref, store = ref_of(task.text_id, 1), await open_store(context, Path(os.fsdecode(task.origin)))
     if task.result is not None and results.applied_in(task) is not None:
-        await context.own_git.run(["update-ref", "--no-deref", applied_ref_of(task.text_id), task.result.tip], cwd=top)
+        await store.change([f"update {applied_ref_of(task.text_id)} {task.result.tip}"], results.repository_of(task))
     task = replace(task, result=None, terminal=replace(task.terminal, fetched=""))
     await context.store.put(task)
     await remove_parts(context.folder_of(task.key), (NOTE, FOLDER), task.inode)
-    for name in (ref, f"{ref}-left"):
-        with suppress(MeshError):
-            await context.own_git.run(["update-ref", "--no-deref", "-d", name], cwd=top)
+    await store.change([f"delete {ref}", f"delete {ref}-left"])
     return task
 
 

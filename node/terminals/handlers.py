@@ -22,6 +22,7 @@ from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.server import HandlerOf
 from node.tasks.service import Tasks, may_read_task
+from node.tasks.state.ref_store import open_store
 from node.tasks.state.set_aside import copy_json
 from node.tasks.state.task import REQUESTED, WORKED, Task
 from node.tasks.state.terminal_spec import check_name
@@ -151,13 +152,11 @@ class OrderHandlers:
         task = self._opened(terminal.id) or task
         if not (task.result and task.result.ref) or self.tasks.results.applied_in(task) is not None:
             return None
-        try:  # A new clone at the same path lacks the ref of an earlier fetch.
-            await self.tasks.context.own_git_of(task).run(
-                ["show-ref", task.result.ref], cwd=Path(os.fsdecode(task.origin))
-            )
-        except MeshError:
-            return None
-        return task.result.ref
+        with suppress(MeshError):
+            store = await open_store(self.tasks.context, Path(os.fsdecode(task.origin)))
+            if await store.read(task.result.ref):
+                return store.address(task.result.ref)
+        return None
 
     def _opened(self, id_: str) -> Task | None:
         """Return the task by which this machine opened a terminal on another one."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.walk.ledger import Content, Kind
-from tests.walk.machines import Machine, settle
+from tests.walk.machines import Machine, Project, settle
 
 _HISTORY = "log --all -p -m"
 """Prints all branches and the stash, and fails if an object is missing."""
@@ -77,12 +77,12 @@ def _from_source(content: Content) -> str:
     if content.kind == Kind.RESULT and not content.is_in_ref:
         return project.run("diff", content.source).out
     if content.kind == Kind.RESULT:
-        return project.shell(f"git {_HISTORY} || true")
+        return _read_stores(project)
     # `diff` of a terminal and `apply` of an artifact tell HiveMesh that there is a second copy, so they are steps.
     text = _read_files(_list_paths(content.folder))
     if content.kind == Kind.TERMINAL:
         text += content.holder.shell(f"git -C {content.folder} {_HISTORY} || true")
-        text += "" if content.is_in(text) else project.shell(f"git {_HISTORY} || true")
+        text += "" if content.is_in(text) else _read_stores(project)
     return text
 
 
@@ -129,3 +129,9 @@ def _read_files(paths: set[str]) -> str:
         with open(path, errors="replace") as file:
             starts.append(file.read(100))
     return "\n".join(starts)
+
+
+def _read_stores(project: Project) -> str:
+    """Print the branches of a project, and all that the ref stores of its machine have."""
+    stores = f"{project.machine.home}/results/*"
+    return project.shell(f"git {_HISTORY} || true; for one in {stores}; do git -C $one {_HISTORY} || true; done")

@@ -44,7 +44,7 @@ class Content:
         ballast_bytes: The size of a file beside them, which is too large to fetch at each step.
         is_older_version: A later run of the project has written the same path.
         is_in_workspace: A run wrote them into a kept workspace.
-        is_in_ref: They are in the person's repository.
+        is_in_ref: They are in the ref store of the person's repository.
         copy: The id by which ``undo`` fetched them last.
     """
 

@@ -353,7 +353,6 @@ def clone_anew(world: World) -> None:
     world.say(f"the person replaces {_name(project)} by a new clone")
     top = project.top
     world.laptop.shell(f"mv {top} old; git clone -q --template= --no-local old {top}; rm -rf old")
-    world.confirm(lambda content: content.project == project and content.is_in_ref)
 
 
 def lose_laptop(world: World) -> None:

@@ -370,7 +370,7 @@ PARTS = (
     Part(
         InBackup.LEFT,
         "output and work trees of tasks and terminals",
-        ("tasks/", "repos/", "checkouts/", "put/", "jobs/"),
+        ("tasks/", "repos/", "checkouts/", "put/", "jobs/", "results/"),
     ),
     Part(
         InBackup.LEFT,

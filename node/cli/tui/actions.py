@@ -345,7 +345,7 @@ class Actions(TaskActions, StopActions):
             )
             self._app.tell(
                 f"removed {self._named(entry)}"
-                + (f"; its changes are kept under {found['kept']}" if found["kept"] else "")
+                + (f"; to get its changes: git fetch {found['kept']}" if found["kept"] else "")
                 + aside
             )
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -33,6 +34,7 @@ from node.coordination.roles.proven_caller import Party
 from node.tasks.feature import TASKS
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
+from node.tasks.state.ref_store import open_store
 from node.tasks.state.task import REQUESTED
 
 KIND = "handoff"
@@ -114,7 +116,10 @@ class Handoffs:
                 if data.head not in ("", data.commit)
                 else ""
             )
-            note = f"to get its tree: git fetch {shlex.quote(data.top)} {data.ref}{apply}"
+            source = shlex.join([data.top, data.ref])
+            with suppress(MeshError):
+                source = (await open_store(self.trees.context, Path(data.top))).address(data.ref)
+            note = f"to get its tree: git fetch {source}{apply}"
         return {"handoff": handoff_json(message), "notes": [note]}
 
     async def _on_change(self, message: Message) -> None:

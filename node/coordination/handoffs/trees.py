@@ -1,4 +1,4 @@
-"""Work trees as commits under a ref of their repository; index, branches and files stay as they are."""
+"""Work trees as commits under a ref of their repository's store; index, branches and files stay as they are."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from node.base.git.snapshot import take_snapshot
 from node.base.git.untracked import looks_secret
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import open_store
 
 HANDOFFS, STEPS = "refs/hivemesh/handoff/", "refs/hivemesh/step/"
 PATCH_BYTES_MAX = 16 << 20
 """Size of the change that a session makes for a job's step; a larger one is refused."""
 REFS_MAX = 100
 """Refs of each of the two kinds in a repository; the oldest are deleted."""
-_DURABLE = {"core.fsync": "loose-object,reference"}
 _DIFF = ("diff-tree", "-r", "--no-renames", "--no-ext-diff", "--no-textconv", "--no-color")
 
 
@@ -57,22 +57,21 @@ class Trees:
 
     async def keep(self, top: Path, prefix: str, name: str, commit: str) -> None:
         """Keep a commit from ``git gc``. The ref's name begins with the time, by which the oldest are found."""
-        old = list(await self._refs(top, prefix))[: 1 - REFS_MAX]
+        store = await open_store(self.context, top)
+        old = list(await store.read(prefix))[: 1 - REFS_MAX]
         orders = [f"update {prefix}{self.context.now_ms() // 1000}-{name} {commit}", *(f"delete {ref}" for ref in old)]
-        await self.context.own_git.run(
-            ["update-ref", "--no-deref", "--stdin"],
-            cwd=top,
-            config=_DURABLE,
-            feed=os.fsencode("\n".join([*orders, ""])),
-        )
+        await store.change(orders)
 
     async def kept(self, top: Path, prefix: str, name: str) -> tuple[str, str]:
-        """Return the ref and the commit that are kept under a name; both are empty if there is none."""
-        return next((one for one in (await self._refs(top, prefix)).items() if one[0].endswith(f"-{name}")), ("", ""))
-
-    async def _refs(self, top: Path, prefix: str) -> dict[str, str]:
-        listed = await self.context.own_git.run(["for-each-ref", "--format=%(refname) %(objectname)", prefix], cwd=top)
-        return {ref: commit for ref, _, commit in (row.rpartition(" ") for row in os.fsdecode(listed).splitlines())}
+        """Return the ref and the commit that are kept under a name, and make the commit readable in the repository;
+        both are empty if there is none.
+        """
+        store = await open_store(self.context, top)
+        for ref, commit in (await store.read(prefix)).items():
+            if ref.endswith(f"-{name}"):
+                await store.lend([commit])
+                return ref, commit
+        return "", ""
 
     async def changed(self, repository: Repository, commit: str) -> list[str]:
         """List the files in which a commit differs from HEAD."""

@@ -34,6 +34,7 @@ from node.tasks.apply.ignored_at_home import move_away_hint, save_endangered
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.objects import Change, Objects, Signature, open_scratch
 from node.tasks.apply.plan import MergePlan, runs_later
+from node.tasks.state.ref_store import change_refs
 
 PathCheck = Callable[[Sequence[str]], Awaitable[None]]
 
@@ -78,7 +79,7 @@ async def relocated(job_branch: JobBranch, cwd: Path | None) -> JobBranch:
     for folder in filter(None, (Path(job_branch.base.top), cwd)):
         try:
             found = await find_repository(git, folder)
-            if found is not None and await JobRefs(git, found.top, job_branch.job).own("base"):
+            if found is not None and await JobRefs(job_branch.context, found.top, job_branch.job).own("base"):
                 return JobBranch(
                     job_branch.context,
                     job_branch.job,
@@ -167,7 +168,7 @@ async def _opened(job_branch: JobBranch, end: str, agreed: Collection[str]) -> A
             if repository is None or not await job_branch.refs.own("base"):
                 found = (
                     f"the repository of that job is no longer at {job_branch.base.top}"
-                    + "; the one there lacks the job's refs, as a new clone does" * (repository is not None)
+                    + "; the one there is another" * (repository is not None)
                 )
                 raise Refused(
                     found, reason="no_repository", hint="run the command in the directory to which it was moved"
@@ -392,13 +393,12 @@ class _Session:
     async def _move(self, target: Target, repository: Repository, commit: str) -> None:
         if not commit:
             return
-        refs = JobRefs(self._git, repository.top, self._job_branch.job)
-        orders = [
-            f"update {refs.prefix}accepted/{self._end}-{commit} {commit}",
-            f"update {target.ref} {commit} {target.tip or '0' * len(commit)}",
-        ]
+        # The record counts only for a branch that has its commit, so it can come first.
+        refs = self._job_branch.refs
+        await refs.change([f"update {refs.prefix}accepted/{self._end}-{commit} {commit}"])
+        order = f"update {target.ref} {commit} {target.tip or '0' * len(commit)}"
         try:
-            await refs.change(orders, f"hivemesh job accept {self._job}")
+            await change_refs(self._git, repository.git_dir, [order], f"hivemesh job accept {self._job}")
         except GitFailed as failed:
             if not target.tip and not target.checkout:
                 raise Refused(

@@ -93,7 +93,7 @@ async def take_base(
             if snapshot.commit != repository.head:
                 revisions = [snapshot.commit, "--not", f"{snapshot.commit}^@"]
                 await copy_missing(context.isolated_git, context.own_git, scratch / "sent", repository.top, revisions)
-        refs = JobRefs(context.own_git, repository.top, job)
+        refs = JobRefs(context, repository.top, job)
         await refs.change(f"update {refs.prefix}{name} {snapshot.commit}" for name in ("base", "line"))
         branch = await current_branch(context.own_git, repository.top)
     except Refused as refused:
@@ -122,7 +122,7 @@ async def retake_base(context: TaskContext, job: str, old: Base, *, yes: bool) -
             return replace(new, folder=old.folder)
     # An earlier try may have moved the refs before a crash.
     with suppress(MeshError, OSError):
-        refs = JobRefs(context.own_git, top, job)
+        refs = JobRefs(context, top, job)
         await refs.change(f"update {refs.prefix}{name} {old.commit}" for name in ("base", "line"))
     return old
 

@@ -1,4 +1,4 @@
-"""The branch of a job: its merged steps, one commit each, under a ref in the user's repository. Nothing is
+"""The branch of a job: its merged steps, one commit each, under a ref in its repository's store. Nothing is
 checked out.
 """
 
@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import logging
 import os
+import shlex
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -13,10 +14,11 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError, Refused
-from node.jobs.branch.base import HEADS, Base, as_text
+from node.jobs.branch.base import Base, as_text
 from node.jobs.branch.control_run import Control, make_control
 from node.jobs.branch.inspection import inspect_result, listed
 from node.jobs.branch.refs import JobRefs
+from node.jobs.branch.target import branch_tip
 from node.jobs.plan.patterns import matches_any
 from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
@@ -24,6 +26,7 @@ from node.tasks.apply.commits import is_ancestor
 from node.tasks.apply.merge import line_count
 from node.tasks.apply.objects import Entry, Objects, Signature, open_scratch
 from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import STORES
 from node.tasks.state.set_aside import keep_only_copies
 from node.undo.loss import Loss
 from node.undo.store import Copy, list_copies
@@ -53,7 +56,7 @@ class JobBranch:
         self.context = context
         self.job = job
         self.base = base
-        self.refs = JobRefs(context.own_git, Path(base.top), job)
+        self.refs = JobRefs(context, Path(base.top), job)
 
     async def perform(self, action: Inspect | Merge | WriteFiles | MoveLine) -> Inspected | Merged | Done | Failed:
         """Carry out an action of the engine; repeating it gives the same result."""
@@ -65,7 +68,8 @@ class JobBranch:
                     id=action.id,
                     reason=(
                         f"{self.refs.prefix}line was moved or deleted by somebody else; "
-                        f"git update-ref {self.refs.prefix}line {action.old} restores it"
+                        f"git -C {shlex.quote(str((await self.refs.open()).git_dir))} update-ref "
+                        f"{self.refs.prefix}line {action.old} restores it"
                     ),
                 )
             async with self.open_objects() as objects:
@@ -116,9 +120,7 @@ class JobBranch:
         ]
 
     async def check_work_is_there(self, commit: str) -> None:
-        """Raise ``Refused`` if a repository is in the job's place that has neither its refs nor its commits, as a new
-        clone has not.
-        """
+        """Raise ``Refused`` if a repository is in the job's place that has neither its refs nor its commits."""
         try:
             if await self.refs.own("base"):
                 return
@@ -129,13 +131,13 @@ class JobBranch:
                 await objects.run("cat-file", "-e", commit)
                 return
         message = (
-            f"the repository at {self.base.top} does not have the work of this job, which neither a clone nor a "
-            "backup of HiveMesh holds"
+            f"the repository at {self.base.top} does not have the work of this job, which a backup of HiveMesh "
+            "does not hold"
         )
         raise Refused(
             message,
             reason="no_repository",
-            hint="run the command in the repository in which the job ran, or run the job again",
+            hint=f"bring back {self.context.folder.with_name(STORES)} and that repository, or run the job again",
         )
 
     async def commits(self, objects: Objects, end: str) -> tuple[str, ...]:
@@ -157,9 +159,9 @@ class JobBranch:
 
     async def moved(self) -> bool:
         """Return whether the base branch has left the commit at which the job started; False if that cannot be read."""
-        ref = HEADS + self.base.branch
+        git, base = self.context.own_git, self.base
         try:
-            return bool(self.base.branch) and (await self.refs.read(ref)).get(ref, "") != self.base.head
+            return bool(base.branch) and await branch_tip(git, Path(base.top), base.branch) != base.head
         except MeshError:
             return False
 
@@ -175,7 +177,8 @@ class JobBranch:
         try:
             refs, copy = await self.refs.all(tasks), None
             if before and set(refs.values()) - {self.base.commit}:
-                copy = await keep_only_copies(self.context.undo_dir, Loss(work_tree=self.base.top, refs=refs), before)
+                loss = Loss(work_tree=str((await self.refs.open()).git_dir.parent), refs=refs)
+                copy = await keep_only_copies(self.context.undo_dir, loss, before)
             await self.refs.change(f"delete {ref}" for ref in refs)
         except MeshError as fault:
             _log.info("the refs of job %s were not deleted: %s", self.job, fault.message)
@@ -195,6 +198,8 @@ class JobBranch:
         """
         if not Path(self.base.objects).is_dir():  # noqa: ASYNC240
             raise Refused(f"the repository of that job is no longer at {self.base.top}", reason="no_repository")
+        with suppress(Refused):  # Its work tree is gone, but another has the objects.
+            await self.refs.lend()
         async with open_scratch(self.context) as scratch:
             yield Objects(self.context, scratch, Path(self.base.objects), sha256=len(self.base.commit) == 64)
 

@@ -1,4 +1,4 @@
-"""The refs of a job in the user's repository; they are all that a job stores there besides objects.
+"""The refs of a job in the store of the user's repository.
 
 Below ``refs/hivemesh/job/ID/``: ``base``, ``line``, ``keep/COMMIT`` for results and candidates, and the records of
 :mod:`node.jobs.branch.accept`.
@@ -6,50 +6,52 @@ Below ``refs/hivemesh/job/ID/``: ``base``, ``line``, ``keep/COMMIT`` for results
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from node.base.git.command import Git, GitFailed
-from node.tasks.apply.objects import DURABLE
+from node.base.git.command import GitFailed
+from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import RefStore, open_store
 from node.tasks.state.result import REFS, ref_of
 
 _RESULT = re.compile(rf"{REFS}[a-z2-7]+(-\d+)?")
-_CONFIG = {**DURABLE, "core.filesRefLockTimeout": "5000", "core.packedRefsTimeout": "5000"}
 
 
 class JobRefs:
     """Reads and moves the refs of one job.
 
     Args:
-        git: Runs git with the user's own configuration, and without hooks.
+        context: Shared dependencies of the task code.
         top: A work tree of the repository.
         job: Id of the job.
     """
 
-    def __init__(self, git: Git, top: Path, job: str) -> None:
-        self._git = git
+    def __init__(self, context: TaskContext, top: Path, job: str) -> None:
+        self._context = context
         self._top = top
         self.prefix = f"{REFS}job/{job}/"
 
+    async def open(self) -> RefStore:
+        """Open the store."""
+        return await open_store(self._context, self._top)
+
+    async def lend(self) -> None:
+        """Make all commits of the job readable in the repository, from which ``git gc`` may have deleted them."""
+        store = await self.open()
+        await store.lend((await store.read(self.prefix)).values())
+
     async def read(self, start: str) -> dict[str, str]:
         """Return the commits of the ref with a full name, or of all refs below it."""
-        listed = await self._git.run(["for-each-ref", "--format=%(refname) %(objectname)", start], cwd=self._top)
-        return {
-            name: commit for name, _, commit in (row.rpartition(" ") for row in os.fsdecode(listed).split("\n") if row)
-        }
+        return await (await self.open()).read(start)
 
     async def own(self, name: str) -> dict[str, str]:
         """Return the job's ref with a name, or those below it, by their names within the job."""
         return {ref.removeprefix(self.prefix): commit for ref, commit in (await self.read(self.prefix + name)).items()}
 
-    async def change(self, orders: Iterable[str], why: str = "hivemesh job") -> None:
-        """Carry out orders of ``git update-ref --stdin``, all or none; ``why`` goes into the log of a branch."""
-        feed = os.fsencode("".join(f"{order}\n" for order in ("start", *orders, "commit")))
-        await self._git.run(
-            ["update-ref", "--no-deref", "-m", why, "--stdin"], cwd=self._top, config=_CONFIG, feed=feed
-        )
+    async def change(self, orders: Iterable[str]) -> None:
+        """Carry out orders of ``git update-ref --stdin``, all or none."""
+        await (await self.open()).change(orders)
 
     async def keep(self, *commits: str) -> None:
         """Keep commits from ``git gc``."""

@@ -12,7 +12,6 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.command import Git
 from node.base.git.repository import Repository, find_repository, read_config
 from node.jobs.branch.base import HEADS, Base, current_branch
-from node.jobs.branch.refs import JobRefs
 from node.tasks.apply.new_branch import check_branch_name
 
 _UNFINISHED = {
@@ -94,7 +93,8 @@ def check_tip(name: str, tip: str, wanted: str) -> None:
 
 async def branch_tip(git: Git, top: Path, branch: str) -> str:
     """Return the commit of a branch; empty if there is none."""
-    return (await JobRefs(git, top, "").read(HEADS + branch)).get(HEADS + branch, "")
+    listed = await git.run(["for-each-ref", "--format=%(refname) %(objectname)", HEADS + branch], cwd=top)
+    return dict(row.split(" ") for row in os.fsdecode(listed).split("\n") if row).get(HEADS + branch, "")
 
 
 async def publishing_commands(git: Git, top: Path, base: Base, branch: str) -> list[str]:

@@ -22,6 +22,8 @@ from node.tasks.apply.objects import Signature, conflict_paths
 
 _SEEN, _OWN = "seen/", "own/"
 """Below the job's refs: the remote's branches, and the commits that the job made beside its own branch."""
+_FETCHED = "refs/hivemesh-fetched/"
+"""Where a fetch leaves a commit of the remote in the clone, until the store has it."""
 
 
 class Branches:
@@ -35,7 +37,8 @@ class Branches:
 
     async def fetch(self, branch: str, source: str = "") -> str:
         """Fetch a branch, or a ref that stands for it, and return its commit; empty if the remote has none such."""
-        ref = f"{self._job_branch.refs.prefix}{_SEEN}{branch}"
+        refs, git = self._job_branch.refs, self._job_branch.context.own_git
+        ref = f"{_FETCHED}{self._job_branch.job}/{branch}"
         try:
             await self._run(
                 "fetch",
@@ -52,12 +55,18 @@ class Branches:
             if "couldn't find remote ref" in failed.text:
                 return ""
             raise self._refusal(f"fetch {branch} from", failed) from None
-        if commit := await self.last_seen(branch):  # A discard may have deleted the job's refs meanwhile.
-            await self._job_branch.keep(commit)
+        commit = (await git.run(["rev-parse", "--verify", ref], cwd=self._top)).decode().strip()
+        try:
+            if not await refs.own("base"):  # A discard has deleted the job's refs meanwhile.
+                return ""
+            await refs.change([f"update {refs.prefix}{name} {commit}" for name in (_SEEN + branch, f"keep/{commit}")])
+        finally:
+            await git.run(["update-ref", "--no-deref", "-d", ref], cwd=self._top)
         return commit
 
     async def push(self, commit: str, branch: str) -> None:
         """Move a branch forward to a commit; the remote refuses any other move."""
+        await self._job_branch.refs.lend()
         try:
             await self._run(
                 "push",
@@ -99,10 +108,12 @@ class Branches:
 
     async def contains(self, tip: str, commit: str) -> bool:
         """Tell whether a commit is in the history of another."""
+        await self._job_branch.refs.lend()
         return tip == commit or await is_ancestor(self._job_branch.context.own_git, self._top, commit, tip)
 
     async def fork_point(self, one: str, other: str) -> str:
         """Return the newest commit that two have in common."""
+        await self._job_branch.refs.lend()
         return (await self._job_branch.context.own_git.run(["merge-base", one, other], cwd=self._top)).decode().strip()
 
     async def merge(self, ours: str, theirs: str, since: str, message: str) -> str:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from pathlib import Path
 
 import trio
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import one_line
 from node.base.git.command import GitFailed
-from node.jobs.branch.base import HEADS
 from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.target import branch_tip
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import open_forge
@@ -40,8 +41,7 @@ async def read_heads(job: Job, job_branch: JobBranch, stack: Stack, settings: Fo
         trouble = one_line(error.message, 300)
     commit = await _combined(job, branches, stack)
     base = shared = job.base
-    ref = HEADS + job_branch.base.branch
-    if tip := (await job_branch.refs.read(ref)).get(ref):
+    if tip := await branch_tip(job_branch.context.own_git, Path(job_branch.base.top), job_branch.base.branch):
         with suppress(GitFailed):  # They may have nothing in common.
             shared = await branches.fork_point(commit, tip)
     # A head may have merged the branch, and resolved a conflict that would come back with the job's own base.

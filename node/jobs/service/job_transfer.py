@@ -172,7 +172,8 @@ class Handover:
     async def fetch(self, id_: str, origin: Origin, member: Member) -> Job:
         """Bring the branch of a job that was given away into its repository, and return the job."""
         base = origin.base
-        refs = JobRefs(self._context.own_git, Path(base.top), id_)
+        refs = JobRefs(self._context, Path(base.top), id_)
+        await refs.lend()
         async with open_call(self._context.channels, member, FETCH, {"job": id_}) as channel:
             try:
                 job = msgspec.convert(await receive_reply(channel, member.name), Job)
@@ -190,8 +191,9 @@ class Handover:
 
     async def send_update(self, id_: str, base: Base, update: Update, member: Member) -> replies.Job:
         """Send a job that was given away its rebased branch; returns the job."""
-        refs = JobRefs(self._context.own_git, Path(base.top), id_)
+        refs = JobRefs(self._context, Path(base.top), id_)
         await refs.change([f"update {refs.prefix}sent/{update.head}-{update.base} {update.base}"])
+        await refs.lend()
         args = {"job": id_, "update": msgspec.to_builtins(update)}
         async with open_call(self._context.channels, member, UPDATE, args) as channel:
             await receive_reply(channel, member.name)
@@ -210,7 +212,7 @@ class Handover:
             if jobs.ports.store.find(transfer.job):
                 raise Refused("this job is here already", reason="exists")
             base = await self._repository(transfer.base, sender)
-            refs = JobRefs(self._context.own_git, Path(base.top), transfer.job)
+            refs = JobRefs(self._context, Path(base.top), transfer.job)
             bases = [commit for ref, commit in (await refs.read(f"{REFS}job")).items() if ref.endswith("/base")]
             await send_document(channel, {"result": {"known": list(dict.fromkeys(bases))[:KNOWN_MAX]}})
             await self._take_pack(receive_parts(channel), base, base.commit)
@@ -338,7 +340,7 @@ class Handover:
             needed = {copy.path for copy in await trio.to_thread.run_sync(list_copies, str(self._context.undo_dir))}
             for top in await trio.to_thread.run_sync(lambda: list(self.folder.glob("*/*"))):
                 with suppress(GitFailed):
-                    if str(top.resolve()) not in needed and not await JobRefs(self._context.own_git, top, "").read(
+                    if str(top.resolve()) not in needed and not await JobRefs(self._context, top, "").read(
                         f"{REFS}job"
                     ):
                         await remove_folder(top.parent)

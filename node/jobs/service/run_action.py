@@ -123,6 +123,8 @@ class ActionRunner:
     async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
         """Carry out an action; see :meth:`node.jobs.service.runner.Surroundings.perform`."""
         if isinstance(action, RunAgent | RunCommand):
+            with suppress(MeshError):  # The task says that the repository is away.
+                await JobBranch(self.context, run.id, run.origin.base).refs.lend()
             return await self._run_task(run, action, begin)
         begin()
         if isinstance(action, Inspect | Merge | WriteFiles | MoveLine):

@@ -46,6 +46,7 @@ from node.tasks.requester.submit import make_folder
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import locate_store
 from node.tasks.state.repository_identity import with_identity
 from node.tasks.state.store import EARLY_CANCEL_SPEC
 from node.tasks.state.task import REQUESTED, STEP_MARK, Key, Task, with_end
@@ -235,7 +236,8 @@ class StepSubmitter:
         git, repository = self._context.own_git, known.repository
         if not site.is_snapshot:
             return (await take_snapshot(git, repository, sent, yes=True, ref=commit)).commit
-        make_bare(sent, sha256=repository.sha256, alternates=[repository.objects])
+        store = locate_store(self._context, repository.top)
+        make_bare(sent, sha256=repository.sha256, alternates=[repository.objects, store.git_dir / "objects"])
         if known.refs:
             (sent / STORED).write_bytes(known.refs)
         else:

@@ -17,9 +17,11 @@ from mesh.base.printable import first_few
 from mesh.base.readonly_db import read_once
 from node.base.git.command import Git
 from node.base.home.paths import Home
-from node.jobs.branch.refs import JobRefs
+from node.base.projects.work_tree import WorkTree
 from node.machines.backup.copies import opened
 from node.tasks.state import store as task_store
+from node.tasks.state.ref_store import STORES, read_refs, store_of
+from node.tasks.state.result import REFS
 from node.tasks.state.task import REQUESTED, folder_name
 from query.access import tables as grant_tables
 
@@ -62,17 +64,26 @@ def only_in_repositories(home: Home) -> list[str]:
         jobs = read_once(home.tasks_db, _jobs_with_work)
     except MeshError:  # The home is of a version without jobs.
         return []
-    advice = "is not in the backup, and a clone does not get it. Accept it and push, or back up that folder too"
-    return [f"the work of {named} is only in {top}; it {advice}" for top, named in _by_repository(jobs)]
+    advice = "is not in the backup. Accept it and push, or back up that folder too"
+    return [
+        f"the work of {named} is only in {_places(home, top)[0]}; it {advice}" for top, named in _by_repository(jobs)
+    ]
 
 
-async def _without_work(jobs: Sequence[_Job]) -> list[_Job]:
+def _places(home: Home, top: str) -> list[Path]:
+    """List the git folders that may have the refs of a work tree's jobs, the likelier first."""
+    clone = Path(WorkTree(top).common_dir or top)
+    store = store_of(clone, Path(home.data_dir))
+    return [store, clone] if store.exists() else [clone]
+
+
+async def _without_work(home: Home, jobs: Sequence[_Job]) -> list[_Job]:
     git, missing = Git(os.environ, time_limit_s=GIT_S, trusted_home=True), []
     for job in jobs:
-        try:
-            is_there = bool(await JobRefs(git, Path(job.top), job.id).own("line"))
-        except MeshError:
-            is_there = False
+        is_there = False
+        for git_dir in _places(home, job.top):
+            with suppress(MeshError):
+                is_there |= bool(await read_refs(git, git_dir, f"{REFS}job/{job.id}/line"))
         missing += [job] * (not is_there)
     return missing
 
@@ -80,18 +91,17 @@ async def _without_work(jobs: Sequence[_Job]) -> list[_Job]:
 def not_restored(home: Home, new: Path, now_ms: int) -> list[str]:
     """Name what the databases in the folder ``new`` point to, and this machine does not have."""
     with opened(new, "tasks.db") as database, opened(new, "grants.db") as grants:
-        jobs = trio.run(_without_work, database.read(_jobs_with_work))
+        jobs = trio.run(_without_work, home, database.read(_jobs_with_work))
         tasks = [task for task in database.read(task_store.recent_tasks, since_ms=0) if task.key.side == REQUESTED]
         projects = {row.project for row in grants.read(grant_tables.all_grants) if row.state(now_ms) == "active"}
     found = [
-        f"the work of {named}: it was in {top}; bring back that folder as it was, or run it again"
+        f"the work of {named}: it was in {Path(home.data_dir, STORES)} and {top}; bring back both, or run it again"
         for top, named in _by_repository(jobs)
     ]
     gone = [task for task in tasks if not (home.tasks_dir / folder_name(task.key)).exists()]
     if results := [task.text_id for task in gone if task.result and (task.result.tip or task.result.artifacts)]:
         found.append(
-            f"the result of task{'s' * (len(results) > 1)} {_some(results)}, unless it was applied or is in your "
-            "repository"
+            f"the result of task{'s' * (len(results) > 1)} {_some(results)}, unless it was applied or is still stored"
         )
     if gone:
         found.append(f"the output of {len(gone)} task{'s' * (len(gone) > 1)}")

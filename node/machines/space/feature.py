@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import trio
+
 from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
@@ -10,11 +12,17 @@ from node.base.operations.operation import Operation
 from node.base.operations.server import HandlerOf
 from node.base.peers.purposes import PURPOSE_DELETED, PURPOSE_SESSION_ENDED, PURPOSE_SPACE
 from node.base.supervisor import Supervisor
+from node.base.system.build import IS_TRIAL
 from node.base.system.free_space import DISK_WARN_BYTES
 from node.hooks.feature import HOOKS
 from node.tasks.feature import TASKS
 from node.tasks.space.declined import run_dropper
 from node.tasks.space.notices import run_sender
+
+START_S = 5.0
+"""Time that the node gets for its start, before it looks for refs in clones."""
+CLONES_S = 3.0
+"""Time in which ``doctor`` looks at the branches of clones."""
 
 
 def _report_budget(node: Node, nursery: Supervisor) -> None:
@@ -34,9 +42,28 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
                 removable = await keeper.find_removable()
             for found, command in removable:
                 checks = [*checks, Check("space", "warn", found, f"for the largest: {command}", "disk")._asdict()]
+        from node.machines.space.refs import check_clones  # slow to import
+
+        with trio.move_on_after(CLONES_S):
+            checks = [*checks, *(check._asdict() for check in await check_clones(node))]
         excess = keeper.excess()
         return [*checks, Check("budget", "warn", *excess, "disk")._asdict()] if excess else checks
 
+    async def move_refs() -> None:
+        await trio.sleep(START_S)
+        from node.machines.space.refs import run_moves  # slow to import
+
+        await run_moves(node)
+
+    def select_own(refs: dict[str, str]) -> dict[str, str]:
+        from node.machines.uninstall.inventory import select_own_refs  # slow to import
+
+        return select_own_refs(node.home, refs)
+
+    if node.home.one_folder:  # It may be a short trial beside the person's real home.
+        tasks.context.stores.select_own = select_own
+    if not IS_TRIAL:
+        nursery.keep_running("the move of refs out of clones", move_refs)
     node.wrap(replies.STATUS, status)
     node.wrap(replies.DOCTOR, doctor)
     nursery.keep_running("the notices of deleted output", lambda: run_sender(tasks.context))

@@ -6,7 +6,6 @@ import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from pathlib import Path
 
 from trio.to_thread import run_sync
 
@@ -43,10 +42,11 @@ from node.base.storage.disk_budget import (
     Item,
     total_bytes,
 )
-from node.jobs.service.store import job_origins
-from node.machines.space.refs import PersonsRepository, find_repositories
+from node.base.system.cache import measure
+from node.machines.space.refs import PersonsRepository, find_clones, find_repositories, move_refs
 from node.machines.upkeep.rescue import work_trees
 from node.tasks.feature import TASKS as TASKS_FEATURE
+from node.tasks.state.ref_store import list_stores, tidy_stores
 from node.tasks.state.store import task_origins
 from node.undo.delete_file import FAILED, PACKED, UNIDENTIFIED, Place, WantedFile, delete_file
 from node.undo.deleted import Deleted, list_deleted, mark_seen, naming
@@ -94,9 +94,11 @@ class LocalSpace:
                 return await self._list_deleted(now_ms)
             if isinstance(request, AskSpace):
                 rows = _grouped([*items, *await self._keeper.ended_terminals()])
-                rows += [await _ref_row(one, list(one.refs)) for one in await self._repositories(cwd) if one.refs]
+                rows += [await _whole_row(one) for one in await self._repositories(cwd) if one.refs]
             elif isinstance(request, FreeSpace):
                 rows = await self._free(request, items, cwd)
+                if deletes(request):
+                    await tidy_stores(self._context)
             else:
                 wanted = WantedFile(path, self._repository_of(request), os.fsdecode(request.name))
                 rows = await self._delete_file(wanted, items, cwd, is_confirmed=request.is_confirmed)
@@ -123,11 +125,12 @@ class LocalSpace:
         return Report(replace(self._end(now_ms), more=len(entries) - len(rows)), deleted=rows)
 
     async def _repositories(self, cwd: str) -> list[PersonsRepository]:
-        database, home = self._node.databases["tasks.db"], self._node.home
-        folders = {*database.read(task_origins).values(), *database.read(job_origins).values(), *filter(None, [cwd])}
-        # A ref outlasts the record of its task. A folder of --home may be one of several, and looks for no others'.
-        repositories = await find_repositories(self._context.own_git, folders, None if home.one_folder else Path.home())
-        return [one for one in repositories if not one.git_dir.is_relative_to(self._context.folder.parent)]
+        clones = await find_clones(self._node, may_search=True, cwd=cwd)
+        if any(clone.refs for clone in clones):
+            await move_refs(self._node, clones)
+            clones = await find_clones(self._node, may_search=True, cwd=cwd)
+        stores = [str(store.parent) for store in list_stores(self._context.folder.parent)]
+        return [*clones, *await find_repositories(self._context.own_git, stores, None)]
 
     async def _free(self, request: FreeSpace, items: list[Item], cwd: str) -> list[StoredRow]:
         kinds = {*request.chosen, *(CACHES if ALL_CACHES in request.chosen else ())}
@@ -244,12 +247,24 @@ def _freeable_bytes(items: Iterable[Item]) -> int:
 async def _rows_in_git(repository: PersonsRepository, name: str) -> list[StoredRow]:
     place = StoredRow("commits", _text(repository.project), 1, 0, place=_text(str(repository.top)))
     try:
-        rows = [replace(place, stays=COMMITTED)] if await repository.has_committed(name) else []
+        rows = (
+            [replace(place, stays=COMMITTED)]
+            if not repository.is_store and await repository.has_committed(name)
+            else []
+        )
         if refs := await repository.refs_with(name):
             rows.append(replace(await _ref_row(repository, refs), stays=COMMITTED))
     except MeshError:
         return [replace(place, stays=FAILED)]
     return rows
+
+
+async def _whole_row(repository: PersonsRepository) -> StoredRow:
+    """Describe all refs of a repository; a store counts with its copy of the history."""
+    row = await _ref_row(repository, list(repository.refs))
+    if repository.is_store:
+        return replace(row, size_bytes=(await run_sync(measure, repository.git_dir)).size_bytes)
+    return row
 
 
 async def _ref_row(repository: PersonsRepository, refs: list[str]) -> StoredRow:

@@ -29,6 +29,7 @@ from node.machines.uninstall.save import PREFIX, Work, write_root_key, write_unc
 from node.machines.upkeep.purge import only_copies, own_paths
 from node.machines.upkeep.rescue import OnlyCopy, link_tree, rescue_one
 from node.tasks.apply.apply import NOTE, NOTE_BYTES_MAX
+from node.tasks.state.ref_store import clone_of, list_stores
 from node.tasks.state.result import REFS, ref_of
 from node.tasks.state.set_aside import ALL_WORK, has_only_copies
 from node.tasks.state.store import find_tasks, recent_tasks, task_origins
@@ -87,9 +88,11 @@ def take_inventory(home: Home, user: Path, cwd: str | None) -> Inventory:
         folders += [*search_repositories(user, PREFIX), *filter(None, [cwd])]
     repositories, unreadable = _repositories(home, folders, trees, origins, [*own_paths(home), *moved])
     removed = [path for traces in repositories for path in traces.work_trees]
+    stores = list_stores(Path(home.data_dir))
     work = [
-        *(one for traces in repositories for one in _work_in(home, traces)),
-        *(_work_of(home, one) for one in only_copies(home)),
+        *(one for traces in repositories for one in _work_in(home, traces, traces.top)),
+        *_work_in_stores(home, stores),
+        *(_work_of(home, one) for one in only_copies(home) if one.path / ".git" not in stores),
         *(Work(f"moved-{path.name}", path, "a session that moved here", partial(link_tree, path)) for path in moved),
         *(Work("carry", path, "your private files for tasks", partial(link_tree, path)) for path in carry),
     ]
@@ -167,18 +170,33 @@ def _repositories(
     return list(filter(None, found)), unreadable
 
 
+def select_own_refs(home: Home, refs: dict[str, str]) -> dict[str, str]:
+    """Pick the refs of a home's recorded tasks, jobs and moves, and those of hand-overs, which are only copies."""
+    ids = _origins(home, Records(home.gate_dir, str).all())
+    subjects = {ref: _subject(ref) for ref in refs}
+    return {ref: refs[ref] for ref, (kind, id_) in subjects.items() if id_ in ids or kind in ("hand-over", "step")}
+
+
 def _subject(ref: str) -> tuple[str, str]:
     """Return the kind and the id of the thing that a ref belongs to."""
     first, *rest = ref.removeprefix(REFS).split("/")
     return (_KINDS.get(first, first), rest[0]) if rest else ("task", first.partition("-")[0])
 
 
-def _work_in(home: Home, traces: Traces) -> Iterator[Work]:
+def _work_in_stores(home: Home, stores: list[Path]) -> Iterator[Work]:
+    for git_dir in stores:
+        if traces := find_traces(git_dir, (), lambda _: True, with_settings=False):
+            yield from _work_in(home, traces, clone_of(git_dir))
+
+
+def _work_in(home: Home, traces: Traces, top: Path) -> Iterator[Work]:
     if refs := [ref for ref in unmerged_refs(traces) if not _is_applied(home, ref)]:
         about = ", ".join(sorted({_title(traces, ref) for ref in refs}))
         write = partial(write_bundle, traces.git_dir, refs)
         results = tuple(filter(None, (_result(home, traces, ref) for ref in refs)))
-        yield Work(f"{_name(traces.top)}.bundle", traces.top, f"not applied: {about}", write, results)
+        yield Work(
+            f"{top.name[:50]}-{digest(bytes(traces.top))[:6]}.bundle", top, f"not applied: {about}", write, results
+        )
     for path in traces.work_trees:
         if trio.run(has_only_copies, Loss(paths=[str(path)], kinds=ALL_WORK)):
             about = "uncommitted work in a terminal's work tree"

@@ -19,6 +19,7 @@ from node.base.projects.work_tree import WorkTree
 from node.base.system.disk import replace_file
 from node.base.system.files import read_plain
 from node.base.system.remove import remove_parts
+from node.tasks.state.ref_store import LINK, default_name
 from node.tasks.state.result import REFS
 from node.terminals.checkouts.exclude import HEADING
 from node.terminals.checkouts.worktrees import COMMAND_S, has_autostash
@@ -40,12 +41,14 @@ class Traces:
         refs: Commits by the names of HiveMesh's refs.
         work_trees: The linked work trees that HiveMesh made.
         has_settings: Its ``config`` or ``info/exclude`` has lines to remove.
+        has_link: It has a file to remove that names its ref store.
     """
 
     git_dir: Path
     refs: dict[str, str]
     work_trees: list[Path]
     has_settings: bool
+    has_link: bool
 
     @property
     def top(self) -> Path:
@@ -82,8 +85,12 @@ def find_traces(
     listed = _git(git_dir, "worktree", "list", "--porcelain") if made_trees else []
     trees = [path for path in made_trees if f"worktree {path}" in listed and _is_removable(path, git_dir)]
     has_settings = with_settings and (_has_section(git_dir) or HEADING in _read(git_dir / "info/exclude"))
+    # Another home needs the link only if the clone was moved.
+    has_link = (git_dir / LINK).exists() and (with_settings or _read(git_dir / LINK) == default_name(git_dir))
     has_folder = with_settings and (git_dir / REFS).is_dir()
-    return Traces(git_dir, refs, trees, has_settings) if refs or trees or has_settings or has_folder else None
+    if refs or trees or has_settings or has_link or has_folder:
+        return Traces(git_dir, refs, trees, has_settings, has_link)
+    return None
 
 
 def _is_removable(path: Path, git_dir: Path) -> bool:
@@ -122,6 +129,8 @@ def remove_traces(traces: Traces) -> None:
         for folder, _, _ in os.walk(top, topdown=False):
             with suppress(OSError):
                 os.rmdir(folder)
+    if traces.has_link:
+        (git_dir / LINK).unlink(missing_ok=True)
     if traces.has_settings:
         if _has_section(git_dir):
             _git(git_dir, "config", "--local", "--remove-section", "hivemesh")

@@ -20,6 +20,8 @@ import trio
 from mesh.base.errors import OurFault
 from node.base.git.command import Git
 from node.base.home.paths import Home
+from node.tasks.state.ref_store import clone_of, list_stores
+from node.tasks.state.result import REFS
 from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import bundle_start, has_files, has_work, parts_with_work
@@ -57,6 +59,11 @@ To get all files of any ref in a bundle, in the repository that it came from:
     git worktree add --detach NEW_FOLDER REF
 
 For a ref named `artifacts`, the last step is `git archive -o artifacts.zip REF`.
+""",
+    ("results-*",): """\
+A `results-` folder is a git repository. To get its refs, in the repository that they are for:
+
+    git fetch FOLDER 'refs/hivemesh/*:refs/rescued/*'
 """,
     ("*/changes.patch", "*/files/changes.patch"): """\
 If your repository lacks the commits that a task's bundle builds on, its changes are also a patch:
@@ -126,6 +133,10 @@ def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
         OnlyCopy(top, f"job-{top.parent.name}", "jobs that another machine gave, under refs/hivemesh/job")
         for top in sorted(data.glob("jobs/*/*"))
         if (top / ".git").is_dir()
+    ]
+    found += [
+        OnlyCopy(store.parent, f"results-{store.parent.name}", f"results for {clone_of(store)}, under {REFS}")
+        for store in list_stores(data)
     ]
     found += [
         OnlyCopy(path, path.name, "a session's changes for a job")

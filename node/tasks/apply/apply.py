@@ -13,18 +13,18 @@ import json
 import os
 import shlex
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
 from hive.redaction.redact import redact
-from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import TaskId
 from mesh.base.printable import one_line
 from node.base.agents.prompt_text import as_written
-from node.base.git.bare import update_alternates
+from node.base.git.bare import add_alternate, read_alternates, update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
 from node.base.messages.tasks import is_from_plain_folder
@@ -39,12 +39,12 @@ from node.tasks.apply.new_branch import build_commits, check_branch_name, create
 from node.tasks.apply.originals import FOLDER
 from node.tasks.apply.plan import MergePlan, runs_later
 from node.tasks.requester.import_result import WAITS, import_result
-from node.tasks.requester.kept_result import find_renamed
+from node.tasks.requester.renamed import find_renamed
 from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.left_output import pattern_of
+from node.tasks.state.ref_store import find_by_hand, open_store
 from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
-from node.tasks.worker.left_work import untaken_result
 from node.undo.replaceable import check_replaceable
 
 NOTE = "applied"
@@ -138,6 +138,8 @@ class Results:
             Usage: The task was requested elsewhere, has not ended, or changed nothing.
         """
         task = await self.load_ended(key, cwd)
+        if task.result and task.result.ref:
+            await self._borrow_from_store(task)
         if task.result is None or not task.result.tip:
             if task.result is None and task.result_bytes == 0 and (task.spec.terminal or task.reason == "expelled"):
                 short = task.text_id[:12]
@@ -152,6 +154,14 @@ class Results:
                 hint += "; hivemesh undo brings back files that this replaces"
             raise Usage(f"that task has no changes to show or apply{': ' * bool(why)}{why}", hint=hint)
         return task
+
+    async def _borrow_from_store(self, task: Task) -> None:
+        """Let ``back`` read the store, if an earlier version has made it; git may have emptied the clone since."""
+        back = self.repository_of(task)
+        with suppress(MeshError, OSError):
+            store = await open_store(self._context, Path(os.fsdecode(task.origin)), self._context.own_git_of(task))
+            if store.git_dir.exists() and store.git_dir / "objects" not in read_alternates(back / "objects"):
+                add_alternate(back, store.git_dir / "objects")
 
     async def load_ended(self, key: Key, cwd: Path | None, *, may_run: bool = False) -> Task:
         """Read a task as :meth:`load` does, also if it changed nothing; with ``may_run`` also a running command."""
@@ -169,11 +179,9 @@ class Results:
         if not task.final:
             raise Usage(f"that task has not ended yet: it is {task.state}", hint=f"hivemesh wait {task.text_id[:12]}")
         if task.result and task.result.tip and not self._context.folder_of(key).exists():
-            hint = (
-                f"the repository that it ran for may still have it: git show {task.result.ref}"
-                if task.result.ref
-                else "run it again"
-            )
+            hint = "run it again"
+            if task.result.ref:
+                hint = f"its commit may still be stored: {find_by_hand(self._context, task)}"
             raise Refused(
                 "the result of that task is not on this machine: a backup holds no results, or its folder was deleted",
                 reason="no_result",
@@ -339,10 +347,8 @@ class Results:
         """
         if task.spec.terminal is None:
             return ""
-        listed = await self._context.own_git.run(
-            ["for-each-ref", "--format=%(objectname)", applied_ref_of(task.text_id)], cwd=repository.top
-        )
-        return listed.decode().partition("\n")[0]
+        store = await open_store(self._context, repository.top)
+        return "".join((await store.read(applied_ref_of(task.text_id))).values())
 
     async def carry_out(self, job: ApplyJob) -> Written:
         """Apply a planned change.
@@ -370,15 +376,7 @@ class Results:
                 await remove_parts(folder, (NOTE, FOLDER), job.task.inode)
             else:
                 await trio.to_thread.run_sync(self._write, folder, dataclasses.replace(job.note, state="applied"))
-                await self._drop_download(job.task)
         return written
-
-    async def _drop_download(self, task: Task) -> None:
-        """Delete the download of a kept result, which then no longer counts as an only copy; its stashes still do."""
-        folder = self._context.folder_of(task.key)
-        head = untaken_result(folder, task.inode) if task.result and task.result.is_kept else None
-        if head is not None and not head.unmerged:
-            await remove_parts(folder, ("result",), task.inode)
 
     async def branch(self, task: Task, cwd: Path | None, name: str | None = None) -> NewBranch:
         """Create a branch with a result's own changes. The result waits on if some of them are held back.
@@ -486,7 +484,6 @@ class Results:
             with on_disk():
                 path = self._context.folder_of(task.key) / (DISMISSED_VERSION if task.terminal else DISMISSED)
                 await trio.to_thread.run_sync(lambda: replace_file(path, mark, durable=True))
-                await self._drop_download(task)
 
     def _note(self, task: Task) -> ApplyRecord | None:
         with self._context.opened(task) as at:

@@ -1,10 +1,10 @@
-"""Result import: turns the pack that a task returned into a ref in the user's repository and files in the task's
+"""Result import: turns the pack that a task returned into a ref in its repository's store and files in the task's
 directory.
 
 The worker is not trusted. So the pack is first unpacked and checked in a separate repository, ``back`` in the
 task's directory, which borrows the objects of the user's repository and of the snapshot. Only valid objects that
-the returned commit reaches are copied to the user's repository, under a new ref. The index, the work tree and all
-other refs stay unchanged. The result of a typed ``run`` stays in ``back``; see ``kept_result``.
+the returned commit reaches are copied to the store (:mod:`node.tasks.state.ref_store`), under a new ref. The user's
+index, work tree and refs stay unchanged.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 
 from mesh.base.errors import MeshError, OurFault, Refused
-from node.base.git.bare import cut_history, make_bare
+from node.base.git.bare import add_alternate, cut_history, make_bare
 from node.base.git.command import GitFailed, last_line
 from node.base.git.parallel import run_both
 from node.base.git.tree_check import refuse_clashes
@@ -27,9 +27,10 @@ from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_se
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
-from node.tasks.requester.kept_result import folder_mark, pin_objects
-from node.tasks.requester.received_objects import check_origin, copy_missing
+from node.tasks.requester.received_objects import check_origin
+from node.tasks.requester.renamed import folder_mark
 from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import open_store
 from node.tasks.state.result import (
     COLLECTOR_EMAIL,
     HEAD_BYTES_MAX,
@@ -101,6 +102,7 @@ class _Import:
     """Import of one result."""
 
     def __init__(self, context: TaskContext, task: Task, head: ResultHeader, note: str) -> None:
+        self._context = context
         self._git = context.isolated_git
         self._own_git = context.own_git_of(task)
         self._free_bytes = context.free_bytes
@@ -133,44 +135,45 @@ class _Import:
             found = await self._check_commits()
             # Only the tree of the last commit is measured, but most results have no other.
             self._is_measured = found.commits == 1 and not (received.unmerged or received.artifacts)
-            packed = await self._check_origin(received, os.fstat(result).st_size - received.size)
+            await self._check_origin(received, os.fstat(result).st_size - received.size)
             head = self._head
             artifacts = await self._check_out_artifacts() if head.artifacts else 0
         except GitFailed as failed:
             raise BadResult(f"the result is invalid: {last_line(failed.text)}") from failed
         found = dataclasses.replace(found, artifacts=artifacts)
-        if self._task.keeps_result and (head.tip or head.unmerged):
-            return await self._keep(found, packed)
-        ref = await self._copy_to_repository(head.tip, self._ref) if head.tip else ""
-        if head.unmerged and await self._copy_to_repository(head.unmerged, f"{self._ref}-left"):
-            left = f"{self._ref}-left"
-            self._notes.append(
-                f"stashes and commits on other branches are under {left}; the first one: "
-                f"git diff {self._head.tip or self._task.spec.tree} {left}^2"
-            )
-        if ref or not head.tip:
-            await remove_parts(self._folder, ("result",), self._task.inode)
-        return ImportedResult(dataclasses.replace(found, ref=ref), "; ".join(self._notes))
+        if head.tip or head.unmerged:
+            try:
+                found = await self._store(found)
+            except (GitFailed, Refused, OurFault) as fault:
+                self._notes.append(
+                    f"the result could not be stored ({fault.message}); hivemesh diff and hivemesh apply try again"
+                )
+                return ImportedResult(found, "; ".join(self._notes))
+        await remove_parts(self._folder, ("result",), self._task.inode)
+        return ImportedResult(found, "; ".join(self._notes))
 
-    async def _keep(self, result: TaskResult, packed: set[bytes]) -> ImportedResult:
-        """Leave a checked result in ``back``. Its download stays too, as the sign that nothing else has it."""
-        head, sent = self._head, str(self._task.spec.tree)
-        if head.tip:
-            await pin_objects(self._git, self._back, sent, head.tip, packed)
+    async def _store(self, result: TaskResult) -> TaskResult:
+        """Give the checked commits refs in the store, which ``back`` then reads too."""
+        head, is_kept = self._head, self._task.keeps_result
+        store = await open_store(self._context, self._top, self._own_git)
+        refs = {self._ref: head.tip, f"{self._ref}-left": head.unmerged}
+        await store.change((f"update {ref} {commit}" for ref, commit in refs.items() if commit), self._back)
+        add_alternate(self._back, store.git_dir / "objects")
+        if head.tip and not is_kept:  # Jobs, scripts and agents go on with the commit in the clone.
+            await store.lend([head.tip])
         if head.unmerged:
             self._notes.append(
-                "stashes and commits on other branches are not applied; the first one: "
-                f"git -C {shlex.quote(str(self._back))} diff {(head.tip or sent)[:12]} {head.unmerged[:12]}^2"
+                "stashes and commits on other branches are not applied; the first one: git -C "
+                f"{shlex.quote(str(store.git_dir))} diff {(head.tip or str(self._task.spec.tree))[:12]} "
+                f"{head.unmerged[:12]}^2"
             )
-        kept = dataclasses.replace(result, is_kept=True, origin_mark=folder_mark(self._top))
-        return ImportedResult(kept, "; ".join(self._notes))
+        ref, mark = self._ref if head.tip else "", folder_mark(self._top)
+        return dataclasses.replace(result, ref=ref, is_kept=is_kept, origin_mark=mark, expires=is_kept)
 
-    async def _check_origin(self, head: ResultHeader, pack_bytes: int) -> set[bytes]:
-        sent = self._task.spec.tree
-        if not sent:
-            return set()
-        tops = [top for top in (head.tip, head.unmerged, head.artifacts) if top]
-        return await check_origin(self._git, self._back, sent, tops, pack_bytes, is_measured=self._is_measured)
+    async def _check_origin(self, head: ResultHeader, pack_bytes: int) -> None:
+        if sent := self._task.spec.tree:
+            tops = [top for top in (head.tip, head.unmerged, head.artifacts) if top]
+            await check_origin(self._git, self._back, sent, tops, pack_bytes, is_measured=self._is_measured)
 
     async def _check_commits(self) -> TaskResult:
         """Check the returned commits. Their origin is not known yet, so nothing of them may leave ``back``."""
@@ -304,34 +307,3 @@ class _Import:
         await self._git.run(["checkout-index", "-q", "-a"], cwd=fresh, env=env, config=TAKE_CONFIG)
         fresh.rename(self._folder / "artifacts")
         return len(entries) - len(links)
-
-    async def _copy_to_repository(self, tip: str, ref: str) -> str:
-        """Copy a commit and everything it reaches into the user's repository, under a ref of its own.
-
-        Returns:
-            The ref, or an empty string if the repository refused it; the notes give the reason.
-        """
-        try:
-            new = [tip, "--not", f"{self._task.spec.tree}^@"]
-            await copy_missing(self._git, self._own_git, self._back, self._top, new, is_measured=self._is_measured)
-            await self._create_ref(ref, tip)
-        except (GitFailed, Refused, OurFault) as fault:
-            self._notes.append(
-                f"the result could not be written to the repository ({fault.message}); "
-                "hivemesh diff and hivemesh apply try again"
-            )
-            return ""
-        return ref
-
-    async def _create_ref(self, ref: str, tip: str) -> None:
-        """Create the ref; accept an existing one that names the same commit.
-
-        Raises:
-            GitFailed: The ref names another commit, or cannot be created.
-        """
-        try:
-            await self._own_git.run(["update-ref", "--no-deref", ref, tip, len(tip) * "0"], cwd=self._top)
-        except GitFailed:
-            found = await self._own_git.run(["for-each-ref", "--format=%(objectname)", ref], cwd=self._top)
-            if found.decode().strip() != tip:
-                raise

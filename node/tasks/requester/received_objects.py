@@ -53,7 +53,7 @@ async def _list_changed(git: Git, back: Path, *revisions: str) -> bytes:
 
 async def check_origin(
     git: Git, back: Path, sent: str, tops: Sequence[str], pack_bytes: int, *, is_measured: bool = False
-) -> set[bytes]:
+) -> None:
     """Check that a result consists only of received objects and of the tree that was sent.
 
     Commit ids are widely known. A result that named another commit or file of the user's repository by its id
@@ -66,9 +66,6 @@ async def check_origin(
         tops: The objects that it returned.
         pack_bytes: Size of the received pack; git appends the borrowed base objects behind it.
         is_measured: It returned only commits, and the tree of every new one is known to be within the limits.
-
-    Returns:
-        The objects in the pack.
 
     Raises:
         BadResult: The result refers to other objects of the user's repository.
@@ -86,7 +83,6 @@ async def check_origin(
             not_received.difference_update((await _list(git, back, source)).split())
     if not_received:
         raise BadResult("the result refers to objects of your repository that were not sent to the worker")
-    return packed
 
 
 async def _pack_offsets(git: Git, back: Path, *, sha256: bool) -> list[tuple[bytes, int]]:
@@ -97,9 +93,7 @@ async def _pack_offsets(git: Git, back: Path, *, sha256: bool) -> list[tuple[byt
     return [(name, int(at)) for at, name, *_ in map(bytes.split, listed.splitlines())]
 
 
-async def copy_missing(
-    git: Git, own_git: Git, back: Path, top: Path, revisions: Sequence[str], *, is_measured: bool = False
-) -> None:
+async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions: Sequence[str]) -> None:
     """Copy the objects that the user's repository lacks, those of submodules included, which are stored elsewhere.
 
     Args:
@@ -108,10 +102,8 @@ async def copy_missing(
         back: Repository that has the objects.
         top: Top of the user's work tree.
         revisions: The commits, as arguments of ``git rev-list``.
-        is_measured: The tree of each is known to be within the limits, which allows a faster listing.
     """
-    listing = _list_changed if is_measured else _list
-    ids = await listing(git, back, *revisions)
+    ids = await _list(git, back, *revisions)
     known = await own_git.run(
         ["cat-file", "--buffer", "--batch-check"], cwd=top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX
     )

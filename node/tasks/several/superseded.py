@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -14,9 +15,9 @@ from node.base.operations.call import Call
 from node.tasks.gc import delete_early, has_only_copy
 from node.tasks.requester.tracker import CANCEL_WAIT_S
 from node.tasks.service import Tasks
+from node.tasks.state.ref_store import open_store
 from node.tasks.state.result import REFS
 from node.tasks.state.task import Key, Task
-from node.tasks.worker.left_work import untaken_result
 
 SUPERSEDED_REF = f"{REFS}superseded"
 """Its reflog has the changes of deleted runs, until git lets them expire."""
@@ -67,8 +68,7 @@ class SupersededRuns:
     async def _is_replaced(self, task: Task) -> bool:
         """Check that the last run on a task's machine has changed each file of its kept result again, as at home."""
         context = self._tasks.context
-        head = untaken_result(context.folder_of(task.key), task.inode)
-        if not (task.result and task.result.is_kept) or head is None or head.unmerged:
+        if not (task.result and task.result.is_kept and task.result.ref):
             return False
         for key in list(self._kept.values()):
             last = context.store.get(key)
@@ -82,12 +82,13 @@ class SupersededRuns:
     async def _discard(self, task: Task) -> None:
         context, result = self._tasks.context, task.result
         if result is not None and result.ref:
-            git, top = context.own_git_of(task), Path(os.fsdecode(task.origin))
-            save = ["update-ref", "--no-deref", "--create-reflog", "-m", task.text_id, SUPERSEDED_REF, result.tip]
-            await git.run(save, cwd=top)
-            await git.run(["update-ref", "--no-deref", "-d", result.ref, result.tip], cwd=top)
-            note = f"the files that earlier runs changed are in: git reflog {SUPERSEDED_REF}"
-            await self._call.note(note)
+            store = await open_store(context, Path(os.fsdecode(task.origin)), context.own_git_of(task))
+            if not result.is_kept:
+                save = ["update-ref", "--no-deref", "--create-reflog", "-m", task.text_id, SUPERSEDED_REF, result.tip]
+                await context.isolated_git.run(save, git_dir=store.git_dir)
+                command = shlex.join(["git", "-C", str(store.git_dir), "reflog", SUPERSEDED_REF])
+                await self._call.note(f"the files that earlier runs changed are in: {command}")
+            await store.change([f"delete {result.ref} {result.tip}"])
         if task.state != "refused":
             with trio.move_on_after(CANCEL_WAIT_S), suppress(MeshError):
                 await self._tasks.tracker.send_cancel(task, forget=True)

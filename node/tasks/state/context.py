@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -120,6 +120,19 @@ class TaskEnds:
     with_successor: Callable[[Task], Awaitable[tuple[Task, ...]]] | None = None
 
 
+@dataclass(slots=True)
+class RefStores:
+    """What the users of :mod:`node.tasks.state.ref_store` share.
+
+    Attributes:
+        locks: One for each git folder.
+        select_own: Picks this home's refs from those in a clone, which another home may use too.
+    """
+
+    locks: defaultdict[Path, trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
+    select_own: Callable[[dict[str, str]], dict[str, str]] = dict
+
+
 @dataclass(frozen=True, slots=True)
 class TaskContext:
     """Dependencies of the task code, created once when the node starts.
@@ -189,6 +202,7 @@ class TaskContext:
     set_aside: deque[tuple[int, str, str]] = field(default_factory=lambda: deque(maxlen=5))
     evicted: deque[tuple[int, str, str]] = field(default_factory=lambda: deque(maxlen=2))
     discarding: trio.Lock = field(default_factory=trio.Lock)
+    stores: RefStores = field(default_factory=RefStores)
     space: SpaceSignals = field(default_factory=SpaceSignals)
     ignored_hashes: dict[tuple[int, ...], bytes] = field(default_factory=dict)
     platforms: dict[NodeId, str] = field(default_factory=dict)

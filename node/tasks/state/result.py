@@ -35,8 +35,9 @@ class TaskResult:
         ref: Ref of that commit in the repository on this machine; empty if it was not imported, or is kept.
         artifacts: Number of received files that ``--artifact`` asked for.
         uncommitted: True if the last commit has the changes that the task did not commit; the worker made that commit.
-        is_kept: The changes are checked, and only the task's directory has them.
-        origin_mark: With a kept result, a number by which its work tree is found after it was renamed.
+        is_kept: The task stays until a person applies or dismisses its changes.
+        origin_mark: A number by which its work tree is found after it was renamed.
+        expires: The ref of a dismissed result goes with its task.
     """
 
     tip: Annotated[str, Size(0, 64)] = ""
@@ -49,6 +50,12 @@ class TaskResult:
     uncommitted: bool = False
     is_kept: bool = added_later(False)
     origin_mark: Many = added_later(0)
+    expires: bool = added_later(False)
+
+    @property
+    def revision(self) -> str | None:
+        """The name by which git finds the commit in the user's repository, if it was copied there."""
+        return self.tip if self.ref and not self.is_kept else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +204,7 @@ def result_json(result: TaskResult | None, artifacts: Sequence[str] = ()) -> rep
     return {
         "commits": result.commits,
         "uncommitted": result.uncommitted,
-        "ref": result.ref or None,
+        "ref": result.revision,
         "files_changed": result.files_changed,
         "insertions": result.insertions,
         "deletions": result.deletions,

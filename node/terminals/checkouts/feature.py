@@ -48,7 +48,13 @@ def _open_worktrees(node: Node, nursery: Supervisor) -> Worktrees:
     node.get(SESSION_DETAILS).read_diff = partial(session_diff, home, node.get(TASKS).context, node.get(WATCHER))
     caches = home.repos_dir / base32(node.replica.me.owner)
     return Worktrees(
-        checkouts_folder(node), caches, os.environ, partial(worktrees_root, node), live.run_settings, session_in
+        checkouts_folder(node),
+        caches,
+        os.environ,
+        partial(worktrees_root, node),
+        live.run_settings,
+        session_in,
+        node.get(TASKS).context,
     )
 
 

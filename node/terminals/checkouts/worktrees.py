@@ -27,6 +27,8 @@ from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 from node.base.storage.checksummed import digest
 from node.base.system.disk import read_start
 from node.base.system.files import opened_folder
+from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import open_store
 from node.tasks.state.set_aside import ALL_WORK, keep_only_copies
 from node.tasks.worker.setup_cache import carry_files
 from node.terminals.checkouts.branch import choose_branch
@@ -111,7 +113,9 @@ class Worktrees:
         root: Callable[[], Path],
         settings: Callable[[], RunSettings],
         session_in: Callable[[Path], str | None],
+        tasks: TaskContext,
     ) -> None:
+        self._tasks = tasks
         self.session_in = session_in
         self._folder = folder
         self._caches = caches
@@ -271,10 +275,10 @@ class Worktrees:
                 async with self._git.open_private(tree) as private:
                     if work := await self._work_to_keep(private, force):
                         commit = await commit_uncommitted(private, work)
-                        kept = f"{KEPT_REFS}/{path.name}-{time.strftime('%Y%m%d', time.gmtime())}-{commit[:8]}"
-                        await self._git.run(
-                            tree.top, "-c", "core.fsync=reference", "update-ref", "--no-deref", kept, commit
-                        )
+                        ref = f"{KEPT_REFS}/{path.name}-{time.strftime('%Y%m%d', time.gmtime())}-{commit[:8]}"
+                        store = await open_store(self._tasks, Path(tree.top))
+                        await store.change([f"update {ref} {commit}"])
+                        kept = store.address(ref)
                 copy = await keep_only_copies(
                     self._folder.with_name("undo"),
                     Loss(paths=[tree.top], kinds=ALL_WORK),
@@ -345,9 +349,7 @@ class Worktrees:
                 else "commits that are on no branch"
             )
             raise Refused(
-                f"{top} has {what}",
-                reason="uncommitted",
-                hint=f"--force removes it and keeps the work under {KEPT_REFS}/",
+                f"{top} has {what}", reason="uncommitted", hint="--force removes it and keeps a copy of the work"
             )
         return work
 

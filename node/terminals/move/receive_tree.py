@@ -31,6 +31,7 @@ from node.tasks.apply.new_branch import build_commits, held_back, own_branch
 from node.tasks.apply.objects import GITLINK
 from node.tasks.apply.plan import MergePlan, check_plan
 from node.tasks.requester.received_objects import check_origin, copy_missing
+from node.tasks.state.context import TaskContext
 from node.tasks.worker.tree_refs import create_tree_refs
 from node.terminals.checkouts.copied_from import record_source
 from node.terminals.move.context import MoveContext, Tell
@@ -92,17 +93,17 @@ class Base:
     commit: str
 
 
-async def find_base(git: Git, record: Record, tree: Tree | None) -> Base | None:
+async def find_base(tasks: TaskContext, record: Record, tree: Tree | None) -> Base | None:
     """Find where a tree is merged; None if it is new here, or its earlier folder is gone."""
     top = Path(os.fsdecode(record.top))
     if (
         tree is None
         or not _is_folder(record.top)
-        or (repository := await find_repository(git, top)) is None
+        or (repository := await find_repository(tasks.own_git, top)) is None
         or repository.top != top
     ):
         return None
-    common = await list_kept(git, top, record.session) & set(record.snapshots)
+    common = await list_kept(tasks, top, record.session) & set(record.snapshots)
     return next((Base(repository, one) for one in reversed(tree.snapshots) if one in common), None)
 
 
@@ -209,7 +210,7 @@ class TreeReceiver:
                 await git.run(["config", "--file", ".git/config", name, value], cwd=top)
             await git.run(["read-tree", "-u", "--reset", commit], cwd=top, config=TAKE_CONFIG)
             await self._set_head(top, tree)
-            await keep(git, top, record.session, commit, ())
+            await keep(self.context.tasks, top, record.session, commit, ())
         return top
 
     async def _set_head(self, top: Path, tree: Tree) -> None:
@@ -248,7 +249,7 @@ class TreeReceiver:
         await copy_missing(
             tasks.isolated_git, tasks.own_git, self.folder / "repo", repository.top, [commit, "--not", base.commit]
         )
-        await keep(tasks.own_git, repository.top, record.session, commit, record.snapshots)
+        await keep(tasks, repository.top, record.session, commit, record.snapshots)
         merge = TreeMerge(tasks.own_git, tasks.isolated_git, self.folder / "repo", repository)
         change = await plan_change(merge, repository, await merge.tree_of(base.commit), await merge.tree_of(commit))
         self._check_consent(change.plan, base, commit)

@@ -1,4 +1,4 @@
-"""Snapshots of a moved session's tree, kept under refs of the user's repository as bases for the merge when
+"""Snapshots of a moved session's tree, kept under refs of its repository's store as bases for the merge when
 it returns.
 """
 
@@ -7,8 +7,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from node.base.git.command import Git
 from node.base.messages.move import SNAPSHOTS_MAX
+from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import open_store
 
 REFS = "refs/hivemesh/moved"
 
@@ -18,15 +19,17 @@ def extended(snapshots: Iterable[str], newer: Sequence[str]) -> tuple[str, ...]:
     return (*(one for one in snapshots if one not in newer), *newer)[-SNAPSHOTS_MAX:]
 
 
-async def list_kept(git: Git, top: Path, session: str) -> set[str]:
-    """List the snapshots of a session that a repository has."""
-    return set(
-        (await git.run(["for-each-ref", "--format=%(objectname)", f"{REFS}/{session}/"], cwd=top)).decode().split()
-    )
+async def list_kept(context: TaskContext, top: Path, session: str) -> set[str]:
+    """List the stored snapshots of a session, and make them readable in the repository."""
+    store = await open_store(context, top)
+    commits = set((await store.read(f"{REFS}/{session}/")).values())
+    await store.lend(commits)
+    return commits
 
 
-async def keep(git: Git, top: Path, session: str, commit: str, others: Sequence[str]) -> None:
-    """Give a snapshot whose objects the repository has a ref, and delete the refs of all but some others."""
-    orders = [f"delete {REFS}/{session}/{old[:12]}\n" for old in await list_kept(git, top, session) - {commit, *others}]
-    orders.append(f"update {REFS}/{session}/{commit[:12]} {commit}\n")
-    await git.run(["update-ref", "--no-deref", "--stdin"], cwd=top, feed="".join(orders).encode())
+async def keep(context: TaskContext, top: Path, session: str, commit: str, others: Sequence[str]) -> None:
+    """Store a snapshot whose objects the repository has, and delete the refs of all but some others."""
+    store = await open_store(context, top)
+    kept = await store.read(f"{REFS}/{session}/")
+    orders = [f"delete {ref}" for ref, old in kept.items() if old not in (commit, *others)]
+    await store.change([*orders, f"update {REFS}/{session}/{commit[:12]} {commit}"])

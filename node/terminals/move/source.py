@@ -412,7 +412,7 @@ class Source:
         if snapshot is not None:
             tasks, top, commit = self.context.tasks, snapshot.repository.top, snapshot.commit
             await copy_missing(tasks.isolated_git, tasks.own_git, scratch / "sent", top, ["--no-walk", commit])
-            await keep(tasks.own_git, top, record.session, commit, record.snapshots)
+            await keep(tasks, top, record.session, commit, record.snapshots)
 
     async def _offer(self, order: Release, record: Record, snapshot: Snapshot | None, scratch: Path) -> Offer:
         folder, name = Path(os.fsdecode(record.folder)), "" if order.fork else record.name

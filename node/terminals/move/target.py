@@ -142,7 +142,9 @@ class Target:
         async with open_scratch(context.scratch) as scratch:
             await exchange.send(
                 Want(
-                    await list_known(git, await find_base(git, self._record(expected, offer), offer.tree)),
+                    await list_known(
+                        git, await find_base(self.context.tasks, self._record(expected, offer), offer.tree)
+                    ),
                     takes_plan=True,
                 )
             )
@@ -163,7 +165,7 @@ class Target:
                 begin = partial(state.receive, move=order.move, source=source)
                 record = await context.records.advance(record, begin) if record.folder else record
                 receiver = TreeReceiver(context, order, offer, scratch, partial(_tell_quietly, exchange))
-                record = await receiver.receive(record, await find_base(git, record, offer.tree))
+                record = await receiver.receive(record, await find_base(self.context.tasks, record, offer.tree))
                 with trio.CancelScope(shield=True):
                     record = await context.records.advance(
                         replace(record, arrived_ms=(now_ms := context.tasks.now_ms()), changed_ms=now_ms), begin

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
+from tests.fakes.ref_stores import store_of
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask
@@ -120,7 +121,7 @@ def test_a_job_given_to_another_machine_is_accepted_at_the_first(fleet: list[Nod
     job = start(laptop, folder, step("new", "echo only > c.txt"), on="mini")
     ask(laptop, "job.follow", job=job)
     laptop.run("undo", laptop.run("job", "discard", job).err.split()[-1])
-    assert git(laptop, folder, "show", f"refs/hivemesh/job/{job}/line:c.txt") == "only\n"
+    assert git(laptop, store_of(laptop.home, folder), "show", f"refs/hivemesh/job/{job}/line:c.txt") == "only\n"
 
 
 def test_a_goal_for_an_unknown_lead_is_refused_before_a_job_exists(fleet: list[Node]) -> None:

@@ -26,8 +26,9 @@ def test_restore_and_later_commands_name_what_a_backup_does_not_hold(tmp_path: P
         laptop.ask("query", "index", str(shop), "--project", "shop")
         laptop.ask("access", "grant", "shop")
         (warning,) = laptop.ask("backup", file, **SEALED)["warnings"]
-        assert warning.startswith(f"the work of job {job[:12]} is only in {shop}")
+        assert warning.startswith(f"the work of job {job[:12]} is only in {laptop.home}/results/")
         laptop.end()
+        results = (laptop.home / "results").rename(laptop.user / "results")
         shutil.rmtree(laptop.home)
         git(laptop, laptop.user, "clone", "-q", "--no-local", str(shop.rename(shop.with_name("old"))), str(shop))
 
@@ -54,4 +55,5 @@ def test_restore_and_later_commands_name_what_a_backup_does_not_hold(tmp_path: P
         )
         laptop.ask("answer", item["id"], "send")
         assert [(one["state"], one["held"]) for one in operate(laptop, "mail.sent")["messages"]] == [("waiting", False)]
-        assert laptop.ask("job", "diff", job, cwd=shop.with_name("old"))["files"], "the hint works"
+        results.rename(laptop.home / "results")
+        assert laptop.ask("job", "diff", job, cwd=shop)["files"], "the hint works"

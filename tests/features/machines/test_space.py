@@ -12,6 +12,7 @@ import pytest
 from node.cli.console import Console
 from node.undo.store import list_copies
 from tests.fakes.destroyed import shell
+from tests.fakes.ref_stores import store_of
 from tests.fakes.watched import Watched
 from tests.features.fleet import open_fleet, open_network
 from tests.process.coordination import Fleet
@@ -248,7 +249,7 @@ def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) 
     laptop, mini = fleet.nodes
     top = project(laptop, "leaky")
     (top / "key.txt").write_text("hunter2-hunter2\n")
-    ref = laptop.ask("run", "mini", "--warm", "--yes", "--", "touch", "made", cwd=top)["result"]["ref"]
+    ref = "refs/hivemesh/" + laptop.ask("run", "mini", "--warm", "--yes", "--", "touch", "made", cwd=top)["task"]
     Watched(laptop.home, top).run("rm key.txt")
     until("it is put back", lambda: workspaces(mini, "leaky"))
     assert stored(laptop, "laptop", "leaky")["refs"]["names"] == [ref]
@@ -257,7 +258,7 @@ def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) 
     assert workspaces(mini, "leaky")
     mini.ask("config", "set", "terminals.allow", "mine")
     said = laptop.run("self", "disk", "--delete-file", "key.txt", "--yes", cwd=top).out
-    assert f"git -C {top} update-ref -d {ref}" in said
+    assert f"git -C {store_of(laptop.home, top)} update-ref -d {ref}" in said
     assert "self disk laptop --free results --project leaky" in said
     for node in fleet.nodes:
         assert shell(node.home, "grep -rl hunter2 undo repos || true") == ""
@@ -265,5 +266,5 @@ def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) 
     assert "still need them" in laptop.run("self", "disk", "--free", "refs", "--yes", cwd=top).out
     laptop.run("self", "disk", "laptop", "--free", "results", "--project", "leaky", "--yes")
     laptop.run("self", "disk", "--free", "refs", "--project", "leaky", "--yes", cwd=top)
-    assert git(laptop, top, "for-each-ref", "refs/hivemesh") == ""
+    assert not store_of(laptop.home, top).exists()
     assert ref in laptop.run("self", "disk", "--deleted").out

@@ -7,7 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from node.base import replies
+from node.base.home.paths import find_home
+from node.cli.client import call
 from node.cli.console import Console
+from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.watched import Watched
 from tests.features.fleet import open_fleet
 from tests.process.nodes import Node, git, repository
@@ -41,7 +45,7 @@ def objects(laptop: Node, top: Path) -> str:
     return git(laptop, top, "cat-file", "--batch-all-objects", "--batch-check")
 
 
-def test_only_a_script_gets_a_ref(laptop: Node) -> None:
+def test_only_the_result_of_a_script_is_copied_into_the_clone(laptop: Node) -> None:
     top = repository(laptop, "plain")
     (top / "notes.txt").write_text("private\n")
     before = objects(laptop, top)
@@ -55,13 +59,12 @@ def test_only_a_script_gets_a_ref(laptop: Node) -> None:
     assert git(laptop, top, "show", f"{scripted['result']['ref']}:notes.txt").strip() == "private"
 
 
-def test_a_conflict_gives_the_result_its_ref(laptop: Node) -> None:
+def test_a_conflict_leaves_the_result_in_its_store(laptop: Node) -> None:
     top = repository(laptop, "conflict")
     task = run(laptop, top, "echo theirs > both")
     (top / "both").write_text("mine\n")
-    assert f"..refs/hivemesh/{task}" in laptop.fault("apply", task, cwd=top, code=5)["hint"]
-    assert git(laptop, top, "show", f"refs/hivemesh/{task}:both").strip() == "theirs"
-    git(laptop, top, "fsck", "--connectivity-only")
+    assert f"hivemesh diff {task[:12]}" in laptop.fault("apply", task, cwd=top, code=5)["hint"]
+    assert stored_refs(laptop.home, top) == [f"refs/hivemesh/{task}"]
 
 
 def test_what_apply_takes_back_is_no_loss_between_calls(laptop: Node) -> None:
@@ -101,9 +104,25 @@ def test_a_person_deletes_dismissed_and_applied_runs_at_once(laptop: Node, nodes
     laptop.run("inbox", "dismiss", dismissed)
     laptop.run("apply", applied, cwd=top)
     blob = git(laptop, top, "hash-object", "creds.txt").strip()
-    assert list(laptop.home.rglob(blob[2:]))
+    assert git(laptop, store_of(laptop.home, top), "show", blob) == "hunter2\n"
     for node in nodes:
         [machine] = node.ask("self", "disk", "--free", "tasks", "--project", "secret", "--yes")["machines"]
         [row] = machine["stored"]
         assert (row["count"], row["stays"], machine["freed_bytes"] >= row["bytes"] > 0) == (2, None, True)
-    assert list(laptop.home.rglob(blob[2:])) == []
+    assert (list(laptop.home.rglob(blob[2:])), store_of(laptop.home, top).exists()) == ([], False)
+
+
+def test_doctor_names_a_branch_with_a_snapshot_and_a_returned_ref_leaves_the_clone(laptop: Node) -> None:
+    top = repository(laptop, "earlier")
+    (top / "notes.txt").write_text("private\n")
+    ran = laptop.ask("run", "mini", "--yes", "--", "touch", "made", cwd=top)
+    ref, commit = f"refs/hivemesh/{ran['task']}", ran["result"]["ref"]
+    git(laptop, store_of(laptop.home, top), "update-ref", "-d", ref)
+    git(laptop, top, "update-ref", ref, commit)
+    git(laptop, top, "branch", "leaky", commit)
+    laptop.run("self", "disk")
+    assert stored_refs(laptop.home, top) == [ref]
+    [found] = [
+        row["found"] for row in call(find_home(str(laptop.home), {}), replies.DOCTOR) if row["check"] == "branches"
+    ]
+    assert (str(top) in found, found.endswith(": leaky")) == (True, True)

@@ -114,7 +114,7 @@ def test_a_terminal_is_removed_with_its_work_tree(fleet: Fleet):
         window.shows("Confirm", "y yes")
         assert row_of(mini, terminal)
         window.keys("y")
-        window.shows("removed tree on mini", "refs/hivemesh/kept")
+        window.shows("removed tree on mini", "to get its changes: git fetch")
         window.shows("No sessions yet")
     assert ("[gone]" in git(mini, fleet.shop, "worktree", "list"), "gone" in git(mini, fleet.shop, "branch")) == (
         False,

@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -229,9 +230,11 @@ def test_saved_work_needs_only_git_and_work_on_other_machines_is_named(network: 
     assert not list(mini.home.glob("repos")) + list(laptop.home.glob("tasks"))
 
     [saved] = laptop.user.glob("hivemesh-saved-*")
-    [bundle] = saved.glob("task-*/changes.bundle")
-    commands = "\n".join(line for line in (saved / "README.txt").read_text().splitlines() if line.startswith("    "))
-    for word, value in {"FILE.bundle": str(bundle), "NEW_FOLDER": "back", "REF": "refs/rescued/heads/result"}.items():
+    [bundle] = saved.glob("shop-*.bundle")
+    general = (saved / "README.txt").read_text().partition("To get all files of any ref")[2]
+    commands = "\n".join(line for line in general.splitlines() if line.startswith("    "))
+    [ref] = re.findall(r"refs/rescued/hivemesh/[a-z2-7]{26}", (saved / "README.txt").read_text())
+    for word, value in {"FILE.bundle": str(bundle), "NEW_FOLDER": "back", "REF": ref}.items():
         commands = commands.replace(word, value)
     git(laptop, tmp_path, "init", "-q", "empty")
     subprocess.run(["sh", "-ec", commands], env=laptop.environ, cwd=tmp_path / "empty", timeout=5 * NEAR_S, check=True)
@@ -251,9 +254,10 @@ def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network:
     (shop / "a.txt").write_text("sent\n")
     before = files(shop)
     commits = "for n in 1 2; do echo $n >>a.txt; git -c user.name=a -c user.email=a@b commit -qam $n; done"
-    laptop.run("run", "mini", "--", "sh", "-ec", f"{commits}; echo result >result", cwd=shop)
+    task = laptop.ask("run", "mini", "--", "sh", "-ec", f"{commits}; echo result >result", cwd=shop)["task"]
     until("mini has cleaned up", lambda: not only_copies(find_home(str(mini.home), {})))
     laptop.end()
+    git(laptop, shop, "update-ref", f"refs/hivemesh/{task}-applied", "HEAD")  # As an earlier version left it.
     own = {"notes.txt": b"mine", "tasks": None, "tasks/todo.txt": b"mine"}
     for name in ("notes.txt", "tasks/todo.txt"):
         (laptop.home / name).write_bytes(b"mine")

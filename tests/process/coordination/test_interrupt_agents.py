@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.agents import Terminal, needs
+from tests.fakes.ref_stores import store_of
 from tests.features.coordination.test_interrupts import ended, read_until
 from tests.process.base.test_odd_systems import after
 from tests.process.coordination import Fleet, machines, open_fleet, operate
@@ -129,7 +130,7 @@ def test_a_real_session_on_another_machine_does_a_step(fleet: Fleet) -> None:
         "SAY acked",
     )
     job_until(laptop, job, "the job is ready", lambda row: row["state"] == "ready")
-    assert git(laptop, shop, "show", f"refs/hivemesh/job/{job}/line:done.txt").strip() == "done"
+    assert git(laptop, store_of(laptop.home, shop), "show", f"refs/hivemesh/job/{job}/line:done.txt").strip() == "done"
     terminal.close()
 
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.chat_server import completion, open_chat_server, response
+from tests.fakes.ref_stores import store_of
 from tests.features.coordination.test_interrupts import denial, ended, interrupt, item_with, read_until
 from tests.process.coordination import Fleet, Session, open_fleet, operate
 from tests.process.nodes import Node, git, repository, until
@@ -101,7 +102,7 @@ def test_a_step_is_done_by_its_roles_session_checked_and_tried_again(fleet: Flee
     assert "was not accepted" in do_step(session, known, "right")["text"]
     row = job_until(laptop, job, "the job is ready", lambda row: row["state"] == "ready")
     assert (row["steps"][0]["name"], row["steps"][0]["attempt"]) == (holder.name, 2)
-    line = f"refs/hivemesh/job/{job}/line"
+    line = git(laptop, store_of(laptop.home, shop), "rev-parse", f"refs/hivemesh/job/{job}/line").strip()
     assert git(laptop, shop, "diff", "--name-only", "HEAD", line).split() == ["right.txt", "said.txt", "wrong.txt"]
     assert git(laptop, shop, "show", f"{line}:said.txt").strip() == "wrote right"
     laptop.run("job", "accept", job, "--yes")

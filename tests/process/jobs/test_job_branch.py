@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.ref_stores import stored_refs
 from tests.fakes.trees import write
 from tests.process.jobs import KINDS, PLANNER, WRITER, Fleet, done, letter, of_kind, open_job_fleet
 from tests.process.nodes import git, until
@@ -94,7 +95,7 @@ def test_an_unasked_change_of_a_workflow_is_sent_back_with_its_name(fleet):
     assert ".github/workflows/ci.yml" in fleet.prompts(WRITER)[1].text
     assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == ["one.txt"]
     fleet.home.run("job", "discard", job)
-    until("its refs are gone", lambda: not git(fleet.home, top, "for-each-ref", "refs/hivemesh"))
+    until("its refs are gone", lambda: not stored_refs(fleet.home.home, top))
 
 
 def test_a_rewritten_check_halts_the_job_and_never_runs(fleet):

@@ -17,6 +17,7 @@ import pytest
 from mesh.base.errors import MeshError
 from node.tasks.launcher.executor_handle import read_executor_process
 from tests.effort import soak_only
+from tests.fakes.ref_stores import stored_refs
 from tests.process.jobs import KINDS, WRITER, Fleet, of_kind, open_job_fleet
 from tests.process.nodes import Node, git, until
 
@@ -78,10 +79,7 @@ def is_dead(node: Node) -> bool:
 
 def job_in(fleet: Fleet, top: Path) -> str:
     """Find the job of a repository, whose start may have been cut off before its reply."""
-    (job,) = {
-        ref.split("/")[3]
-        for ref in git(fleet.home, top, "for-each-ref", "--format=%(refname)", "refs/hivemesh/job").split()
-    }
+    (job,) = {ref.split("/")[3] for ref in stored_refs(fleet.home.home, top, "refs/hivemesh/job")}
     return job
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.ref_stores import stored_refs
 from tests.process.jobs import WRITER, Fleet, open_job_fleet
 from tests.process.nodes import git, until
 
@@ -23,7 +24,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
 
 
 def refs(fleet: Fleet, top: Path) -> list[str]:
-    return git(fleet.home, top, "for-each-ref", "--format=%(refname)", "refs/hivemesh").split()
+    return stored_refs(fleet.home.home, top)
 
 
 def test_a_discarded_job_leaves_no_ref_of_a_failed_attempt(fleet: Fleet) -> None:

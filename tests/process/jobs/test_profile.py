@@ -15,6 +15,7 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.models import ModelsPane
 from node.cli.tui.panes.profile import ProfilePane
 from tests.fakes.pane_host import hosting, in_asyncio
+from tests.fakes.ref_stores import stored_refs
 from tests.process.jobs import KINDS, PLANNER, REVIEWER, WRITER, Fleet, letter, of_kind, open_job_fleet
 from tests.process.nodes import git, until
 from tests.process.windows import Window, Windows, open_windows
@@ -95,7 +96,7 @@ def test_a_ci_file_gives_a_proposal_without_a_model_and_another_machine_uses_and
         [],
     )
     assert sorted(found["keys"][0]["checked"]["on"]) == [node.name for node in fleet.nodes]
-    assert git(fleet.home, top, "status", "--porcelain") + git(fleet.home, top, "for-each-ref", "refs/hivemesh") == ""
+    assert (git(fleet.home, top, "status", "--porcelain"), stored_refs(fleet.home.home, top)) == ("", [])
     (item,) = until("mini lists the card", lambda: items(fleet, "with-ci", mini))
     mini.run("allow", item["id"])
     assert profile(fleet, "show", top)["state"] == "ready"

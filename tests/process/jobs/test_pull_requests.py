@@ -9,6 +9,7 @@ import pytest
 
 from tests.effort import soak_only
 from tests.fakes.forges import NEEDS_GITEA, open_gitea, open_github, publish, run_git
+from tests.fakes.ref_stores import stored_refs
 from tests.process.jobs import REVIEWER, WRITER, open_job_fleet, verdict
 from tests.process.nodes import until
 
@@ -423,6 +424,4 @@ def test_a_job_is_refused_before_it_starts_if_it_could_not_be_delivered_and_a_lo
     words = ("job", "add", "WRITE x y", "--deliver", "pr")
     assert "git push first" in home.fault(*words, code=5, cwd=top)["hint"]
     assert "no remote" in home.fault(*words, code=5, cwd=scene.fleet.shop)["message"]
-    assert {
-        ref.split("/")[3] for ref in run_git(top, "for-each-ref", "--format=%(refname)", "refs/hivemesh/job").split()
-    } == {job}
+    assert {ref.split("/")[3] for ref in stored_refs(home.home, top, "refs/hivemesh/job")} == {job}

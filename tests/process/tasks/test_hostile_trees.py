@@ -154,7 +154,7 @@ async def test_nothing_of_a_hostile_repository_runs_on_its_way_there_and_back(tm
     assert os.listdir(private) == ["key"]
     assert over.result is not None, over.detail
     assert (over.result.commits, over.result.files_changed) == (1, 1)
-    objects = sh(shop, "rev-list", "--objects", "--no-object-names", over.result.ref)
+    objects = sh(shop, "rev-list", "--objects", "--no-object-names", over.result.tip)
     assert "missing" not in sh(shop, "cat-file", "--batch-check", stdin=objects), (
         "what comes back is whole, the files of submodules too"
     )

@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from tests.fakes.launched import real_sandbox
+from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.trees import ENVIRON, git, make_repository, write
 from tests.process.nodes import Node, open_network
 
@@ -90,7 +91,7 @@ def compare(laptop: Node, top: Path, *options: str, script: str = LOOK) -> str:
     """Check that a script prints the same in both places and gives no result; returns the notes."""
     ran = there(laptop, top, script, *options)
     assert ran.out == here(top, script), ran.err
-    assert git(top, "for-each-ref", "refs/hivemesh") == ""
+    assert stored_refs(laptop.home, top) == []
     assert "collected" not in ran.err
     return str(ran.err)
 
@@ -221,7 +222,7 @@ def test_an_agent_goes_on_with_its_commits_and_changes(laptop: Node, shop: Path)
     for prompt in ("true", "echo 4 >>new", look):
         laptop.run("say", newest(laptop), prompt, cwd=shop)
     here(shop, f"{work}; {look}")
-    tips = git(shop, "for-each-ref", "--format=%(refname)", "refs/hivemesh").split()
+    tips = git(store_of(laptop.home, shop), "for-each-ref", "--format=%(objectname)", "refs/hivemesh").split()
     assert (shop / "seen").read_text() in [here(shop, f"git show {tip}:seen") for tip in tips]
 
 

@@ -19,6 +19,7 @@ from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.server import TmuxServer
 from node.terminals.tmux import install_hint
 from tests.fakes.commands import interrupt
+from tests.fakes.ref_stores import store_of
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import (
     ask,
@@ -219,7 +220,7 @@ def test_a_fetched_tree_is_saved_with_a_repository_that_needs_no_cache(fleet):
     said(mini, terminal, f"$(echo stashed >b.txt; {its} stash -q; echo hunter2 >key.txt)")
     [tree] = mini.home.glob(f"tasks/{terminal[:8]}*/tree")
     laptop.run("diff", "looked", cwd=shop)
-    git(laptop, shop, "update-ref", "-d", f"refs/hivemesh/{terminal}")
+    git(laptop, store_of(laptop.home, shop), "update-ref", "-d", f"refs/hivemesh/{terminal}")
     [removed] = laptop.ask("rm", "looked")
     copy = removed["set_aside"]["id"]
     assert removed["kept"] is None

@@ -20,6 +20,7 @@ from node.base.home.paths import find_home
 from tests.effort import soak_only
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.checkouts import User, write
+from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.transcripts import Claude, process_note, start_of
 from tests.process.lessons import hook
 from tests.process.nodes import NEAR_S, Node, git, repository, until
@@ -194,12 +195,13 @@ def test_removal_is_refused_with_changes_and_force_keeps_them(machines: list[Nod
     assert "uncommitted work in 2 files" in desk.fault("rm", "f6", "--worktree", code=5)["message"]
     assert [row["status"] for row in ask(desk, "fleet") if row["terminal"] == terminal] == ["unknown"]
     ran = desk.run("rm", "f6", "--worktree", "--force")
-    (kept,) = git(desk, shop, "for-each-ref", "--format=%(refname)", "refs/hivemesh/kept").split()
-    assert (path.exists(), kept in ran.out + ran.err, git(desk, shop, "show", f"{kept}:a.txt", f"{kept}:new")) == (
-        False,
-        True,
-        "edited\nnew\n",
-    )
+    (kept,) = stored_refs(desk.home, shop, "refs/hivemesh/kept")
+    git(desk, shop, "fetch", "-q", str(store_of(desk.home, shop)), kept)
+    assert (
+        path.exists(),
+        kept in ran.out + ran.err,
+        git(desk, shop, "show", "FETCH_HEAD:a.txt", "FETCH_HEAD:new"),
+    ) == (False, True, "edited\nnew\n")
 
 
 def test_the_setup_ran_once_for_two_trees(machines: list[Node]) -> None:

@@ -91,7 +91,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
             console.line(
                 shown(
                     f"removed {found['title']}"
-                    + (f"; its changes are kept under {found['kept']}" if found["kept"] else "")
+                    + (f"; to get its changes: git fetch {found['kept']}" if found["kept"] else "")
                 )
             )
             console.flush()

@@ -51,7 +51,7 @@ async def run(p: Pair, wanted: History, workspace: str = "") -> tuple[Task, str]
 
 def seen(p: Pair, task: Task) -> set[str]:
     assert (task.state, task.result is not None) == ("done", True), task.detail
-    return set(git(p.shop, "show", f"{task.result.ref}:seen").split()) - {"the-work-tree-as-it-was-sent"}
+    return set(git(p.shop, "show", f"{task.result.tip}:seen").split()) - {"the-work-tree-as-it-was-sent"}
 
 
 async def test_a_history_is_left_out_only_while_it_is_too_large(tmp_path: Path):

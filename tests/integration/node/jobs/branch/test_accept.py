@@ -405,4 +405,6 @@ async def test_a_discarded_job_comes_back_after_git_has_pruned_it(top, tmp_path)
     git(top, "gc", "-q", "--prune=now")
     assert await job.line.refs.all() == {}
     assert await discarded_copy(tmp_path / "undo", job.line.job) == undo(tmp_path / "undo")
-    assert (await job.line.refs.all(), git(top, "show", f"{job.end}:b")) == (refs, "new")
+    assert await job.line.refs.all() == refs
+    assert git(top, "for-each-ref", "refs/hivemesh") == ""
+    assert "+new" in await job.line.diff_text(job.line.base.commit, job.end)

@@ -11,6 +11,7 @@ from node.jobs.branch.base import take_base
 from node.jobs.state.actions import Inspect, Merge, MoveLine
 from node.jobs.state.events import Done, Failed
 from tests.fakes.job_lines import JOB, JobLine, make_context
+from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.trees import git, make_repository, write
 
 TEXT = "".join(f"{number}\n" for number in range(20))
@@ -41,17 +42,18 @@ async def test_steps_merge_as_objects_and_the_line_moves_by_compare_and_set(tmp_
     merged = await job.line.perform(action)
     assert await job.line.perform(action) == merged
     git(top, "gc", "-q", "--prune=now")
+    await job.line.refs.lend()
     assert git(top, "show", f"{merged.commit}:b").endswith("more")
     assert git(top, "log", "-1", "--format=%P %s", merged.commit) == f"{job.end} Add more"
     assert isinstance(await job.line.perform(MoveLine(id="l", old=base, new=merged.commit)), Failed)
     for _ in range(2):
         assert await job.line.perform(MoveLine(id="l", old=job.end, new=merged.commit)) == Done(id="l")
-    assert git(top, "rev-parse", f"refs/hivemesh/job/{JOB}/line") == merged.commit
+    assert git(store_of(tmp_path, top), "rev-parse", f"refs/hivemesh/job/{JOB}/line") == merged.commit
     assert seen(top) == before
     git(top, "update-ref", "refs/hivemesh/" + "t" * 26, merged.commit)
     git(top, "update-ref", "refs/hivemesh/" + "u" * 26, "HEAD")
     await job.line.remove()
-    assert git(top, "for-each-ref", "--format=%(refname)", "refs/hivemesh") == "refs/hivemesh/" + "u" * 26
+    assert stored_refs(tmp_path, top) == ["refs/hivemesh/" + "u" * 26]
     assert not list((tmp_path / "tasks").iterdir())
 
 
@@ -85,7 +87,7 @@ async def test_the_base_follows_the_rules_of_run(tmp_path):
     assert refused.value.hint.endswith("or send everything with --yes")
     with pytest.raises(Refused, match="setup script"):
         await take_base(context, JOB, top, yes=True)
-    assert not git(top, "for-each-ref", "refs/hivemesh")
+    assert not stored_refs(tmp_path, top)
     taken = await take_base(context, JOB, top / "src", yes=True, setup_yes=True)
     assert (taken.base.branch, taken.base.folder, taken.notes) == (
         "main",

@@ -153,6 +153,7 @@ async def test_the_commit_for_a_new_test_is_the_start_with_the_tests_of_the_resu
     found = await job.inspect(files, test="./probe.sh")
     assert (found.changed[1], found.weakened) == ("caf\\xe9", ("test_a.py: tests removed: test_a",))
     git(top, "gc", "-q", "--prune=now")
+    await job.line.refs.lend()
     assert git(top, "diff", "--name-only", job.end, found.red).split() == ["probe.sh", "test_a.py", "tests/data"]
     assert (await job.inspect(files, test="./probe.sh")).red == found.red
     assert ((await job.inspect({"a.py": "new"}, test="t")).red, (await job.inspect(files)).red) == (job.end, "")

@@ -16,11 +16,14 @@ from tests.fakes.trees import git, make_repository, write
 
 
 async def test_a_name_is_not_taken_for_the_longer_ones_that_it_starts(tmp_path):
-    top, own = make_repository(tmp_path / "repo", {"a": ""}), make_context(tmp_path).own_git
+    top, context = make_repository(tmp_path / "repo", {"a": ""}), make_context(tmp_path)
     git(top, "branch", "topic/one")
     git(top, "update-ref", "refs/hivemesh/job/abc/line", "HEAD")
-    assert await JobRefs(own, top, "ab").all() == {}
-    assert (await branch_tip(own, top, "topic"), list(await JobRefs(own, top, "abc").own("line"))) == ("", ["line"])
+    assert await JobRefs(context, top, "ab").all() == {}
+    assert (await branch_tip(context.own_git, top, "topic"), list(await JobRefs(context, top, "abc").own("line"))) == (
+        "",
+        ["line"],
+    )
     assert conflict_paths(["a~line", "a~step", "b"]) == ["a", "b"]
 
 

@@ -18,6 +18,7 @@ from node.tasks.apply.work_tree import FileStamp, WorkTree
 from node.tasks.gc import sweep_old
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import Task
+from tests.fakes.ref_stores import stored_refs
 from tests.fakes.trees import git, make_repository, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair, remove
 
@@ -162,7 +163,7 @@ async def test_the_ref_of_an_applied_result_is_deleted_with_its_task(tmp_path: P
         await sweep_old(context)
         assert [context.store.get(over.key) for over in (applied, other)] == [None, None]
         assert other.result is not None
-        assert git(p.shop, "for-each-ref", "--format=%(refname)", "refs/hivemesh") == other.result.ref
+        assert stored_refs(p.asks.context.folder.parent, p.shop) == [other.result.ref]
 
 
 async def test_an_applied_task_is_deleted_although_its_repository_cannot_be_entered(tmp_path: Path):
@@ -294,7 +295,8 @@ async def test_the_repository_is_found_from_anywhere_and_after_a_move(tmp_path: 
         await apply(p, over, tmp_path)
         assert (p.shop / "n.txt").exists()
         await apply(p, over, undo=True)
-        moved = p.shop.rename(tmp_path / "moved")
+        (tmp_path / "other").mkdir()
+        moved = p.shop.rename(tmp_path / "other/moved")
         with pytest.raises(Refused, match="the repository of that task is no longer at"):
             await apply(p, over, tmp_path)
         await apply(p, over, moved)

@@ -26,6 +26,7 @@ from node.tasks.state.task import WORKED, Task
 from tests.fakes.launched import real_sandbox
 from tests.fakes.machines import Fleet, Machine
 from tests.fakes.overlays import until
+from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.trees import git, make_repository, write
 from tests.integration.node.base.git.test_unpack import BLOB, COMMIT, TREE, commit_of, line, object_id, pack_of
 
@@ -46,7 +47,7 @@ class Pair:
 
     def state(self) -> tuple[str, str, str]:
         """Everything of the repository that a result must leave alone."""
-        refs = [line for line in git(self.shop, "for-each-ref").splitlines() if "refs/hivemesh/" not in line]
+        refs = git(self.shop, "for-each-ref").splitlines()
         return git(self.shop, "status", "--porcelain=v2"), git(self.shop, "diff", "--cached"), "\n".join(refs)
 
 
@@ -85,20 +86,20 @@ async def test_commits_and_uncommitted_changes_are_returned_on_top_of_the_sent_t
             1,
         )
         assert over.result.ref == f"refs/hivemesh/{over.text_id}"
-        assert git(p.shop, "log", "--format=%s", over.result.ref).splitlines() == [
+        assert git(p.shop, "log", "--format=%s", over.result.tip).splitlines() == [
             "what the run left uncommitted",
             "a commit of the run",
             "the work tree as it was sent",
             "one",
         ]
-        assert git(p.shop, "ls-tree", "-r", "--name-only", over.result.ref).splitlines() == [
+        assert git(p.shop, "ls-tree", "-r", "--name-only", over.result.tip).splitlines() == [
             ".gitignore",
             "a.txt",
             "c.txt",
             "left over",
             "new.txt",
         ]
-        assert git(p.shop, "show", f"{over.result.ref}:a.txt") == "one\nTWO\nthree\nfour"
+        assert git(p.shop, "show", f"{over.result.tip}:a.txt") == "one\nTWO\nthree\nfour"
         assert p.state() == before
         assert git(p.shop, "fsck", "--strict", "--no-dangling") == ""
         await until(lambda: p.works.task(over.text_id).fetched_ms > 0)
@@ -126,10 +127,9 @@ async def test_commits_on_other_branches_get_a_separate_ref(tmp_path: Path):
         over = await p.run(f"{OTHER_BRANCH}; echo b >> b.txt")
         assert over.result is not None
         kept = f"refs/hivemesh/{over.text_id}-left"
-        command = f"git diff {over.result.tip} {kept}^2"
-        assert over.detail == f"stashes and commits on other branches are under {kept}; the first one: {command}"
-        assert "+f" in git(p.shop, *command.split()[1:])
-        assert git(p.shop, "show", f"{kept}^2:f") == "f"
+        _, _, store, *words = over.detail.partition("the first one: ")[2].split()
+        assert "+f" in git(Path(store), *words)
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{kept}^2:f") == "f"
 
 
 @pytest.mark.parametrize(
@@ -150,9 +150,9 @@ async def test_a_single_stash_or_branch_is_the_result_if_there_is_no_other_chang
         over = await p.run(script)
         assert over.result is not None
         assert over.detail == "the task left its changes in a stash or on another branch"
-        assert git(p.shop, "diff", "--name-only", str(over.spec.tree), over.result.ref).split() == changed.split()
+        assert git(p.shop, "diff", "--name-only", str(over.spec.tree), over.result.tip).split() == changed.split()
         assert (over.result.commits, over.result.uncommitted) == commits
-        assert git(p.shop, "for-each-ref", "--format=%(refname)", "refs/hivemesh") == over.result.ref
+        assert stored_refs(p.asks.context.folder.parent, p.shop) == [over.result.ref]
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ async def test_a_task_without_changes_creates_no_commit(tmp_path: Path):
             "deletions": 0,
             "artifacts": [],
         }
-        assert git(p.shop, "for-each-ref", "refs/hivemesh") == ""
+        assert stored_refs(p.asks.context.folder.parent, p.shop) == []
 
 
 async def test_a_result_is_kept_while_its_repository_is_missing(tmp_path: Path):
@@ -206,7 +206,7 @@ async def test_a_result_is_kept_while_its_repository_is_missing(tmp_path: Path):
         gone.rename(p.shop)
         brought = await import_result(p.asks.context, over)
         assert brought.result is not None
-        assert git(p.shop, "show", f"{brought.result.ref}:x") == "x"
+        assert git(p.shop, "show", f"{brought.result.tip}:x") == "x"
 
 
 async def test_a_file_restored_to_an_earlier_version_is_returned(tmp_path: Path):
@@ -219,7 +219,7 @@ async def test_a_file_restored_to_an_earlier_version_is_returned(tmp_path: Path)
         git(store, "repack", "-a", "-d", "-q", "-b")
         over = await p.run("printf 'one\\ntwo\\nthree\\n' > a.txt")
         assert over.result is not None, over.detail
-        assert git(p.shop, "show", f"{over.result.ref}:a.txt") == "one\ntwo\nthree"
+        assert git(p.shop, "show", f"{over.result.tip}:a.txt") == "one\ntwo\nthree"
 
 
 async def test_a_small_result_with_huge_content_does_not_fill_the_disk(tmp_path: Path):
@@ -322,7 +322,7 @@ async def test_files_left_by_a_task_are_never_run_outside_its_sandbox(tmp_path: 
         assert over.state == "done"
         assert "a repository of its own: " in over.detail
         assert over.result is not None
-        assert git(p.shop, "show", f"{over.result.ref}:new.txt") == "new"
+        assert git(p.shop, "show", f"{over.result.tip}:new.txt") == "new"
         again = await p.run("cat a.txt; echo next > next.txt")
         assert again.result is not None
         assert again.result.files_changed == 1
@@ -394,7 +394,7 @@ async def test_garbage_collection_keeps_unfetched_results(tmp_path: Path):
                 over = await asks.wait_final(task.key)
                 assert (
                     over.result and over.result.commits,
-                    git(shop, "show", f"refs/hivemesh/{over.text_id}:left"),
+                    git(store_of(asks.context.folder.parent, shop), "show", f"refs/hivemesh/{over.text_id}:left"),
                 ) == (3, "left")
                 await until(lambda: works.task(task.text_id).fetched_ms > 0)
             await sweep_old(works.context)
@@ -439,4 +439,4 @@ async def test_a_result_cannot_refer_to_private_objects_by_id(tmp_path: Path):
             (p.asks.context.folder_of(over.key) / "result").write_bytes(result)
             brought = await import_result(p.asks.context, over)
             assert (brought.result, "were not sent to the worker" in brought.note) == (None, True), brought.note
-        assert git(p.shop, "for-each-ref", "refs/hivemesh") == ""
+        assert stored_refs(p.asks.context.folder.parent, p.shop) == []

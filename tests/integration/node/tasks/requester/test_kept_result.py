@@ -14,6 +14,7 @@ from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.superseded import SupersededRuns
 from node.tasks.state.task import Task
+from tests.fakes.ref_stores import stored_refs
 from tests.fakes.trees import git, write
 from tests.integration.node.tasks.apply.test_apply import TEXT, apply
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
@@ -76,10 +77,10 @@ async def test_a_result_outlives_its_term_a_staged_file_and_the_name_of_its_fold
         await sweep(p, 100)
         assert p.asks.listed(all_=True) == []
         assert not list(p.asks.context.undo_dir.glob("*"))
-        assert git(p.shop, "for-each-ref", "refs/hivemesh") == ""
+        assert stored_refs(p.asks.context.folder.parent, p.shop) == []
 
 
-async def test_stashes_get_no_ref_and_are_saved_when_the_task_is_deleted(tmp_path: Path):
+async def test_stashes_outlive_their_task(tmp_path: Path):
     async with pair(tmp_path) as p:
         task = await typed(p, "echo 1 > a.txt; git -c user.name=r -c user.email=r@r stash -q; touch made")
         assert git(p.shop, "for-each-ref", "refs/hivemesh") == ""
@@ -88,7 +89,7 @@ async def test_stashes_get_no_ref_and_are_saved_when_the_task_is_deleted(tmp_pat
         await apply(p, task)
         await sweep(p, 100)
         assert p.asks.listed(all_=True) == []
-        assert list(p.asks.context.undo_dir.rglob("*"))
+        assert "\n+1" in git(Path(back), *words)
 
 
 async def test_a_watch_deletes_only_results_whose_files_the_last_run_wrote_again(tmp_path: Path):
@@ -100,4 +101,4 @@ async def test_a_watch_deletes_only_results_whose_files_the_last_run_wrote_again
             superseded.add([tasks[-1].key])
             await superseded.discard()
         assert {task.key for task in p.asks.listed()} == {task.key for task in tasks[1:]}
-        assert git(p.shop, "for-each-ref", "refs/hivemesh") == ""
+        assert len(stored_refs(p.asks.context.folder.parent, p.shop)) == 2

@@ -83,4 +83,4 @@ async def test_a_change_that_keeps_size_and_time_of_a_new_spares_file_comes_back
         await spare(p)
         over = await p.run("cp -p b.txt $HOME/b; echo B > b.txt; touch -r $HOME/b b.txt")
         assert over.result is not None
-        assert git(p.shop, "show", f"{over.result.ref}:b.txt") == "B"
+        assert git(p.shop, "show", f"{over.result.tip}:b.txt") == "B"

@@ -46,7 +46,7 @@ async def test_a_task_that_meets_a_limit_brings_its_commits_and_changes(
             over = await Pair(laptop, mini, asks, works, shop).run(COMMIT + script)
             assert (over.state, over.reason) == ("failed", reason)
             assert over.result is not None, over.detail
-            assert (git(shop, "show", f"{over.result.ref}^:a.txt"), git(shop, "show", f"{over.result.ref}:a.txt")) == (
+            assert (git(shop, "show", f"{over.result.tip}^:a.txt"), git(shop, "show", f"{over.result.tip}:a.txt")) == (
                 "two",
                 "three",
             )
@@ -63,7 +63,7 @@ async def test_files_that_are_left_out_are_named_and_stay_while_a_process_works_
             "echo '*.rc working-tree-encoding=UTF-16LE' > .gitattributes; printf abc > x.rc; echo fixed > a.txt"
         )
         assert over.result is not None
-        assert git(p.shop, "show", f"{over.result.ref}:a.txt") == "fixed"
+        assert git(p.shop, "show", f"{over.result.tip}:a.txt") == "fixed"
         folder = worked(p, over)
         assert over.detail.startswith(
             "left out of the result, because too large, unreadable or a repository of its own: x.rc; "
@@ -118,5 +118,5 @@ async def test_a_file_name_with_a_backslash_is_sent_and_returned(tmp_path: Path)
         (p.shop / name).write_text("x\n")
         over = await p.run("echo more | tee -a dev-disk*; echo y > 'a\\b'")
         assert over.result is not None, over.detail
-        assert git(p.shop, "show", f"{over.result.ref}:{name}") == "x\nmore"
-        assert git(p.shop, "show", f"{over.result.ref}:a\\b") == "y"
+        assert git(p.shop, "show", f"{over.result.tip}:{name}") == "x\nmore"
+        assert git(p.shop, "show", f"{over.result.tip}:a\\b") == "y"

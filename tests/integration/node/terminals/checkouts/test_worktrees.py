@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import subprocess
 from dataclasses import replace
@@ -19,6 +20,7 @@ from node.terminals.checkouts.uncommitted import find_uncommitted
 from node.terminals.checkouts.worktrees import KEPT_REFS, Removal, Worktree, Worktrees
 from node.undo.restore import restore
 from tests.fakes.checkouts import User, write
+from tests.fakes.job_lines import make_context
 from tests.fakes.set_aside import undo
 
 SETUP = (
@@ -39,7 +41,14 @@ def trees(user: User) -> Worktrees:
         lambda: user.home / "trees",
         lambda: settings,
         lambda _: None,
+        make_context(user.home),
     )
+
+
+def fetched(user: User, shop: Path, kept: str | None) -> str:
+    """Get a removed tree's work as the person is told to, and return its commit."""
+    user.git(shop, "fetch", "-q", *shlex.split(str(kept)))
+    return user.git(shop, "rev-parse", "FETCH_HEAD")
 
 
 def start(user: User, tree: Worktree) -> str:
@@ -277,7 +286,12 @@ async def test_unusual_repositories_get_a_clean_tree_whose_work_is_kept(
     assert (tree.path / "a.txt").read_bytes() == (b"one\r\n" if kind == "crlf" else b"one\n")
     write(tree.path, {"a.txt": "edited\n", "other/new": "new\n"})
     kept = (await trees.remove(tree.path, force=True)).kept
-    assert user.git(shop, "diff", "--name-status", "x", str(kept)).split() == ["M", "a.txt", "A", "other/new"]
+    assert user.git(shop, "diff", "--name-status", "x", fetched(user, shop, kept)).split() == [
+        "M",
+        "a.txt",
+        "A",
+        "other/new",
+    ]
 
 
 async def test_removal_is_refused_with_work_and_force_keeps_all_of_it_like_a_stash(
@@ -297,9 +311,10 @@ async def test_removal_is_refused_with_work_and_force_keeps_all_of_it_like_a_sta
             await attempt(path, force=False)
     kept = (await trees.remove(path, force=True)).kept
     assert kept is not None
-    assert kept.startswith(f"{KEPT_REFS}/x-")
+    assert f" {KEPT_REFS}/x-" in kept
     assert (path.exists(), trees.paths(), user.git(shop, "worktree", "list").count("\n")) == (False, [], 0)
     user.git(shop, "gc", "-q", "--prune=now")
+    kept = fetched(user, shop, kept)
     assert [user.git(shop, "show", f"{kept}{name}") for name in (":a.txt", "^2:a.txt", ":hidden", ":link")] == [
         "edited",
         "staged",
@@ -329,12 +344,17 @@ async def test_conflicts_and_commits_on_no_branch_are_kept(user: User, trees: Wo
     user.commit(shop, {"a.txt": "theirs\n"})
     user.commit(merging, {"a.txt": "ours\n"})
     user.git(merging, "merge", "main", check=False)
-    assert "<<<<<<<" in user.git(shop, "show", f"{(await trees.remove(merging, force=True)).kept}:a.txt")
+    assert "<<<<<<<" in user.git(
+        shop, "show", f"{fetched(user, shop, (await trees.remove(merging, force=True)).kept)}:a.txt"
+    )
     user.git(detached, "checkout", "-q", "--detach")
     commit = user.commit(detached, {"c.txt": ""})
     with pytest.raises(Refused, match="on no branch"):
         await trees.remove(detached, force=False)
-    assert user.git(shop, "rev-parse", f"{(await trees.remove(detached, force=True)).kept}^") == commit
+    assert (
+        user.git(shop, "rev-parse", f"{fetched(user, shop, (await trees.remove(detached, force=True)).kept)}^")
+        == commit
+    )
 
 
 async def test_force_removes_nothing_that_cannot_be_kept_or_that_is_not_ours(user: User, trees: Worktrees) -> None:

@@ -129,7 +129,7 @@ async def test_edits_in_the_instant_before_a_run_arrive_and_those_of_the_run_ret
             assert output == "".join((folder / one).read_text() for one in names), task.detail
             assert task.is_warm == (number > 1)
             assert task.result is not None
-            assert git(folder, "show", f"{task.result.ref}:{name}", f"{task.result.ref}:{name}.new") == "yz"
+            assert git(folder, "show", f"{task.result.tip}:{name}", f"{task.result.tip}:{name}.new") == "yz"
 
 
 class Runs:
