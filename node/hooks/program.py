@@ -30,6 +30,7 @@ from node.hooks.protocol import (
     IDLE,
     LISTEN,
     MISSED_COUNT,
+    NOT_SAVED,
     OPEN_CALLS,
     PERMISSION_REQUEST,
     PRE_TOOL_USE,
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
 
     from node.hooks.gate.call import Call
     from node.hooks.gate.pauses import Count
+    from node.hooks.save_before_call import BeforeCall
 
 INPUT_BYTES_MAX = 16 << 20
 """Bytes of an agent's input that are parsed; a larger tool call asks, another event is dropped."""
@@ -87,6 +89,7 @@ _NO_NODE = (
     "A person must allow this call first, and HiveMesh's node does not answer. "
     "Tell your user to run `hivemesh up -d`; the call then waits in `hivemesh inbox`."
 )
+_SAVING_FAILED = "HiveMesh could not save what this call discards."
 _TOO_LARGE = "A person must allow this call first, and it is too large to show. Split it into smaller calls."
 
 
@@ -168,11 +171,10 @@ class Hook:
     _missed_count: dict[str, Any] | None = None
     """The count that a limit lacked at the last decision."""
     _was_uncounted = False
-    _unsaved = ""
-    """Why a prompt is about work without a copy."""
+    _saving: BeforeCall | None = None
     _call: Call | None = None
     _settled: tuple[str, str, object] | None = None
-    """The reply that holds even if saving what the call discards fails."""
+    """The reply that holds even if the hook fails while it saves."""
 
     def __init__(self, words: Sequence[str]) -> None:
         options = _parse_options(words)
@@ -183,6 +185,7 @@ class Hook:
         self._node = NodeClient(hooks_address(control_address(self._home)))
         self._watchdog = Watchdog(self.give_up)
         self._fields: dict[str, Any] = {}
+        self._unsaved: dict[str, str] = {}  # The question about a deletion without a copy.
         self._report: dict[str, Any] = {"at_ms": time.time_ns() // 1_000_000}
 
     @property
@@ -591,22 +594,38 @@ class Hook:
 
             if is_harmless(self._report["tool"], self._fields.get("tool_input"), self._fields.get("permission_mode")):
                 verdict, reason = "allow", "HiveMesh: this is one of its own tools."
-        has_dialog = self._part.has_dialog(self._report["interactive"], self._report["mode"])
-        if verdict != "ask" or has_dialog:
-            if verdict != "deny" and (unsaved := self._save((verdict, reason, None), can_ask=has_dialog)):
-                verdict, reason = self._ask_about(unsaved)
-                self._settled = None
+        told = self._save((verdict, reason, None)) if verdict != "deny" else ""
+        if self._unsaved:
+            verdict, reason = self._ask_about_unsaved()
+        if verdict == "ask" and not self._part.has_dialog(self._report["interactive"], self._report["mode"]):
+            verdict, reason = self._hold(reason)
+        else:
             if verdict != "deny":
                 self._add_lessons()
-            if self._was_uncounted and not self._dry:
-                from node.hooks.unsaved import write_note
-
-                write_note(self._home.gate_dir, UNCOUNTED, self._report, reason)  # For the hook of the prompt.
+            self._note_for_prompt(verdict, reason)
             self._tell()
-            self._reply(verdict, reason)
+        if verdict != "deny":
+            self._context = f"{self._context}\n\n{told}".strip()
+        elif self._saving:
+            self._saving.withdraw()
+        self._reply(verdict, reason)
+
+    def _note_for_prompt(self, verdict: str, reason: str) -> None:
+        """Leave the causes of a question that the hook of its prompt cannot find by itself."""
+        if self._dry or not (self._was_uncounted or self._unsaved):
+            return
+        from node.hooks.unsaved import ASKED, write_note
+
+        if self._was_uncounted:
+            write_note(self._home.gate_dir, UNCOUNTED, self._report, reason)
+        if self._unsaved and verdict == "ask":
+            write_note(self._home.gate_dir, ASKED, self._report, **self._unsaved)
+
+    def _hold(self, reason: str) -> tuple[str, str]:
+        """Deny a call until a person allows it in the inbox, since its agent has no dialog."""
         if not self._report["complete"]:
             self._tell()
-            self._reply("deny", f"{reason} {_TOO_LARGE}")
+            return "deny", f"{reason} {_TOO_LARGE}"
         reply = self._ask(GATE_S, GATE_S)
         self._spool()
         if not reply and not self._dry:
@@ -614,38 +633,43 @@ class Hook:
 
             keep_request(self._home.gate_dir, self._report)
         if reply.get("verdict") == "allow":
-            self._save(allowed := ("allow", "HiveMesh: a person allowed this call once.", None))
-            self._reply(*allowed)
-        self._reply("deny", f"{reason} {text_of(reply, 'text') or (_IN_INBOX if self._node.reached else _NO_NODE)}")
+            return "allow", "HiveMesh: a person allowed this call once."
+        return "deny", f"{reason} {text_of(reply, 'text') or (_IN_INBOX if self._node.reached else _NO_NODE)}"
 
     def _discarding_call(self) -> Call | None:
         """Return the call if it may discard work; in a sandbox the hook can write nothing, and the tree is a copy."""
         return self._call if self._call and not self._dry and self._call.may_discard() else None
 
-    def _save(self, reply: tuple[str, str, object], *, can_ask: bool = False) -> str:
-        """Save what the call may destroy; with ``can_ask``, returns why a person must decide."""
-        self._settled, unsaved = reply, ""
-        if self._call and not self._dry and self._call.may_change_files():
-            self._watchdog.stop()  # Saving has a time limit of its own.
-            from node.hooks.save_before_call import BeforeCall
+    def _save(self, reply: tuple[str, str, object]) -> str:
+        """Save what the call may destroy, and note if a person must decide; returns a text for the model."""
+        if not self._call or self._dry or not self._call.may_change_files():
+            return ""
+        self._settled = ("ask", _SAVING_FAILED, None) if self._call.may_discard() else reply
+        self._watchdog.stop()  # Saving has a time limit of its own.
+        from node.hooks.save_before_call import BeforeCall
 
-            settings, is_allowed = self._setting("undo", {}), self._event == PERMISSION_REQUEST
-            saving = BeforeCall(self._home, self._call, self._report, settings, is_allowed=is_allowed)
-            told, unsaved = saving.save(can_ask=can_ask)
-            self._context = f"{self._context}\n\n{told}".strip()
-        return unsaved
+        waived = [rule["path"] for rule in (self._compiled or {}).get("waivers", ()) if rule["danger"] == NOT_SAVED]
+        settings, is_allowed = self._setting("undo", {}), self._event == PERMISSION_REQUEST
+        self._saving = BeforeCall(self._home, self._call, self._report, settings, waived=waived, is_allowed=is_allowed)
+        told, self._unsaved = self._saving.save()
+        if not self._unsaved:
+            self._settled = None
+        return told
 
-    def _ask_about(self, unsaved: str) -> tuple[str, str]:
-        """Make the decision a question about work without a copy."""
-        from node.hooks.gate.decide import outcome
+    def _ask_about_unsaved(self) -> tuple[str, str]:
+        """Treat a deletion without a copy as a dangerous call."""
+        from node.hooks.gate.always_allow import folder_waiver
+        from node.hooks.gate.decide import WAIVER_HINT, outcome
 
-        decision, asking = self._report["decision"], outcome("ask", "danger", [("not-saved", unsaved)], unsaved)
-        if decision["verdict"] == "ask":
-            asking = {
-                "reason": f"{decision['reason']} Also, {unsaved}",
-                "because": decision["because"] + asking["because"],
-            }
+        decision, why, folder = self._report["decision"], self._unsaved["text"], self._unsaved.get("folder", "")
+        asking = outcome((self._compiled or {}).get("danger", "ask"), "danger", [(NOT_SAVED, why)], why)
+        if decision["verdict"] == asking["verdict"]:
+            asking = {"reason": f"{decision['reason']} Also, {why}", "because": decision["because"] + asking["because"]}
+        elif folder and folder.isprintable() and "'" not in folder:
+            asking[NOT_SAVED] = folder
+            asking["reason"] += f"{WAIVER_HINT}hivemesh rule add '{folder_waiver(folder)}'"
         decision.update(asking, confidence=1.0)
+        self._settled = None
         decision.pop(BY_OWN_RULES, None)
         decision.pop(UNCOUNTED, None)
         return decision["verdict"], decision["reason"]
@@ -660,7 +684,7 @@ class Hook:
             self._was_uncounted |= bool(asked_about(gate_dir, self._report, UNCOUNTED))
             self._unsaved = self._unsaved or asked_about(gate_dir, self._report)
             if self._unsaved:  # No accepted line may answer that question.
-                verdict, reason = self._ask_about(self._unsaved)
+                verdict, reason = self._ask_about_unsaved()
         # A prompt about a claim is for a person, never for evidence or a model.
         if self._report["decision"].get("consult"):
             verdict, reason = self._with_node()
@@ -678,14 +702,17 @@ class Hook:
         # A node that wakes up must get a decision with a count.
         reply = {} if self._missed_count and self._open_dialog() else self._ask_at_prompt()
         for _ in range(REPORTS_MAX):
-            if reply.get("verdict") != ASK_AGAIN and (reply or not self._wait_for_node()):
+            if reply.get("verdict") == "allow" and not self._unsaved:
+                # Files may have changed while the prompt waited. If they have no copy now, it asks again.
+                self._save(("allow", text_of(reply, "text"), reply.get("tool_input")))
+                if not self._unsaved:
+                    break
+            elif reply.get("verdict") != ASK_AGAIN and (reply or not self._wait_for_node()):
                 break
             self._judge_prompt()
             reply = self._ask_at_prompt()
         if reply.get("verdict") == "deny" or self._report["complete"]:
             answer = text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input")
-            if answer[0] == "allow" and not self._unsaved:
-                self._save(answer)  # The files may have changed while the prompt waited.
             self._reply(*answer, text_of(reply, "mode"), reply.get("lasting"))
 
     def _at_server_question(self) -> None:

@@ -36,6 +36,8 @@ BEFORE_DENIAL = "BeforeDenial"
 """Name of the report by which a hook waits until the node knows whether a prompt has just ended the session's pause."""
 OWN_REPORTS = (COUNT, CONSULT, TRIGGERED, LISTEN, BEFORE_DENIAL)
 """Names of the reports that are no events of an agent."""
+NOT_SAVED = "not-saved"
+"""The cause of a question about a deletion without a copy, and the field with the folder that a waiver would name."""
 BY_OWN_RULES = "by_own_rules"
 """Field of a decision to ask. It is there, and true, if the user's own ``ask`` rules are the only cause. A stage that
 adds a cause removes it, because a phone behind a relay may allow such calls.

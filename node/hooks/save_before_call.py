@@ -1,7 +1,7 @@
 """Saves a project before an agent's call, and notes afterwards what the call changed. Reads do not load this module.
 
 Every other call gets a snapshot. One that names a deletion also gets a copy of that, which has larger bounds, has refs
-and files outside the project, and makes the call ask if it is not complete.
+and files outside the project, and holds the call for a person if it is not complete.
 """
 
 from __future__ import annotations
@@ -10,11 +10,13 @@ import _thread
 import os
 import sys
 
-from node.base.projects.work_tree import is_within
+from node.base.projects.work_tree import is_within, resolved
 from node.base.storage.checksummed import read_object, write_object
+from node.hooks.gate.danger import is_scratch
 from node.hooks.undo.markers import call_name, drop_marker, find_marker, new_marker
-from node.hooks.unsaved import ASKED, UNSAVED, write_note
+from node.hooks.unsaved import UNSAVED, write_note
 from node.undo.budget_check import check_budget, is_check_due
+from node.undo.folders import is_work_tree
 from node.undo.loss import IGNORED, NO_SPACE, OUTPUT, REASONS, TOO_MANY, TOO_SLOW, Deadline, Limits, NotSaved, new_id
 from node.undo.snapshots.changes import PLACE, SAVED
 from node.undo.snapshots.recorder import Recorder, note_protection
@@ -29,8 +31,8 @@ if TYPE_CHECKING:
 
 SAVE_BYTES_MAX = 200_000_000
 SAVE_S = 2.0
-"""Size of the copy of a named deletion, and the time for it or for a snapshot. Past either, a person is asked about the
-deletion, or the call goes on and the inbox says so.
+"""Size of the copy of a named deletion, and the time for a snapshot. The copy gets three times as long, because past
+its bounds a person is asked.
 """
 HUNG_S = 10.0
 """Seconds after which a saving that hangs in the file system counts as failed; agents end a hook after 30."""
@@ -65,7 +67,7 @@ def _guarded(work: Callable[[], None]) -> NotSaved | str | None:
     _thread.start_new_thread(run, ())
     running.acquire(timeout=HUNG_S)
     sys.unraisablehook = before
-    return errors[0] if errors else Deadline(SAVE_S).missed()
+    return errors[0] if errors else Deadline(HUNG_S).missed()
 
 
 class BeforeCall:
@@ -73,6 +75,7 @@ class BeforeCall:
 
     Args:
         settings: Those for the hook, from the file of the rules.
+        waived: The folders in which a deletion needs no copy.
         is_allowed: The call was saved before, and its prompt is now answered with a yes.
     """
 
@@ -83,23 +86,27 @@ class BeforeCall:
         report: Mapping[str, Any],
         settings: Mapping[str, Any],
         *,
+        waived: Iterable[str] = (),
         is_allowed: bool = False,
     ) -> None:
         self._home, self._call, self._report, self._settings = home, call, report, settings
-        self._by, self._what = _plain(f"{report['agent']} {report['session'][:8]}"), call.tool
+        self._by = _plain(f"{report['agent']} {report['session'][:8]}")
+        self._waived = [resolved(os.path.expanduser(folder)) for folder in waived]
+        self._named: list[str] = []
+        self._unsaved: list[str] = []
         self._marker = find_marker(home.undo_dir, report) if is_allowed else ""
         self._marker = self._marker or new_marker(home.undo_dir, report, f"{report['at_ms']}-{new_id()}")
-        self._fields: dict[str, Any] = {"tops": [], "copy": "", "named": [], "judged": [], "has_started": is_allowed}
+        self._fields: dict[str, Any] = {"tops": [], "copy": "", "judged": [], "has_started": is_allowed}
         self._left_out: dict[str, str] = {}
         self._stored: dict[tuple[str, int], str] = {}
         self._discards = call.may_discard()
 
-    def save(self, *, can_ask: bool) -> tuple[str, str]:
-        """Save, and leave a note if a named deletion has no complete copy.
+    def save(self) -> tuple[str, dict[str, str]]:
+        """Save.
 
         Returns:
-            A text for the model, and the reason to ask a person; either may be empty, and the second is without
-            ``can_ask``.
+            A text for the model, and the question for a person if a named deletion has no complete copy. That has a
+            ``text``, and the ``folder`` to which an "always" would apply.
         """
         told, cwd = [], self._call.cwd
         if failure := _guarded(self._take_snapshots):
@@ -114,17 +121,40 @@ class BeforeCall:
             told.append("HiveMesh could not save what this call discards.")
         if self._left_out:
             told.append(f"Left out of HiveMesh's copies, so undo cannot restore: {_with_reasons(self._left_out, cwd)}.")
-        if error is None:
-            return " ".join(told), ""
-        paths = (error.names if isinstance(error, NotSaved) else []) or self._fields["named"]
-        names = _listed(_relative(path, cwd) for path in paths)
-        if can_ask and isinstance(error, NotSaved):
-            reason = f"it discards {names}, and no copy can be kept: {_why(error)}."
-            write_note(self._home.gate_dir, ASKED, self._report, reason)
-            return " ".join(told), reason
-        note = f"{self._by} ran `{self._what}` in {_plain(cwd)}\n  not saved: {names}\n  cause: {_why(error)}"
-        write_note(self._home.gate_dir, UNSAVED, self._report, note)
-        return " ".join(told), ""
+        lost = [path for path in self._unsaved if self._needs_copy(path)]
+        if error is None or (self._unsaved and not lost):
+            return " ".join(told), {}
+        folders = [self._folder_of(path) for path in lost]
+        names = _listed(_relative(path, cwd) for path in (lost if len(lost) <= NAMES_SHOWN else folders))
+        reason = f"it discards {names}, and no copy can be kept: {_why(error)}."
+        return " ".join(told), {"text": reason, "folder": next(filter(self._may_waive, folders), "")}
+
+    def withdraw(self) -> None:
+        """Forget a call that does not run, so that an agent which keeps trying cannot fill the store."""
+        import shutil  # slow to import
+
+        drop_marker(self._marker)
+        if self._fields["copy"]:
+            shutil.rmtree(self._fields["copy"], ignore_errors=True)
+
+    def _needs_copy(self, path: str) -> bool:
+        """Check that a path or ref is neither waived, nor scratch outside the session's repository."""
+        if any(is_within(path, folder) for folder in self._waived):
+            return False
+        if not is_scratch(path, self._call):
+            return True
+        tree = self._call.repository_of(path)
+        return tree is not None and tree.common_dir == self._call.finder.nearest(self._call.own_top).common_dir
+
+    def _folder_of(self, path: str) -> str:
+        """Return the named folder around a lost file, or else its own folder, or else the file."""
+        places = [*sorted(place for place in self._named if is_within(path, place)), os.path.dirname(path)]
+        return next((place for place in places if os.path.isdir(place) and self._may_waive(place)), path)
+
+    def _may_waive(self, path: str) -> bool:
+        """Check that one answer for a path would not cover a whole work tree or the home."""
+        is_wide = is_within(self._call.home, path) or is_within(self._call.own_top, path) or is_work_tree(path)
+        return os.path.isabs(path) and not is_wide
 
     def _keep_budget(self) -> None:
         store, now_ms = self._home.undo_dir, self._report["at_ms"]
@@ -181,16 +211,19 @@ class BeforeCall:
         discards = discards_of(self._call)
         if not discards.losses:
             return
-        self._what, self._fields["named"] = discards.what, [path for loss in discards.losses for path in loss.paths]
         self._fields["certain"] = discards.certain_paths()
         # These are slow to import.
+        from contextlib import suppress
+
         from node.hooks.undo.revisions import completed
         from node.undo.save import save_only_copies
 
-        limits = Limits(SAVE_BYTES_MAX, SAVE_S, self._settings.get("copies_bytes_max"))
+        losses = completed(discards, SAVE_S)
+        self._named = self._unsaved = [name for loss in losses for name in (*loss.paths, *loss.refs)]
+        limits = Limits(SAVE_BYTES_MAX, 3 * SAVE_S, self._settings.get("copies_bytes_max"))
         saved = save_only_copies(
             self._home.undo_dir,
-            completed(discards, SAVE_S),
+            losses,
             what=discards.what,
             by=self._by,
             limits=limits,
@@ -201,14 +234,13 @@ class BeforeCall:
             self._fields["copy"] = saved.copy.folder
             for name in saved.copy.files:
                 self._left_out.pop(os.path.join(saved.copy.path, name), None)
-        for path, reason in saved.left_out.items():
-            # The snapshot has a project's build output, or has named it.
-            if reason != OUTPUT or not any(is_within(path, top) for top in self._fields["tops"]):
-                self._left_out[path] = reason
+        self._unsaved = sorted(saved.left_out)
+        self._left_out |= saved.left_out
         # All kinds of files at these paths were judged here, so the hook after the call says nothing about them.
-        self._fields["judged"] += [path for loss in discards.losses if IGNORED in loss.kinds for path in loss.paths]
+        self._fields["judged"] += [path for loss in losses if IGNORED in loss.kinds for path in loss.paths]
         self._fields["judged"] += saved.left_out
-        self._write_marker()
+        with suppress(NotSaved):  # On a full disk, deleting a tool's folder must stay possible.
+            self._write_marker()
         saved.check(limits)
 
 

@@ -9,7 +9,6 @@ import time
 
 from node.base.storage.checksummed import digest, read_object, write_object
 from node.base.system.fast_json import dumps
-from node.hooks.report import text_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,7 +18,9 @@ if TYPE_CHECKING:
 NOTES_MAX = 20
 """Calls that the inbox names as not saved; the oldest is dropped for a further one."""
 UNSAVED, ASKED = "unsaved", "unsaved-asked"
-"""Folders in the gate's: for the calls that went on, and for those about which the agent's dialog asks."""
+"""Folders in the gate's: for the calls that were seen afterwards to have destroyed files, and for those about
+which the agent's dialog asks.
+"""
 
 
 def note_names(gate_dir: str, kind: str) -> list[str]:
@@ -30,11 +31,12 @@ def note_names(gate_dir: str, kind: str) -> list[str]:
         return []
 
 
-def write_note(gate_dir: str, kind: str, report: Mapping[str, Any], text: str) -> None:
+def write_note(gate_dir: str, kind: str, report: Mapping[str, Any], text: str, folder: str = "") -> None:
     """Store a note about the call of a report; with a full disk there is none."""
     try:
         write_object(
-            f"{gate_dir}/{kind}/{time.time_ns():020}{_ending(report)}", {"at_ms": report["at_ms"], "text": text}
+            f"{gate_dir}/{kind}/{time.time_ns():020}{_ending(report)}",
+            {"at_ms": report["at_ms"], "text": text, "folder": folder},
         )
     except OSError:
         return
@@ -46,12 +48,12 @@ def read_note(gate_dir: str, kind: str, name: str) -> dict[str, Any]:
     return read_object(f"{gate_dir}/{kind}/{name}") or {}
 
 
-def asked_about(gate_dir: str, report: Mapping[str, Any], kind: str = ASKED) -> str:
+def asked_about(gate_dir: str, report: Mapping[str, Any], kind: str = ASKED) -> dict[str, Any]:
     """Return, once, the note on why the hook has asked about a call; empty if there is none."""
     names = [name for name in note_names(gate_dir, kind) if name.endswith(_ending(report))]
     fields = read_note(gate_dir, kind, names[-1]) if names else {}
     drop_notes(gate_dir, kind, names)
-    return text_of(fields, "text")
+    return fields
 
 
 def drop_notes(gate_dir: str, kind: str, names: Iterable[str]) -> None:

@@ -13,7 +13,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import Channels, Member, Sealer
-from mesh.base.printable import truncate
+from mesh.base.printable import escaped, truncate
 from mesh.records.kinds import SESSION, WAITING
 from mesh.replica.replica import Replica
 from node.base import replies
@@ -247,6 +247,7 @@ class InboxHandlers:
             lasting=more.lasting,
             no_lasting=_no_lasting(item.body, me, machine),
             no_rule=more.no_rule or bool(more.withheld),
+            waives=escaped(more.waives),
         )
         if more.mode == PROPOSAL:
             row["title"] = self._with_label(str(row["title"]))

@@ -14,11 +14,8 @@ if TYPE_CHECKING:
 EDITED, UNTRACKED, IGNORED, BUILD_OUTPUT = "edited", "untracked", "ignored", "build output"
 """Kinds of files. One outside any repository is ``UNTRACKED``."""
 DELETED = frozenset({EDITED, UNTRACKED, IGNORED})
-"""The kinds that are saved before a path is deleted."""
+"""The kinds that are saved before a path is deleted: all but ``BUILD_OUTPUT``, which is the folders of tools."""
 LIKELY_OUTPUT = "likely output"
-"""A further kind: ignored files that only a name such as ``out/`` or ``*.log`` suggests to be build output.
-``BUILD_OUTPUT`` has these and the folders of tools.
-"""
 TOO_LARGE, TOO_MANY, TOO_SLOW, UNREADABLE, OUTPUT = "too_large", "too_many", "too_slow", "unreadable", "build_output"
 NO_SPACE, NO_REPOSITORY = "no_space", "repository_deleted"
 CHANGES_OFTEN = "changes_often"
@@ -36,8 +33,6 @@ REASONS = {
 IGNORED_BYTES_MAX = 10_000_000
 IGNORED_FILES_MAX = 200
 """Size of an ignored file or folder, and files in such a folder, above which it is saved after all other work."""
-IGNORED_SEEN_MAX = 2_000
-"""Files of an ignored folder at which the hook looks, from its top down; the rest is left out."""
 FREE_BYTES_MIN = 200_000_000
 """Free space on the disk that a hook's copies leave, as tasks do."""
 ROOM_BYTES_MAX = 2_000_000_000

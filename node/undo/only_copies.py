@@ -1,7 +1,7 @@
 """Decides which part of a loss exists nowhere else. Everything that deletes a person's work asks here first.
 
-Content exists elsewhere if it is committed in a repository that stays, or pushed from one that goes, or if a build
-makes it again.
+Content exists elsewhere if it is committed in a repository that stays, or pushed from one that goes, or if it lies
+in a tool's own folder.
 """
 
 from __future__ import annotations
@@ -12,12 +12,10 @@ import stat
 import sys
 from collections import deque
 from collections.abc import Container, Iterable, Iterator, Sequence
-from functools import cache
 from itertools import islice
 
 from node.base.projects.work_tree import WorkTree, is_real_folder, is_within, resolved
-from node.undo.build_output import is_output_file, is_output_folder, is_tool_folder
-from node.undo.databases import is_database_folder
+from node.undo.build_output import is_named_like_output, is_tool_folder
 from node.undo.folders import is_work_tree
 from node.undo.loss import (
     BUILD_OUTPUT,
@@ -26,10 +24,6 @@ from node.undo.loss import (
     IGNORED,
     IGNORED_BYTES_MAX,
     IGNORED_FILES_MAX,
-    IGNORED_SEEN_MAX,
-    LIKELY_OUTPUT,
-    OUTPUT,
-    TOO_LARGE,
     TOO_MANY,
     UNREADABLE,
     UNTRACKED,
@@ -45,6 +39,8 @@ SECONDS_MAX = 600.0
 """Time for a loss without limits."""
 PUSHED_BYTES_MAX = 50_000_000
 """Size of a git folder up to which it is saved with uncommitted work although all its commits are pushed."""
+IGNORED_SEEN_MAX = 50_000
+"""Files of an ignored folder at which the hook looks, from its top down; it has no time to copy more."""
 DEPTH_MAX = 200
 """Folders within each other; with more, nothing is saved."""
 
@@ -110,15 +106,16 @@ class OnlyCopies:
         self.bulk |= other.bulk
 
     def in_order(self) -> list[str]:
-        """List the files in the order of saving: the smallest first, and those of large ignored folders last."""
-        return sorted(self.files, key=lambda path: (path in self.bulk, self.files[path].st_size, path))
+        """List the files in the order of saving: the smallest first, then large ignored folders, and builds last."""
+        builds = set(filter(is_named_like_output, self.bulk))
+        return sorted(self.files, key=lambda path: (path in builds, path in self.bulk, self.files[path].st_size, path))
 
-    def trim(self, bytes_max: int) -> None:
+    def trim(self, bytes_max: int, reason: str) -> None:
         """Leave out the files that do not fit into a size."""
         beyond = {}
         for path in self.in_order():
             if self.files[path].st_size > bytes_max:
-                beyond[path] = TOO_LARGE
+                beyond[path] = reason
             else:
                 bytes_max -= self.files[path].st_size
         self.leave_out(beyond)
@@ -208,7 +205,6 @@ class _Search:
         self.loss, self.lost_refs, self.deadline, self.is_hook = loss, lost_refs, deadline, is_hook
         self.paths = {_without_links(path) for path in loss.paths}
         self.left_out: dict[str, str] = {}
-        self._is_database = cache(is_database_folder)
 
     def status(self, path: str) -> os.stat_result | None:
         """Return the state of a path; None if it is missing, or is left out because its folder cannot be entered."""
@@ -218,20 +214,9 @@ class _Search:
             self.left_out[path] = UNREADABLE
             return None
 
-    def skips(self, path: str, mode: int, *, ignored: bool) -> bool:
-        """Return whether a file or folder is skipped as build output, and note it unless it is a tool's own."""
-        if BUILD_OUTPUT in self.loss.kinds:
-            return False
-        if stat.S_ISDIR(mode) and is_tool_folder(path):
-            return True
-        if not ignored or LIKELY_OUTPUT in self.loss.kinds:
-            return False
-        is_output = is_output_folder(path, ignored=True) if stat.S_ISDIR(mode) else is_output_file(path, mode)
-        if is_output and any(map(self._is_database, _with_parents([os.path.dirname(path)]))):
-            return False  # Such as PostgreSQL's pg_filenode.map, or LevelDB's 000003.log with the newest rows.
-        if is_output and IGNORED in self.loss.kinds:
-            self.left_out[path] = OUTPUT
-        return is_output
+    def skips(self, folder: str) -> bool:
+        """Return whether a folder is skipped as a tool's own. A name such as ``out`` proves nothing."""
+        return BUILD_OUTPUT not in self.loss.kinds and is_tool_folder(folder)
 
     def run(self) -> OnlyCopies:
         if self.loss.ignored is not None:
@@ -256,7 +241,7 @@ class _Search:
         return found
 
     def _without_git(self, ignored: frozenset[str]) -> OnlyCopies:
-        """Take all files of the wanted kinds but build output; a repository is files like any others."""
+        """Take all files of the wanted kinds but those of tools; a repository is files like any others."""
         found, left = OnlyCopies(), [(path, status, False) for path in self.paths if (status := _status(path))]
         while left:
             path, status, is_ignored = left.pop()
@@ -264,16 +249,10 @@ class _Search:
             is_wanted = (IGNORED if is_ignored else UNTRACKED) in self.loss.kinds
             if os.path.basename(path) == ".git" and is_wanted:
                 found.add(self.plain(path, in_repository=True, whole=True))
-            elif stat.S_ISDIR(status.st_mode) and (
-                path in self.paths or not self.skips(path, status.st_mode, ignored=is_ignored)
-            ):
+            elif stat.S_ISDIR(status.st_mode) and (path in self.paths or not self.skips(path)):
                 found.folders[path] = stat.S_IMODE(status.st_mode)
                 left += ((*entry, is_ignored) for entry in self.entries(path))
-            elif (
-                (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode))
-                and is_wanted
-                and not self.skips(path, status.st_mode, ignored=is_ignored)
-            ):
+            elif is_wanted and (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode)):
                 found.files[path] = status
         bare = [
             f"{path}/" for path in self.paths if os.path.lexists(f"{path}/HEAD") and os.path.lexists(f"{path}/objects")
@@ -304,7 +283,7 @@ class _Search:
             self.left_out[folder] = UNREADABLE
 
     def plain(self, start: str, *, in_repository: bool, ignored: bool = False, whole: bool = False) -> OnlyCopies:
-        """Take the files at and below a path, of which git has none; ``whole`` takes build output and git
+        """Take the files at and below a path, of which git has none; ``whole`` takes tools' and git's
         folders too.
         """
         found, own, status = OnlyCopies(), OnlyCopies(), self.status(start)
@@ -314,13 +293,13 @@ class _Search:
         while left:
             path, status = left.popleft()
             if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
-                if not skips_files and (whole or not self.skips(path, status.st_mode, ignored=ignored)):
+                if not skips_files:
                     own.files[path] = status
             elif not stat.S_ISDIR(status.st_mode):
                 continue
             elif not whole and is_work_tree(path):
                 found.add(self.work_tree(WorkTree(path), [""], self.loss.kinds | DELETED, staged=True))
-            elif whole or not self.skips(path, status.st_mode, ignored=ignored):
+            elif whole or not self.skips(path):
                 own.folders[path] = stat.S_IMODE(status.st_mode)
                 room = max(0, seen_max - len(own.files) - len(left))
                 inside = list(islice(self.entries(path), room + 1))
@@ -491,13 +470,13 @@ class _WorkTreeFiles:
             self._found.add(self._search.plain(path, in_repository=True))
 
     def _lies_in_output(self, name: str) -> bool:
-        """Return whether a name lies below a folder of build output; settings there, such as ``.env``, are
+        """Return whether a name lies below a tool's folder; settings there, such as ``.env``, are
         a person's.
         """
         if name in self._untracked or os.path.basename(name).startswith(".env"):
             return False
         parents = _with_parents([os.path.dirname(name)]) - self._tracked - self._untracked
-        return any(self._search.skips(f"{self._top}/{parent}", stat.S_IFDIR, ignored=True) for parent in parents)
+        return any(self._search.skips(f"{self._top}/{parent}") for parent in parents)
 
     def _walk(self, start: str, start_status: os.stat_result) -> None:
         left = [(start, start_status)]
@@ -510,19 +489,11 @@ class _WorkTreeFiles:
             if is_folder and name and is_work_tree(path):
                 kind = EDITED if is_tracked else UNTRACKED if is_untracked else IGNORED
                 self._found.add(self._search.plain(path, in_repository=True) if kind in self._kinds else OnlyCopies())
-            elif is_folder and (
-                is_tracked
-                or (is_untracked and (BUILD_OUTPUT in self._kinds or not is_output_folder(path, ignored=False)))
-            ):
+            elif is_folder and (is_tracked or (is_untracked and not self._search.skips(path))):
                 self._found.folders[path] = stat.S_IMODE(status.st_mode)
                 left += self._search.entries(path, self._index, name and f"{name}/")
             elif (UNTRACKED if is_untracked else IGNORED) in self._kinds:
                 self._found.add(self._search.plain(path, in_repository=True, ignored=not is_untracked))
-            elif is_folder and UNTRACKED in self._kinds:
-                left_out = dict(self._search.left_out)
-                if not (empty := self._search.plain(path, in_repository=True, ignored=True)):
-                    self._found.folders |= empty.folders  # Git lists no empty folder, but cleans it.
-                self._search.left_out = left_out  # The ignored files stay.
 
 
 def _first_file_above(path: str) -> str:

@@ -15,9 +15,10 @@ from node.base.storage.checksummed import digest, write_object
 from node.base.system.disk import Descriptor
 from node.base.system.fast_json import dumps
 from node.base.system.open_at import open_file
+from node.undo.build_output import is_named_like_output
 from node.undo.folders import Parents, is_work_tree
 from node.undo.loss import (
-    OUTPUT,
+    NO_SPACE,
     REASONS,
     TOO_LARGE,
     TOO_SLOW,
@@ -67,12 +68,12 @@ class Saved(NamedTuple):
     left_out: dict[str, str]
 
     def check(self, limits: Limits | None = None) -> None:
-        """Raise ``NotSaved`` if anything but build output was left out."""
-        lost = {path: reason for path, reason in sorted(self.left_out.items()) if reason != OUTPUT}
+        """Raise ``NotSaved`` if anything was left out."""
+        lost = dict(sorted(self.left_out.items()))
         if not lost:
             return
         path, reason = next(iter(lost.items()))
-        causes = {UNREADABLE: f"{path} cannot be read"}
+        causes = {UNREADABLE: f"{path} cannot be read", NO_SPACE: "the disk is nearly full"}
         if limits:
             causes |= {TOO_LARGE: _too_large(limits), TOO_SLOW: Deadline(limits.seconds).missed().why}
         raise NotSaved(causes.get(reason, REASONS[reason]), list(lost))
@@ -95,7 +96,7 @@ def set_aside(
         The copy; None if everything exists elsewhere.
 
     Raises:
-        NotSaved: Something other than build output was not saved. Only with ``limits`` is the rest kept.
+        NotSaved: Something was not saved. Only with ``limits`` is the rest kept.
     """
     started_ms = time.time_ns() // 1_000_000
     saved = save_only_copies(store, loss, what=what, by=by, limits=limits, link=link, spared=spared, task=task)
@@ -141,9 +142,7 @@ def save_only_copies(
     deadline = Deadline(limits.seconds if limits else SECONDS_MAX)
     found = find_only_copies(loss, limits, deadline)
     if limits and found.size > limits.bytes_max:
-        work = sum(status.st_size for path, status in found.files.items() if path not in found.bulk)
-        # A quarter leaves time to copy it, and room for git's objects.
-        found.trim(max(limits.bytes_max // 4, work if work <= limits.bytes_max else 0))
+        found.trim(limits.bytes_max, TOO_LARGE)
     if not found:
         return Saved(None, found.left_out)
     kind = MOVED if link else ""
@@ -186,11 +185,13 @@ def save_only_copies(
         if limits and not fits:
             raise NotSaved("the copies of the last day fill undo.copies_bytes_max")
         os.makedirs(store, 0o700, exist_ok=True)
-        added = (one.st_size for path, one in found.files.items() if (path, mark_of(one)) not in (stored or ()))
-        if limits and sum(added) > spare_bytes(store):
-            raise NotSaved("the disk is nearly full")
+        linked = (one.st_size for path, one in found.files.items() if (path, mark_of(one)) in (stored or ()))
+        if limits and found.size > (room_bytes := spare_bytes(store) + sum(linked)):
+            found.trim(room_bytes, NO_SPACE)
         os.mkdir(folder, 0o700)
         size = sum(_pack(part, f"{folder}/{number}.pack") for number, part in enumerate(found.parts))
+        if limits and size > limits.bytes_max:
+            raise NotSaved(_too_large(limits))
         files = _copy_files(found, tree.top, f"{folder}/files", deadline, stored or {}, link=link)
         if not found:
             shutil.rmtree(folder)
@@ -207,15 +208,14 @@ def save_only_copies(
             "files_count": len(names),
             "left_out": {path.removeprefix(start): why for path, why in sorted(found.left_out.items())[:NAMES_MAX]},
             "left_out_count": len(found.left_out),
+            "is_build": bool(limits) and not found.in_git and all(map(is_named_like_output, names)),
         }
-        if limits and size > limits.bytes_max:
-            raise NotSaved(_too_large(limits))
         with open(f"{folder}/manifest.json", "x", opener=_private) as file:
             manifest = {"files": files, "folders": found.folders, "absent": found.absent, "repositories": parts}
             manifest["identity"] = task.identity if task else ""
             file.write(dumps(manifest | {"marks": {path: mark_of(status) for path, status in found.files.items()}}))
         write_object(f"{folder}/about.json", about, durable=False)
-        _sync(folder, deadline)
+        _sync(folder, Deadline(limits.seconds / 6) if limits else deadline)
         os.rename(folder, final := f"{store}/{at_ms}-{size}-{id_}{kind}")
         _sync_one(store, sync_to_disk)
     except (OSError, GitError, NotSaved) as error:

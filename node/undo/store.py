@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
@@ -21,6 +22,7 @@ from node.base.storage.disk_budget import (
     EXPIRED,
     ONLY_COPY,
     OUTPUT,
+    OVER_BOUND,
     REPLACED,
     YOUNG_MS,
     Bound,
@@ -32,7 +34,7 @@ from node.undo.deleted import Deleted, naming
 KEPT_MS = 14 * 86_400_000
 STORE_BYTES_MAX = 5_000_000_000
 COPIES_MAX = 2_000
-"""Default size of the copies, and their number; above either, the project that has the most loses its oldest."""
+"""Default size of the copies, and their number; above either, builds go, and then the largest project's oldest."""
 MOVED, ROUTINE = "-moved", "-routine"
 """Ends of the names of the two kinds that count apart. Only the disk budget bounds the trees that HiveMesh has moved
 here.
@@ -66,6 +68,7 @@ class Copy(NamedTuple):
         series: Equal for the files that runs of one command have left in one place.
         is_announced: Only the node deletes it after its term, since it must tell the owner.
         is_screened: It has no logins of a run, or its owner was told of them.
+        is_build: The names of all its files suggest build output, so it goes before other copies.
     """
 
     id: str
@@ -87,6 +90,7 @@ class Copy(NamedTuple):
     series: str = ""
     is_announced: bool = False
     is_screened: bool = False
+    is_build: bool = False
 
     @property
     def size_bytes(self) -> int:
@@ -224,6 +228,13 @@ def make_room(
         at_ms = now_ms if copy.id == spared else copy.at_ms
         items.append(Item(copy.folder, COPIES, copy.repository or copy.path, copy.size_bytes, at_ms, ONLY_COPY))
     bound = Bound((COPIES,), space_bytes, COPIES_MAX, by_project=True)
+    builds = [copy for copy in copies.values() if copy.is_build and copy.id != spared]
+    repeats = Counter((copy.path, copy.what) for copy in builds)
+    # What is deleted again and again is most likely a build indeed.
+    for copy in sorted(builds, key=lambda copy: -repeats[copy.path, copy.what]):
+        if size <= space_bytes and bound.load(items) > 1:
+            delete_copy(copy, OVER_BOUND, now_ms)
+            items = [item for item in items if item.key != copy.folder]
     if bound.load([new, *(item for item in items[1:] if item.project == new.project and item.is_young(now_ms))]) > 1:
         return False
     for item, reason in plan_deletions(items, now_ms, [bound]):

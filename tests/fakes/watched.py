@@ -36,9 +36,8 @@ class Watched:
         report["at_ms"], call = time.time_ns() // 1_000_000, Call(str(self.folder), tool, tool_input)
         assert call.may_change_files()
         with patch.multiple(save_before_call, SAVE_S=self.seconds, HUNG_S=600, _guarded=_unguarded):
-            self.told, self.asked = save_before_call.BeforeCall(self.home, call, report, self.settings).save(
-                can_ask=True
-            )
+            self.told, question = save_before_call.BeforeCall(self.home, call, report, self.settings).save()
+        self.asked = question.get("text", "")
         marker = find_marker(self.home.undo_dir, report)
         self.open[id_ := call_name(marker)[14:]] = report, marker
         return id_

@@ -73,7 +73,7 @@ _NAMES = {
     "ask": (*_CONDITIONS, "exact", "say"),
     "allow": (*_CONDITIONS, "exact", "say", "danger", "plain"),
     "when": (*_FACTS, "inbox", *_SCOPE, "for", "times", "content", "then"),
-    "waive": ("danger", "project"),
+    "waive": ("danger", "project", "path"),
     "limit": (*MEASURES, "per", "then", "project", "agent"),
 }
 _YES_OR_NO = ("yes|no", "yes or no")
@@ -363,10 +363,13 @@ def _check_when(pairs: dict[str, str]) -> None:
 
 
 def _check_waiver(pairs: dict[str, str]) -> None:
-    if pairs.get("danger") not in WAIVABLE:
-        raise ValueError(f"danger must be a row that can be waived: {', '.join(WAIVABLE)}")
-    if "*" in pairs.get("project", "*"):
-        raise ValueError("waive needs project= with one name, without *")
+    if pairs.get("danger") == "not-saved":
+        if "project" in pairs or not pairs.get("path", "").startswith(("/", "~/")):
+            raise ValueError("not-saved needs only path= with a folder that begins with / or ~/")
+    elif pairs.get("danger") not in WAIVABLE:
+        raise ValueError(f"danger must be a row that can be waived: {', '.join(WAIVABLE)}, not-saved")
+    elif "path" in pairs or "*" in pairs.get("project", "*"):
+        raise ValueError("waive needs project= with one name, without *, and no path=")
 
 
 def _check_together(action: str, pairs: dict[str, str]) -> None:

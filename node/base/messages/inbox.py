@@ -142,6 +142,7 @@ class SessionRequest:
         effect: A sentence about what a yes does beyond the item's text, or empty.
         subagent: Name of the sub-agent that asks, or empty.
         hint_lines: Indices of the text's lines that only name commands for a shell; the page shows them on request.
+        waives: The folder in which deletions need no copy after an "always"; or empty.
     """
 
     mode: _Word
@@ -174,6 +175,7 @@ class SessionRequest:
     effect: _Field = added_later("")
     subagent: Annotated[str, Size(0, 64)] = added_later("")
     hint_lines: Annotated[bytes, Size(0, HINTS_MAX)] = added_later(b"")
+    waives: _Field = added_later("")
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from node.hooks.gate.call import Call
 from node.hooks.gate.danger import ROWS, find_dangers
 from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.path_patterns import Places
+from node.hooks.protocol import NOT_SAVED
 
 _IMPLIED = {
     "make": ("GNUmakefile", "makefile", "Makefile"),
@@ -45,6 +46,11 @@ def exact_rule(verdict: str, *, agent: str, project: str | None, cwd: str, tool:
     except InvalidRule as error:
         raise _refused(error.why) from None
     return line
+
+
+def folder_waiver(folder: str) -> str:
+    """Write the line by which deletions in a folder need no copy."""
+    return format_rule("waive", {"danger": NOT_SAVED, "path": folder})
 
 
 def keep_rule(gate_dir: str, line: str, folder: str | None) -> None:

@@ -669,14 +669,17 @@ def _deletes_too_much(path: str, call: Call) -> int:
         return YES
     if is_within(path, top) and not is_within(call.home, top):
         return NO
-    caches = (*CACHES, *(name for agent in all_agents() for name in agent.caches))
-    if any(path.startswith(f"{call.home}/{name}/") for name in caches) or _is_in_sibling_tree(path, call):
-        return NO
+    return NO if is_scratch(path, call) or _is_in_sibling_tree(path, call) else YES
+
+
+def is_scratch(path: str, call: Call) -> bool:
+    """Check for a path in a cache, or in a part of a temporary folder that has neither the work tree nor the home."""
     for folder in TEMPORARY:
-        if path.startswith(folder + "/"):  # scratch space, unless the work tree or the home lies in the same part of it
-            part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
-            return YES if is_within(top, part) or is_within(call.home, part) else NO
-    return YES
+        part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
+        if path.startswith(folder + "/") and not is_within(call.own_top, part) and not is_within(call.home, part):
+            return True
+    caches = (*CACHES, *(name for agent in all_agents() for name in agent.caches))
+    return any(path.startswith(f"{call.home}/{name}/") for name in caches)
 
 
 def _is_in_sibling_tree(path: str, call: Call) -> bool:

@@ -13,7 +13,7 @@ from node.base.system.processes import start_time
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
 from node.hooks.undo.markers import call_name, drop_marker, find_marker
-from node.undo.loss import NO_SPACE, TOO_SLOW, NotSaved
+from node.undo.loss import NO_SPACE, REASONS, TOO_SLOW, NotSaved
 from node.undo.snapshots.recorder import Recorder
 from node.undo.snapshots.tree_store import UNPROTECTED, TreeStore, names_in
 
@@ -67,12 +67,10 @@ class BackgroundSnapshots:
         ]
         for tree in TreeStore.all_in(self._store):
             note = tree.read_cache("changing")
-            if note.get("names") and time.time() - note["at_s"] < WARNED_S:
-                first, *others = note["names"]
+            if note.get("reasons") and time.time() - note["at_s"] < WARNED_S:
+                (first, reason), *others = note["reasons"].items()
                 more = f" and {len(others)} more" if others else ""
-                lines.append(
-                    f"undo saves {note['top']}/{first}{more} only once an hour: large, and changed at every call"
-                )
+                lines.append(f"undo's snapshots of {note['top']} leave out {first} ({REASONS[reason]}){more}")
         return tuple(lines)
 
     def _notes(self) -> dict[str, str]:

@@ -10,14 +10,14 @@ from __future__ import annotations
 
 import os
 
-from hive.shell.file_arguments import WRITES, file_uses
+from hive.shell.file_arguments import WRITES, changes_nothing, file_uses
 from hive.shell.invocation import Invocation, joined
 from hive.shell.placeholders import RESERVED, is_glob, is_unknown
 from hive.shell.wrappers import found_paths
 from node.base.projects.work_tree import FILE_BYTES_MAX, WorkTree, is_real_folder, is_within, resolved
 from node.base.system.disk import read_start
 from node.hooks.gate.call import DISCARDERS, EDITORS, Call
-from node.hooks.undo.git_calls import STASH, TOP, GitEffect, git_effect, is_known
+from node.hooks.undo.git_calls import STASH, TOP, GitEffect, clean_words, git_effect, is_known
 from node.hooks.undo.globs import SOME_OF, Globs
 from node.undo.loss import DELETED, EDITED, IGNORED, UNTRACKED, Loss
 
@@ -41,12 +41,15 @@ class Discards:
         whats: The commands that do it, without secrets.
         losses: Their refs may have ``*`` for unknown parts.
         revisions: Revisions whose files replace untracked ones at the paths of a loss.
+        cleans: For each ``git clean``, its work tree and folder, the words that ask git about it, and the loss that
+            git's answer replaces. That is None if the answer may be another when the command runs.
     """
 
     def __init__(self) -> None:
         self.whats: list[str] = []
         self.losses: list[Loss] = []
         self.revisions: list[tuple[str, Loss]] = []
+        self.cleans: list[tuple[WorkTree, str, list[str], Loss | None]] = []
 
     def add(self, what: str, loss: Loss) -> None:
         """Add a command's loss."""
@@ -216,7 +219,10 @@ class _Reader:
             if not tree or not effect:
                 continue
             if not effect.submodules:
-                self._git_effect(what, tree, folder, effect)
+                loss = self._git_effect(what, tree, folder, effect)
+                if subcommand == "clean":
+                    guess = loss if self._is_as_written(command) else None
+                    self.found.cleans.append((tree, folder, clean_words(command), guess))
             if effect.submodules or self._in_submodules or given.has("--recurse-submodules"):
                 for inner in _submodules(tree) if effect.pathspecs else ():
                     self._git_effect(what, inner, inner.top, effect)
@@ -227,7 +233,14 @@ class _Reader:
                 self._stashed |= DELETED if given.has("-a", "--all") else {EDITED, UNTRACKED}
             self._has_dropped |= operands[:1] in (["drop"], ["pop"])
 
-    def _git_effect(self, what: str, tree: WorkTree, folder: str, effect: GitEffect) -> None:
+    def _is_as_written(self, command: Invocation) -> bool:
+        """Check that git would do now what it does when a command runs."""
+        earlier = self._call.commands[: self._call.commands.index(command)]
+        has_settings = command.assignments or command.arguments.global_options.keys() - {"-C"}
+        is_literal = all(map(is_known, [command.folder, *command.words])) and not command.wrapper
+        return is_literal and not has_settings and all(changes_nothing(one) and not one.writes for one in earlier)
+
+    def _git_effect(self, what: str, tree: WorkTree, folder: str, effect: GitEffect) -> Loss | None:
         for top in (top for name in effect.work_trees for top in self._linked_trees(tree, folder, name)):
             self._add(what, [top])
         refs = ["".join("*" if one in RESERVED else one for one in ref) for ref in effect.refs]
@@ -251,6 +264,8 @@ class _Reader:
             )
             if paths and effect.revision not in ("", "HEAD") and is_known(effect.revision):
                 self.found.revisions.append((effect.revision, loss))
+            return loss
+        return None
 
     def _linked_trees(self, tree: WorkTree, folder: str, name: str) -> list[str]:
         """Find the work trees that a word of ``git worktree`` may mean: a path, or the end of one."""

@@ -68,6 +68,16 @@ def git_effect(command: Invocation, folder: str) -> GitEffect | None:
     return _EFFECTS[subcommand](given, operands) if subcommand in _EFFECTS else None
 
 
+def clean_words(command: Invocation) -> list[str]:
+    """Return the words by which git lists what a ``git clean`` would delete; they can delete nothing."""
+    given = command.arguments
+    words = ["clean", "--dry-run", *(option for option in ("-d", "-x", "-X") if given.has(option))]
+    words += [f"--exclude={pattern}" for pattern in given.values("--exclude")]
+    # Only a second --force takes nested repositories.
+    forces = sum(word.count("f") for word in command.words if word.startswith("-"))
+    return [*words, *["--force"] * forces, "--", *given.operands[1:]]
+
+
 def is_known(word: str) -> bool:
     """Return whether a word means only itself."""
     return not is_unknown(word) and NAME not in word and not is_glob(word)

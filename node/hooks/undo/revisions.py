@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import os
 from contextlib import suppress
 
@@ -11,10 +12,12 @@ from node.hooks.undo.calls import Discards
 from node.undo.loss import IGNORED, UNTRACKED, Deadline, GitError, Loss
 from node.undo.repository import Repository
 
+_REMOVES = b"Would remove "
+
 
 def completed(discards: Discards, seconds: float) -> list[Loss]:
-    """Return the losses with the refs that their wildcards mean, and with the untracked files that a revision's files
-    replace.
+    """Return the losses with the refs that their wildcards mean, the untracked files that a revision's files replace,
+    and what ``git clean`` would delete.
 
     Raises:
         NotSaved: The time is over.
@@ -53,4 +56,16 @@ def completed(discards: Discards, seconds: float) -> list[Loss]:
                     (UNTRACKED, IGNORED),
                 )
             )
+    for tree, folder, words, guess in discards.cleans:
+        with suppress(GitError):  # Then the guess stays.
+            listed = Repository(tree, deadline).run("-C", folder, "--no-literal-pathspecs", *words)
+            names = _removed_names(listed)
+            losses = [loss for loss in losses if loss is not guess]
+            losses.append(Loss(os.path.normpath(f"{folder}/{name}") for name in names))
     return losses
+
+
+def _removed_names(listed: bytes) -> list[str]:
+    """Read the output of ``git clean --dry-run``, which quotes unusual names as C does."""
+    names = [line.removeprefix(_REMOVES) for line in listed.split(b"\n") if line.startswith(_REMOVES)]
+    return [os.fsdecode(codecs.escape_decode(name[1:-1])[0] if name.startswith(b'"') else name) for name in names]

@@ -46,6 +46,7 @@ def with_offers(
     lasting: Sequence[Lasting] = (),
     no_lasting: str | None = None,
     no_rule: bool = False,
+    waives: str = "",
 ) -> replies.InboxItem:
     """Add the questions, the title, the summary and the actions to an item's row.
 
@@ -58,11 +59,15 @@ def with_offers(
         lasting: The agent's own lasting choices.
         no_lasting: The reason why this machine may allow it only once.
         no_rule: No rule can cover exactly its call.
+        waives: The folder in which deletions need no copy after an "always".
     """
     questions, rest = _questions(row, spans)
     actions = _actions(row, may_deny, yes_label)
     if always := next((action for action in actions if action["do"] == "always"), None):
         no_yes = actions[0]["refused"]
+        if waives:
+            always["refused"] = no_yes
+            always["warning"] = f"From now on, let agents delete what has no copy in {waives}, without asking?"
         actions += [_also(choice, no_yes or no_lasting) for choice in lasting]
         always["refused"] = always["refused"] or (_NO_RULE if no_rule else no_lasting)
     asked = [_question_json(row, one) for one in questions]

@@ -21,6 +21,7 @@ from node.base.agents.registry import get_agent, hook_of
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import (
     DIALOG,
+    FIELD_BYTES_MAX,
     LASTING_LABEL_BYTES_MAX,
     PASS,
     PERMISSION,
@@ -39,7 +40,7 @@ from node.base.peers.rights import RightSettings
 from node.base.system.terminal_input import input_of, is_typing
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.always_allow import exact_rule
-from node.hooks.protocol import BY_OWN_RULES
+from node.hooks.protocol import BY_OWN_RULES, NOT_SAVED
 from node.hooks.report import ELICITATION
 from node.inbox.history import answer_fields, item_fields
 from node.inbox.items.call_text import PATCH_TOOL, PLAN_MODES, PLAN_TOOL, CallText, call_text_untrusted
@@ -224,6 +225,9 @@ def _add_offers(item: OpenItem, event: HookEvent) -> None:
     reason = event.tool_input.get("description")
     if hook.describes_reason and event.tool in ("Bash", PATCH_TOOL) and isinstance(reason, str):
         item.change(agent_reason=shown_reason(reason))
+    folder = (event.decision or {}).get(NOT_SAVED)
+    if isinstance(folder, str) and folder.isprintable() and len(folder.encode()) <= FIELD_BYTES_MAX:
+        item.change(waives=folder)
     if item.item.body.kind != PERMISSION or item.item.request.why:
         return
     try:

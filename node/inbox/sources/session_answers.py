@@ -20,6 +20,7 @@ from node.base.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionReque
 from node.base.messages.tasks import AnswerBody, Answered
 from node.base.peers.rights import naming_command
 from node.hooks.event import HookEvent, HookReply
+from node.hooks.gate.always_allow import folder_waiver
 from node.inbox.check_answer import ALLOW
 from node.inbox.history import item_fields
 from node.inbox.items.call_text import PLAN_MODES, PLAN_TOOL, CallText, with_answers
@@ -298,6 +299,8 @@ def _always(one: OpenItem, allowed: bool) -> str:
         Refused: No rule covers exactly this call, or it would have no effect.
     """
     request = one.item.request
+    if allowed and request.waives:
+        return folder_waiver(request.waives)
     if allowed and (request.why or one.mode == PASS):
         raise Refused(
             "the gate asks about this call, and no allow line overrides that; answer without --always", reason="always"

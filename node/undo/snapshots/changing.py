@@ -22,10 +22,6 @@ class ChangingFiles:
         self._call: int = state.get("calls_begun", 0)
         self._now_s = now_s
 
-    def waiting(self) -> list[str]:
-        """List the files whose present version is not saved."""
-        return sorted(name for name, facts in self._files.items() if facts["waits"])
-
     def any_due(self) -> bool:
         """Return whether one of these should be saved now."""
         return any(facts["waits"] and self._is_due(facts) for facts in self._files.values())

@@ -11,7 +11,7 @@ import os
 import time
 
 from node.base.storage.checksummed import digest, write_object
-from node.undo.loss import CHANGES_OFTEN, NO_SPACE, TOO_SLOW, Deadline, new_id
+from node.undo.loss import CHANGES_OFTEN, NO_SPACE, TOO_LARGE, TOO_MANY, TOO_SLOW, Deadline, new_id
 from node.undo.snapshots import selection, tree_store
 from node.undo.snapshots.changes import ID, MODE, PLACE, SAVED, SIZE, assign, destroyed_by, simplified, split_at_start
 from node.undo.snapshots.scan import MARK, Scan, new_state
@@ -141,7 +141,7 @@ class Recorder:
         first = [*(scope or ()), *(name for call in self._open.values() for name in call["scope"] or ())]
         steps = scan.run(scope, first, min(selection.BYTES_MAX, state["space_bytes"] // 2))
         self._tracked = scan.tracked
-        self._note_changing(scan.changing.waiting())
+        self._note_left_out()
         for name, call in list(self._open.items()):
             if not os.path.lexists(call["marker"]):  # It was refused or interrupted, or runs in the background.
                 self._record_others(BETWEEN_CALLS, self._open.pop(name)["changes"])
@@ -157,14 +157,14 @@ class Recorder:
             note_protection(self._root, self._top, reason)
         return scan.is_complete
 
-    def _note_changing(self, waiting: list[str]) -> None:
-        """Tell ``status`` the large files that are not saved at every call, if they are others or an hour is over."""
+    def _note_left_out(self) -> None:
+        """Tell ``status`` the files that are not saved at every call, if they are others or an hour is over."""
         state = self._state
-        names = [name for name in waiting if state["uncommitted"].get(name, (0, "", ""))[PLACE] == CHANGES_OFTEN]
-        noted = (names, int(time.time()) // 3600) if names else None
+        reasons = {name: why for name, why in state["left_out"].items() if why in (CHANGES_OFTEN, TOO_LARGE, TOO_MANY)}
+        noted = (reasons, int(time.time()) // 3600) if reasons else None
         if noted != state.get("noted_changing"):
             state["noted_changing"] = noted
-            self._store.write_cache("changing", {"top": self._top, "names": names, "at_s": int(time.time())})
+            self._store.write_cache("changing", {"top": self._top, "reasons": reasons, "at_s": int(time.time())})
 
     def look(self, is_own: Callable[[str], bool] | None = None) -> None:
         """Record what was destroyed since the last call, as by a program in the background.

@@ -18,7 +18,6 @@ from node.undo.build_output import is_tool_folder
 from node.undo.folders import Parents, is_work_tree
 from node.undo.loss import (
     CHANGES_OFTEN,
-    IGNORED_SEEN_MAX,
     NO_REPOSITORY,
     NO_SPACE,
     OUTPUT,
@@ -44,8 +43,11 @@ if TYPE_CHECKING:
     from node.undo.snapshots.tree_store import TreeStore
 
 WATCHED_MAX = 30_000
-IGNORED_WATCHED_MAX = 10_000
+IGNORED_WATCHED_MAX = 20_000
 """Untracked files and folders at which a scan looks, and those in all ignored folders; the rest is left out."""
+FOLDER_WATCHED_MAX = 10_000
+BUILD_WATCHED_MAX = 2_000
+"""The part of one ignored folder, and of one that is named like a build. They bound the time of every call."""
 TICK_NS = 20_000_000
 COARSE_TICK_NS = 2_000_000_000
 """Time in which a second change may leave a file's times as they are, and that where times are whole seconds. A file
@@ -239,7 +241,9 @@ class Scan:
             is_tracked = known[_IS_TRACKED] if known else folder in self.tracked.folders()
             root = "" if is_tracked else self._ignored_root(folder, is_new=known is None)
             pools = ("ignored", root) if root else ("untracked",)
-            left = min(room["ignored"], room.setdefault(root, IGNORED_SEEN_MAX)) if root else room["untracked"]
+            if root not in room:
+                room[root] = BUILD_WATCHED_MAX if selection.is_output(root, [root]) else FOLDER_WATCHED_MAX
+            left = min(room[pool] for pool in pools)
             if left <= 0 and not is_tracked:
                 self._forget(folder, is_deleted=False)
                 unwatched[root or folder] = TOO_MANY
@@ -479,7 +483,7 @@ class Scan:
         reason = TOO_LARGE
         if wanted := missing():
             try:
-                for data in self.tracked.contents(list(wanted.values())[: selection.FILES_MAX], bytes_max):
+                for data in self.tracked.contents(list(wanted.values()), bytes_max):
                     self._store.put(data, len(next(iter(wanted.values()))))
             except NotSaved:
                 reason = TOO_SLOW

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from node.undo.build_output import is_named_like_output
-from node.undo.loss import IGNORED_BYTES_MAX, IGNORED_FILES_MAX, OUTPUT, TOO_LARGE, TOO_MANY
+from node.undo.loss import IGNORED_BYTES_MAX, IGNORED_FILES_MAX, OUTPUT, TOO_LARGE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
 BYTES_MAX = 50_000_000
-FILES_MAX = 1_000
-"""Size and files of a snapshot; the rest is left out and named."""
+"""Size of a snapshot; the rest is left out and named."""
+BLOCK_BYTES = 4096
+"""Space that even the smallest file takes on a disk, and so in a snapshot."""
 _NAMED_MAX = 10
 """Left-out names below one folder; more are named by the folder."""
 _OF_THE_CALL, _TRACKED, _WORK, _BULK, _OUTPUT = range(5)
@@ -41,8 +42,8 @@ def select(
 ) -> dict[str, str]:
     """Return all files in the order of saving, each with the reason to leave it out, or else an empty text.
 
-    Edits of tracked files come first, and then the smallest. A data set or a build must not push out source files,
-    however small its files are.
+    Edits of tracked files come first, and then the smallest and newest. A data set or a build must not push out source
+    files, however small its files are.
 
     Args:
         files: Size and time of each.
@@ -51,7 +52,8 @@ def select(
         bytes_max: Size of the snapshot.
         find_tracked: Tells the files that git tracks. It takes time, so it is called only if not all files fit.
     """
-    all_fit = len(files) <= FILES_MAX and sum(size for size, _ in files.values()) <= bytes_max
+    sizes = {name: max(size, BLOCK_BYTES) for name, (size, _) in files.items()}
+    all_fit = sum(sizes.values()) <= bytes_max
     tracked = () if all_fit else find_tracked()
     groups: dict[str, list[str]] = {}
     ranks = dict.fromkeys(files, _WORK)
@@ -67,17 +69,13 @@ def select(
     for names in groups.values():
         if len(names) > IGNORED_FILES_MAX or sum(files[name][0] for name in names) > IGNORED_BYTES_MAX:
             ranks |= dict.fromkeys(names, _BULK)
-    newest_first = sorted((name for name in files if ranks[name] == _WORK), key=lambda name: -files[name][1])
-    ranks |= dict.fromkeys(newest_first[FILES_MAX:], _BULK)
-    found, count = {}, 0
-    for name in sorted(files, key=lambda name: (ranks[name], files[name][0], name)):
-        size = files[name][0]
-        if size <= bytes_max and count < FILES_MAX:
-            found[name], bytes_max, count = "", bytes_max - size, count + 1
-        elif ranks[name] == _OUTPUT:
-            found[name] = OUTPUT
+    found = {}
+    for name in sorted(files, key=lambda name: (ranks[name], sizes[name], -files[name][1], name)):
+        if sizes[name] <= bytes_max:
+            found[name] = ""
+            bytes_max -= sizes[name]
         else:
-            found[name] = TOO_LARGE if size > bytes_max else TOO_MANY
+            found[name] = OUTPUT if ranks[name] == _OUTPUT else TOO_LARGE
     return found
 
 

@@ -1,4 +1,4 @@
-"""The inbox's item about work that the hook could not set aside."""
+"""The inbox's items about work that the hook could not set aside."""
 
 from __future__ import annotations
 
@@ -44,7 +44,38 @@ def hook(home, shop: Path, command: str, agent: str = "claude", name: str = "Pre
     return json.loads(done.stdout)["hookSpecificOutput"] if done.stdout else {}
 
 
-def test_too_much_work_of_an_unattended_call_is_named_in_the_inbox_also_after_a_start(tmp_path, shop):
+def test_a_deletion_without_a_copy_waits_for_a_yes_and_always_covers_its_folder(tmp_path, shop):
+    def verdict(command: str) -> str | None:
+        return hook(home, shop, command, "codex").get("permissionDecision")
+
+    for name in ("out/model", "out/deep/model", "outside/model", "film.mov"):
+        (shop / name).parent.mkdir(exist_ok=True)
+        with open(shop / name, "wb") as file:
+            file.truncate(201_000_000)
+    with open_network(tmp_path) as network:
+        node = network.node("laptop")
+        home = find_home(str(node.up().home), {})
+        node.end()
+        assert verdict("rm film.mov") == "deny"
+        node.up()
+        until("the inbox has the call", lambda: node.ask("inbox"))
+        [item] = node.ask("inbox")
+        assert "it discards film.mov" in item["why"]
+        node.run("allow", item["id"])
+        assert (verdict("rm film.mov"), node.ask("inbox")) == (None, [])
+
+        assert verdict("rm -rf out") == "deny"
+        [item] = node.ask("inbox")
+        [always] = [action for action in item["actions"] if action["do"] == "always"]
+        assert (always["refused"], f"in {shop}/out," in always["warning"]) == (None, True)
+        node.run("allow", item["id"], "--always")
+        assert f"waive danger=not-saved path={shop}/out" in node.run("rule").out
+        node.end()
+        assert [verdict(line) for line in ("rm -rf out", "rm out/deep/model")] == [None, None]
+        assert [verdict(line) for line in ("rm -r out outside", "rm film.mov")] == ["deny", "deny"]
+
+
+def test_what_a_script_has_destroyed_without_a_copy_is_named_in_the_inbox(tmp_path, shop):
     def problems() -> str:
         return json.dumps(node.ask("inbox"))
 
@@ -54,14 +85,6 @@ def test_too_much_work_of_an_unattended_call_is_named_in_the_inbox_also_after_a_
     with open_network(tmp_path) as network:
         node = network.node("laptop")
         home = find_home(str(node.up().home), {})
-        assert "permissionDecision" not in hook(home, shop, "rm film.mov", "codex")
-        until("the inbox names the file", lambda: "not saved: film.mov" in problems())
-        node.end()
-        assert "permissionDecision" not in hook(home, shop, "rm sound.wav", "codex")
-        node.up()
-        until(
-            "the inbox names both", lambda: "not saved: film.mov" in problems() and "not saved: sound.wav" in problems()
-        )
         hook(home, shop, "python3 -u clean.py")
         (shop / "film.mov").unlink()
         assert "no copy: film.mov" in hook(home, shop, "python3 -u clean.py", name="PostToolUse")["additionalContext"]

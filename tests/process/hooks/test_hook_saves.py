@@ -67,16 +67,31 @@ def test_saving_changes_no_verdict_and_a_call_that_does_not_run_is_not_saved(hom
     assert [copy.what for copy in list_copies(home.undo_dir)] == ["git checkout .", "git clean -fd", "git reset --hard"]
 
 
-def test_a_fault_or_a_hang_in_saving_does_not_stop_an_unattended_call(home, shop):
-    assert "permissionDecision" not in hook(home, shop, "git reset --hard", change="save.BeforeCall._copy_named = None")
-    hangs = "import time; save.HUNG_S = 0.01; save.BeforeCall._copy_named = lambda _: time.sleep(600)"
-    assert "permissionDecision" not in hook(home, shop, "git reset --hard", "codex", change=hangs)
-    assert len(note_names(home.gate_dir, UNSAVED)) == 2
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "save.BeforeCall._copy_named = None",
+        "import time; save.HUNG_S = 0.01; save.BeforeCall._copy_named = lambda _: time.sleep(600)",
+        "sys.modules['node.hooks.save_before_call'] = None",
+    ],
+)
+def test_a_fault_or_a_hang_in_saving_holds_a_deletion_and_no_other_call(home, shop, fault):
+    assert hook(home, shop, "git checkout .", change=fault)["permissionDecision"] == "ask"
+    assert hook(home, shop, "git checkout .", "codex", change=fault)["permissionDecision"] == "deny"
+    assert "permissionDecision" not in hook(home, shop, "./tidy.sh", "codex", change=fault)
+
+
+def test_a_yes_to_a_prompt_is_asked_for_again_if_the_files_have_lost_their_copy_meanwhile(home, shop):
+    only_without_cause = (
+        "program.NodeClient.ask = lambda _, report, **__: "
+        "{'verdict': 'deny' if 'no copy' in report['decision']['reason'] else 'allow'}"
+    )
+    assert "permissionDecision" not in hook(home, shop, "rm -r docs")
+    with open(shop / "docs/film", "wb") as file:
+        file.truncate(201_000_000)
     assert (
-        hook(home, shop, "git checkout .", change="sys.modules['node.hooks.save_before_call'] = None")[
-            "permissionDecision"
-        ]
-        == "allow"
+        hook(home, shop, "rm -r docs", "claude", "PermissionRequest", only_without_cause)["decision"]["behavior"]
+        == "deny"
     )
 
 
@@ -85,7 +100,7 @@ def test_too_much_work_asks_a_person_and_no_allow_line_answers_that_prompt(home,
         file.truncate(201_000_000)
     reply = hook(home, shop, "git checkout src/edited.c")
     reason = "HiveMesh asks about this call: it discards src/edited.c, and no copy can be kept: it is more than 200 MB."
-    assert (reply["permissionDecision"], reply["permissionDecisionReason"]) == ("ask", reason)
+    assert (reply["permissionDecision"], reply["permissionDecisionReason"][: len(reason)]) == ("ask", reason)
     assert hook(home, shop, "git checkout src/edited.c", "codex", "PermissionRequest") == {}
     assert hook(home, shop, "git checkout src/both.c", "codex", "PermissionRequest")["decision"] == {
         "behavior": "allow"

@@ -150,6 +150,22 @@ def test_a_data_folder_a_failed_script_and_a_discarded_work_tree_come_back(tmp_p
         assert (top / "data/set").stat().st_size == 12_000_000
 
 
+@pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent)) for agent in UNASKED])
+def test_a_deletion_without_a_copy_does_not_run_while_the_node_is_down(tmp_path: Path, agent: str):
+    with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:
+        top = repository(node)
+        shell(top, "echo out > .gitignore; mkdir out; echo mine > out/notes")
+        with open(top / "out/model", "wb") as file:
+            file.truncate(250_000_000)
+        node.home.mkdir(0o700, parents=True, exist_ok=True)
+        install(node, agents, agent)
+
+        agents.headless(agent, top, "DO rm -r out\nDO git clean -fX out/notes\n", *UNASKED[agent])
+
+        assert sorted(os.listdir(top / "out")) == ["model", "notes"]
+        assert agents.models.heard("it discards out/model, and no copy can be kept")
+
+
 @pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent, "tmux")) for agent in UNASKED])
 def test_an_edit_made_while_the_agent_s_own_dialog_waits_comes_back(tmp_path: Path, agent: str):
     with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:

@@ -10,6 +10,9 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault, Refused
+from node.hooks.gate.call import Call
+from node.hooks.undo.calls import discards_of
+from node.hooks.undo.revisions import completed
 from node.undo.loss import EDITED, IGNORED, UNTRACKED, Loss
 from node.undo.restore import restore
 from node.undo.save import set_aside
@@ -43,7 +46,6 @@ def saved(store: str, loss: Loss, *, link: bool = False) -> Copy:
         ("git restore --staged src/both.c", ["src/both.c"], {"kinds": [], "staged": True}),
         ("git rm -qrf src", ["src"], {"kinds": [EDITED], "staged": True}),
         ("git reset -q", [], {"staged": True}),
-        ("git clean -qfd", [""], {"kinds": [UNTRACKED]}),
         ("git clean -qfdx", [""], {"kinds": [UNTRACKED, IGNORED]}),
         ("git stash drop -q stash@{1}", [], {"refs": ["stash@{1}"]}),
         ("git stash clear", [], {"refs": ["refs/stash"]}),
@@ -242,10 +244,10 @@ def test_random_work_survives_a_reset_and_a_clean(tmp_path: Path, store: str, se
         steps = [dice.choice(acts).format(n=dice.randrange(10), p=dice.choice(names)) + " || true" for _ in range(40)]
         shell(tree, "; ".join(["git init -q", *steps, ending, "echo 1 > last"]))
     before = picture(tree)
-    copy = set_aside(
-        store, [Loss([str(tree)], [EDITED], staged=True), Loss([str(tree)], [UNTRACKED])], what="both", by="pytest"
-    )
-    shell(tree, "git reset -q --hard; git clean -qfd; git prune")
+    line = "git reset -q --hard; git clean -qfd; git prune"
+    losses = completed(discards_of(Call(str(tree), "Bash", {"command": line})), 600)
+    copy = set_aside(store, losses, what="both", by="pytest")
+    shell(tree, line)
 
     assert copy is not None
     assert restore(store, copy).problems == []

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from node.undo import store
-from node.undo.build_output import is_output_folder
 from node.undo.deleted import list_deleted
 from node.undo.folders import Parents
 from node.undo.loss import EDITED, IGNORED_BYTES_MAX, Deadline, Limits, Loss, NotSaved
@@ -37,19 +36,16 @@ def names(top: Path, *paths: str, limits: Limits | None = HOOK) -> list[str]:
     return find_only_copies(Loss([f"{top}/{path}" for path in paths]), limits).names()
 
 
-def test_committed_files_and_build_output_are_no_only_copies(clean: Path, tmp_path: Path) -> None:
-    shell(
-        clean,
-        "mkdir -p build node_modules/x env; touch build/x src/a.c src/a.o node_modules/x/y env/pyvenv.cfg; "
-        "cp /bin/sh program",
-    )
-    loss = Loss(
-        [f"{clean}/{name}" for name in ("src", "build", "build/x", "node_modules", "env", "program", "missing")]
-    )
+def test_only_a_tool_s_folder_or_a_marker_proves_that_files_can_be_made_again(clean: Path, tmp_path: Path) -> None:
+    shell(clean, "mkdir -p node_modules/x env; touch src/a.c node_modules/x/y env/pyvenv.cfg")
+    shell(clean, "echo node_modules >> .git/info/exclude")
+    loss = Loss([f"{clean}/{name}" for name in ("src", "node_modules", "node_modules/x", "env", "missing")])
 
     assert set_aside(f"{tmp_path}/undo", loss, what="rm", by="pytest") is None
     assert not (tmp_path / "undo").exists()
-    assert not is_output_folder(f"{clean}/build", ignored=False)
+
+    shell(clean, "mkdir build; touch build/x src/a.o; cp /bin/sh program")
+    assert names(clean, "src", "build/x", "program") == ["build/x", "program", "src/a.o"]
 
 
 def test_a_source_folder_in_which_cmake_has_built_is_no_build_output(clean: Path) -> None:
@@ -206,10 +202,10 @@ def test_a_large_file_does_not_keep_the_small_ones_from_being_saved(clean: Path,
 
 
 def test_a_database_that_a_call_names_and_settings_in_build_output_are_saved(clean: Path) -> None:
-    shell(clean, "echo dev.db >> .git/info/exclude; mkdir build; touch build/.env build/a")
+    shell(clean, "echo dev.db >> .git/info/exclude; mkdir node_modules; touch node_modules/.env node_modules/a")
     (clean / "dev.db").write_bytes(bytes(IGNORED_BYTES_MAX + 1))
 
-    assert names(clean, "dev.db", "build") == ["build/.env", "dev.db"]
+    assert names(clean, "dev.db", "node_modules") == ["dev.db", "node_modules/.env"]
 
 
 def test_a_repeated_call_makes_one_copy(clean: Path, tmp_path: Path) -> None:
@@ -271,6 +267,21 @@ def test_a_branch_does_not_rest_on_its_own_remote_one_and_a_tag_is_not_pushed(cl
 
     assert find_only_copies(Loss(work_tree=str(clean), refs=["refs/heads/idea"])).names() == ["refs/heads/idea"]
     assert "data/clone/.git/" in names(clean, "data")
+
+
+def test_builds_make_room_first_and_of_those_the_repeated_ones(clean: Path, tmp_path: Path) -> None:
+    def save(name: str, text: str) -> store.Copy | None:
+        (clean / name).write_text(60 * text)
+        loss = Loss([f"{clean}/{name}"])
+        return set_aside(f"{tmp_path}/undo", loss, what=f"rm {name}", by="claude", limits=Limits(999, 60, 250))
+
+    (clean / "build").mkdir()
+    notes, model = save("notes", "a"), save("build/model", "b")
+    *_, older, newest = [save("build/app", text) for text in "cdefg"]
+    assert store.list_copies(f"{tmp_path}/undo") == [newest, older, model, notes]
+
+    drafts = [save("draft", text) for text in "hij"]
+    assert store.list_copies(f"{tmp_path}/undo") == [*reversed(drafts), notes]
 
 
 def test_the_project_that_has_the_most_makes_room(clean: Path, tmp_path: Path, monkeypatch) -> None:

@@ -96,6 +96,7 @@ MEANS = (
 def test_each_destroyed_file_is_back_or_named_and_no_later_work_is_gone(agent, shop, monkeypatch, seed):
     rng = random.Random(seed)
     monkeypatch.setattr(selection, "BYTES_MAX", 50_000)
+    monkeypatch.setattr(selection, "BLOCK_BYTES", 4)
     shell(shop, f"printf 'api\\ntree\\n' > .git/info/exclude; git worktree add -q tree; mkdir api; cd api; {START}")
     fill(shop, rng)
     shell(shop, "for top in . api tree; do git -C $top add .; git -C $top commit -q --allow-empty -m b; done")
@@ -248,9 +249,15 @@ def test_undo_follows_a_renamed_project_but_not_into_a_copy(agent, shop, monkeyp
 
 
 def test_small_untracked_files_do_not_push_out_an_edit_of_a_tracked_one(agent, shop, monkeypatch):
-    monkeypatch.setattr(selection, "FILES_MAX", 10)
+    monkeypatch.setattr(selection, "BYTES_MAX", 10 * selection.BLOCK_BYTES)
     shell(shop, "echo mine >> a; touch -t 200001010000 a; mkdir many; cd many; echo x | tee $(seq 12)")
     assert agent.undo(agent.script("git checkout a"), "--destroyed")["restored"] == ["a"]
+
+
+def test_a_snapshot_has_thousands_of_small_files(agent, shop):
+    shell(shop, "mkdir data; cd data; for name in $(seq 2500); do echo $name > $name; done")
+    agent.undo(agent.script("rm -r data"), "--destroyed")
+    assert [(shop / f"data/{name}").read_text() for name in range(1, 2501)] == [f"{name}\n" for name in range(1, 2501)]
 
 
 def test_a_large_file_that_changes_at_every_call_is_saved_once_it_rests(agent, shop, monkeypatch):
@@ -263,7 +270,7 @@ def test_a_large_file_that_changes_at_every_call_is_saved_once_it_rests(agent, s
     for _ in range(8):
         id_ = agent.script("head -c 5000 /dev/urandom > db")
     assert copies() == changing.VERSIONS_MAX
-    assert node.warnings() == (f"undo saves {shop}/db only once an hour: large, and changed at every call",)
+    assert node.warnings() == (f"undo's snapshots of {shop} leave out db (large, and changes at every call)",)
     hint = call_here(Path(agent.home.data_dir), "undo", id_, "--changed").err.rpartition("older: hivemesh undo ")[2]
     assert "db: not compared" in agent.undo(*hint.split(), "--diff")["diff"]
     wanted = (shop / "db").read_bytes()
@@ -363,13 +370,19 @@ def test_a_second_edit_within_one_tick_of_the_clock_is_seen(agent, shop, monkeyp
 
 
 def test_what_is_left_out_is_named_and_only_its_named_deletion_asks(agent, shop, monkeypatch):
-    monkeypatch.setattr(selection, "BYTES_MAX", 1000)
-    monkeypatch.setattr(save_before_call, "SAVE_BYTES_MAX", 1000)
-    shell(shop, "mkdir data out node_modules; seq 999 | tee data/set out/app node_modules/x; echo a | tee data/a out/a")
+    monkeypatch.setattr(selection, "BYTES_MAX", 20_000)
+    monkeypatch.setattr(save_before_call, "SAVE_BYTES_MAX", 20_000)
+    shell(
+        shop, "mkdir data out node_modules; seq 9999 | tee data/set out/app node_modules/x; echo a | tee data/a out/a"
+    )
     agent.script("true")
     assert agent.told.endswith("cannot restore: data/set (too large), out/app (build output).")
-    assert agent.undo(agent.run("rm -r out node_modules"), "--changed")["restored"] == ["out/a"]
+    warning = f"undo's snapshots of {shop} leave out data/set (too large)"
+    assert BackgroundSnapshots(agent.home.undo_dir, None).warnings() == (warning,)
+    agent.run("rm -r node_modules")
     assert (agent.told, agent.asked) == ("", "")
+    assert agent.undo(agent.run("rm -r out"), "--changed")["restored"] == ["out/a"]
+    assert agent.asked.startswith("it discards out/app,")
     agent.end(agent.begin("rm -r data"))
     assert ("only a part" in agent.told, agent.asked.startswith("it discards data/set,")) == (True, True)
     done = agent.undo(agent.script("rm -r data"), "--changed")
@@ -384,7 +397,7 @@ def test_a_folder_that_is_unreadable_or_crowded_does_not_keep_the_rest_from_bein
         return real(folder)
 
     shell(shop, "mkdir pg data; echo mine > a; cd data; touch $(seq 30)")
-    monkeypatch.setattr(scan, "IGNORED_SEEN_MAX", 20)
+    monkeypatch.setattr(scan, "FOLDER_WATCHED_MAX", 20)
     with monkeypatch.context() as patch:
         patch.setattr(os, "scandir", scandir)
         id_ = agent.script(": > a")
