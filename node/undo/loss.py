@@ -15,7 +15,6 @@ EDITED, UNTRACKED, IGNORED, BUILD_OUTPUT = "edited", "untracked", "ignored", "bu
 """Kinds of files. One outside any repository is ``UNTRACKED``."""
 DELETED = frozenset({EDITED, UNTRACKED, IGNORED})
 """The kinds that are saved before a path is deleted: all but ``BUILD_OUTPUT``, which is the folders of tools."""
-LIKELY_OUTPUT = "likely output"
 TOO_LARGE, TOO_MANY, TOO_SLOW, UNREADABLE, OUTPUT = "too_large", "too_many", "too_slow", "unreadable", "build_output"
 NO_SPACE, NO_REPOSITORY = "no_space", "repository_deleted"
 CHANGES_OFTEN = "changes_often"

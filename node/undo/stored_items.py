@@ -50,7 +50,7 @@ def copy_items(copy: Copy, size_bytes: int, runs: int = 1) -> list[Item]:
     if copy.is_announced:
         whole = whole._replace(expires_ms=copy.expires_at_ms, runs=runs if copy.series else 0)
     older = whole._replace(worth=OLDER)
-    if copy.is_older:
+    if copy.is_older or copy.is_build:
         whole = older
     elif copy.newest_bytes:
         newest = whole._replace(size_bytes=min(copy.newest_bytes, size_bytes))

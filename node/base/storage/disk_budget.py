@@ -42,8 +42,8 @@ DISPOSABLE, REPLACEABLE, OLDER, LOG, ONLY_COPY, PROMISED, UNAPPLIED, FIXED = ran
 """The worth of an item; the lower one goes first.
 
 ``DISPOSABLE`` is an agent's workspace. ``OLDER`` is a file of which a later version was saved; its input may have
-differed, so it is no cache. ``LOG`` is an ended task with what it printed. ``PROMISED`` is a copy from before there was
-a budget, which only its own bound deletes early.
+differed, so it is no cache. A saved build has that worth too. ``LOG`` is an ended task with what it printed.
+``PROMISED`` is a copy from before there was a budget, which only its own bound deletes early.
 Only a person deletes the ``UNAPPLIED``, and nobody the ``FIXED``, such as a database or a cache in use.
 """
 
@@ -86,7 +86,7 @@ class Item(NamedTuple):
 
     def is_young(self, now_ms: int) -> bool:
         """Return whether its first day protects it from every limit."""
-        return self.worth >= LOG and now_ms - self.at_ms < YOUNG_MS
+        return (self.worth >= LOG or self.kind == COPIES) and now_ms - self.at_ms < YOUNG_MS
 
 
 class Bound(NamedTuple):

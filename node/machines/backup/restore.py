@@ -52,7 +52,7 @@ from node.machines.backup.mail import merge_mail
 from node.machines.backup.not_in_backup import not_restored
 from node.machines.backup.rights import Right, changes, rights_of
 from node.machines.upkeep.purge import refuse_running_tasks
-from node.tasks.state.set_aside import ALL_WORK, keep_only_copies
+from node.tasks.state.set_aside import keep_only_copies
 from node.undo.loss import Loss
 from node.undo.store import Copy
 
@@ -275,9 +275,7 @@ def set_replaced_aside(home: Home) -> Copy | None:
         and not ((new / name).exists() and filecmp.cmp(path, new / name, shallow=False))
     ]
     return (
-        trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths, kinds=ALL_WORK), "hivemesh self restore")
-        if paths
-        else None
+        trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths), "hivemesh self restore") if paths else None
     )
 
 

@@ -31,7 +31,7 @@ from node.machines.upkeep.rescue import OnlyCopy, link_tree, rescue_one
 from node.tasks.apply.apply import NOTE, NOTE_BYTES_MAX
 from node.tasks.state.ref_store import clone_of, list_stores
 from node.tasks.state.result import REFS, ref_of
-from node.tasks.state.set_aside import ALL_WORK, has_only_copies
+from node.tasks.state.set_aside import has_only_copies
 from node.tasks.state.store import find_tasks, recent_tasks, task_origins
 from node.tasks.state.task import FOLDER_CHARS, REQUESTED, Task
 from node.tasks.worker.workspace.stable_folder import own_name
@@ -198,7 +198,7 @@ def _work_in(home: Home, traces: Traces, top: Path) -> Iterator[Work]:
             f"{top.name[:50]}-{digest(bytes(traces.top))[:6]}.bundle", top, f"not applied: {about}", write, results
         )
     for path in traces.work_trees:
-        if trio.run(has_only_copies, Loss(paths=[str(path)], kinds=ALL_WORK)):
+        if trio.run(has_only_copies, Loss(paths=[str(path)])):
             about = "uncommitted work in a terminal's work tree"
             yield Work(f"work-tree-{_name(path)}", path, about, partial(write_uncommitted, path))
 

@@ -17,7 +17,6 @@ from mesh.replica.keystore import read_key
 from node.base.system.disk import replace_file, sync_path
 from node.base.system.remove import remove_folder, remove_parts
 from node.machines.upkeep.rescue import HOW_TO_USE
-from node.tasks.state.set_aside import ALL_WORK
 from node.undo.loss import Loss, NotSaved
 from node.undo.save import set_aside
 
@@ -97,7 +96,7 @@ def _readme(folder: Path, work: Iterable[Work]) -> str:
 
 def write_uncommitted(tree: Path, target: Path) -> None:
     """Copy what only a linked work tree has, in the form of ``undo``'s copies."""
-    loss = Loss([str(tree)], ALL_WORK)
+    loss = Loss([str(tree)])
     if copy := set_aside(str(target.parent), loss, what="self uninstall", by="hivemesh", link=True):
         os.rename(copy.folder, target)
 

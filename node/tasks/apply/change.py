@@ -24,7 +24,7 @@ from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case
-from node.tasks.state.set_aside import ALL_WORK, copy_json, keep_only_copies
+from node.tasks.state.set_aside import copy_json, keep_only_copies
 from node.undo.loss import Loss
 from node.undo.own_writes import own_writes
 from node.undo.store import Copy
@@ -195,7 +195,7 @@ async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: s
         return Written(deleted, ignored)
     # An undo takes away only what the task's result has.
     lost = () if job.undo else await job.merge.uncommitted(job.plan.before, job.plan.changes)
-    loss = Loss(paths=[str(job.repository.top / os.fsdecode(one.path)) for one in lost], kinds=ALL_WORK)
+    loss = Loss(paths=[str(job.repository.top / os.fsdecode(one.path)) for one in lost])
     copy = await keep_only_copies(undo_dir, loss, f"hivemesh {command}") if lost else None
     wanted = [change.path for change in job.plan.changes if change.after is not None]
     replaced = [change.path for change in job.plan.changes if change.after is not None and change.before is not None]

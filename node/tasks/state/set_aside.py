@@ -13,13 +13,10 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
-from node.undo.loss import DELETED, LIKELY_OUTPUT, Loss, NotSaved
+from node.undo.loss import Loss, NotSaved
 from node.undo.only_copies import find_only_copies
 from node.undo.save import Saved, TaskWork, set_aside
 from node.undo.store import Copy
-
-ALL_WORK = DELETED | {LIKELY_OUTPUT}
-"""The kinds of files that HiveMesh saves before it deletes them itself: all but the folders of tools."""
 
 _log = logging.getLogger(__name__)
 

@@ -39,7 +39,7 @@ from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import has_files, parts_with_work
 from node.tasks.worker.standalone import bundle_result, detach_repository
 from node.tasks.worker.workspace_parts import WORKSPACE
-from node.undo.loss import IGNORED, LIKELY_OUTPUT, Loss, NotSaved
+from node.undo.loss import IGNORED, Loss, NotSaved
 from node.undo.save import TASK_MARK, TaskWork
 from node.undo.store import Copy
 
@@ -195,7 +195,7 @@ async def set_work_aside(
         parts, real = parts_with_work(folder), folder.parent.resolve() / folder.name
         paths = [str(real / name) for name in parts]
         if only_ignored:
-            loss = Loss(paths, {IGNORED, LIKELY_OUTPUT}, ignored=await list_ignored(context, real))
+            loss = Loss(paths, {IGNORED}, ignored=await list_ignored(context, real))
         else:
             loss = Loss(paths, ignored=())
         home = await trio.to_thread.run_sync(

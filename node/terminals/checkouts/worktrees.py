@@ -29,7 +29,7 @@ from node.base.system.disk import read_start
 from node.base.system.files import opened_folder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
-from node.tasks.state.set_aside import ALL_WORK, keep_only_copies
+from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.worker.setup_cache import carry_files
 from node.terminals.checkouts.branch import choose_branch
 from node.terminals.checkouts.exclude import exclude
@@ -281,7 +281,7 @@ class Worktrees:
                         kept = store.address(ref)
                 copy = await keep_only_copies(
                     self._folder.with_name("undo"),
-                    Loss(paths=[tree.top], kinds=ALL_WORK),
+                    Loss(paths=[tree.top]),
                     "hivemesh terminal remove --worktree",
                     link=True,
                 )

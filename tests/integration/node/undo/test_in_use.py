@@ -113,6 +113,7 @@ def test_a_log_alone_comes_back_only_while_its_database_is_as_it_was(agent):
 
 def test_a_database_whose_log_was_left_out_comes_back_only_when_nothing_is_left_of_it(agent, monkeypatch):
     monkeypatch.setattr("node.undo.snapshots.selection.BYTES_MAX", 10_000)
+    monkeypatch.setattr("node.undo.snapshots.selection.BLOCK_BYTES", 1)
     with open_database_server(agent.folder / "db", "wal") as server:
         server.add_row()
         server.crash()
@@ -166,6 +167,7 @@ def test_an_uninstall_saves_a_deleted_database_folder_whole(agent, tmp_path, kin
 @pytest.mark.parametrize("words", [[], ["--destroyed"]])
 def test_an_incomplete_folder_comes_back_with_a_warning(agent, monkeypatch, words):
     monkeypatch.setattr("node.undo.snapshots.selection.BYTES_MAX", 10_000)
+    monkeypatch.setattr("node.undo.snapshots.selection.BLOCK_BYTES", 1)
     write(agent.folder / "db", {"CURRENT": "1", "LOCK": "", "000003.log": "x" * 20_000})
     ran = call_here(Path(agent.home.data_dir), "undo", agent.script("rm -r db"), *words)
     assert (ran.code, shell(agent.folder, "ls db")) == (1, "CURRENT\nLOCK\n")
