@@ -65,6 +65,8 @@ class Member:
         revision: Revision of the protocol that it speaks; None if it was never heard.
         has_namesake: True if another member has its name.
         is_ephemeral: True if it was invited for a limited time only.
+        is_other_revision: True if it spoke another revision of the protocol when it was last heard. Only records and
+            ``mesh.link.messages.FROZEN_PURPOSES`` pass then, so it counts as away although it may be linked.
     """
 
     node: NodeId
@@ -84,6 +86,7 @@ class Member:
     revision: int | None = None
     has_namesake: bool = False
     is_ephemeral: bool = False
+    is_other_revision: bool = False
 
     @property
     def unique_name(self) -> str:

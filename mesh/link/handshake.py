@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import Now
-from mesh.base.codec import Count, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Range, Size, added_later, decode_untrusted, encode
 from mesh.base.crypto import (
     BadSeal,
     Context,
@@ -39,6 +39,7 @@ from mesh.records.certificates import Certified
 from mesh.records.clone_proof import Statement, signed_bytes
 from mesh.records.members import Expelled, Replaced
 from mesh.records.network_keys import network_key_commitment
+from mesh.records.presence import REVISION
 from mesh.records.record import RECORD_BYTES_MAX, parse_untrusted
 
 VERSION = 1
@@ -88,6 +89,7 @@ class Proof:
         signature: Signature of the transcript, the boot and the counter.
         root: Expulsions signed by the root key, newest first. They are applied before certificates are checked: a
             certificate or expulsion by an expelled admin may be all that keeps two members apart.
+        revision: The sender's ``REVISION``; 0 if it is below 10.
     """
 
     chain: Annotated[tuple[Annotated[bytes, Size(1, 1024)], ...], Count(2)]
@@ -95,6 +97,7 @@ class Proof:
     counter: Annotated[int, Range(0, 1 << 62)]
     signature: Annotated[bytes, Size(64, 64)]
     root: Annotated[tuple[Annotated[bytes, Size(1, ROOT_RECORD_BYTES_MAX)], ...], Count(ROOT_RECORDS_MAX)] = ()
+    revision: Annotated[int, Range(0, 65_535)] = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +160,7 @@ class Session:
         statement: The peer's signed statement, kept for clone detection.
         key_commitment: Commitment to the network key that the handshake used.
         refusal_key: Decrypts the peer's refusal, which may arrive in place of its first payload.
+        peer_revision: The revision of the protocol that the peer speaks.
     """
 
     peer: NodeId
@@ -170,6 +174,7 @@ class Session:
     version: int
     key_commitment: bytes = b""
     refusal_key: bytes = b""
+    peer_revision: int = REVISION
 
     def refused_untrusted(self, data: bytes) -> HandshakeRefused:
         """Decode the refusal that arrived in place of the peer's first payload.
@@ -186,12 +191,14 @@ class Session:
 def _proof(credentials: Credentials, context: Context, transcript: bytes) -> bytes:
     signed = signed_bytes(transcript, credentials.boot, credentials.counter)
     signature = credentials.key.sign(context, credentials.mesh, signed)
-    return encode(Proof(credentials.chain, credentials.boot, credentials.counter, signature, credentials.root))
+    return encode(
+        Proof(credentials.chain, credentials.boot, credentials.counter, signature, credentials.root, REVISION)
+    )
 
 
 def _check_proof_untrusted(
     data: bytes, credentials: Credentials, context: Context, transcript: bytes
-) -> tuple[Statement, Certified]:
+) -> tuple[Statement, Certified, int]:
     proof = decode_untrusted(Proof, data, bytes_max=PROOF_BYTES_MAX)
     if proof.root and credentials.learn is not None:
         credentials.learn(proof.root)
@@ -200,7 +207,7 @@ def _check_proof_untrusted(
     statement = Statement(initiator, transcript, proof.boot, proof.counter, proof.signature)
     if not statement.is_signed_by(certified.public_key, credentials.mesh):
         raise PeerFault("the peer does not hold the key of its certificate")
-    return statement, certified
+    return statement, certified, proof.revision
 
 
 def _session(
@@ -208,6 +215,7 @@ def _session(
     transcript: bytes,
     statement: Statement,
     certified: Certified,
+    revision: int,
     *,
     initiator: bool,
     version: int,
@@ -227,6 +235,7 @@ def _session(
         version,
         network_key_commitment(network_key),
         derive(root, "refusal", transcript),
+        revision,
     )
 
 
@@ -281,7 +290,7 @@ class Initiator:
         first = digest(self.hello, head)
         root = digest(exchange(self._secret, head[3:]), first, key=self._network_key, person=b"hivemesh-link")
         plain = unseal_once(derive(root, "responder proof", first), sealed, first)
-        statement, certified = _check_proof_untrusted(plain, self._credentials, Context.LINK_RESPONDER, first)
+        statement, certified, revision = _check_proof_untrusted(plain, self._credentials, Context.LINK_RESPONDER, first)
         if self._expected is not None and certified.node != self._expected and certified.lineage != self._lineage:
             raise Refused(f"another machine answered there: {certified.name}", reason="other_machine")
         second = digest(first, reply)
@@ -289,7 +298,7 @@ class Initiator:
         closing = seal_once(derive(root, "initiator proof", second), own, second)
         third = digest(second, closing)
         session = _session(
-            root, third, statement, certified, initiator=True, version=version, network_key=self._network_key
+            root, third, statement, certified, revision, initiator=True, version=version, network_key=self._network_key
         )
         return closing, session
 
@@ -408,7 +417,9 @@ class Responder:
             raise PeerFault("the last message of the handshake cannot be decrypted") from None
         third = digest(second, closing)
         try:
-            statement, certified = _check_proof_untrusted(plain, self._credentials, Context.LINK_INITIATOR, second)
+            statement, certified, revision = _check_proof_untrusted(
+                plain, self._credentials, Context.LINK_INITIATOR, second
+            )
         except Refused as refused:
             proved = refused.proof if isinstance(refused, (Expelled, Replaced)) else b""
             notice = encode(RefusalNotice(refused.reason, refused.message[:100], proved))
@@ -419,6 +430,7 @@ class Responder:
             third,
             statement,
             certified,
+            revision,
             initiator=False,
             version=self._version,
             network_key=self._network_key,

@@ -43,6 +43,12 @@ REPLY_BYTES_MAX = 4200
 """The largest second handshake message, as contained in the answer that opens a circuit; in bytes."""
 CIRCUIT_PURPOSE = 20
 """Purpose number of the channels that carry circuits."""
+FROZEN_PURPOSES = frozenset({CIRCUIT_PURPOSE, 26, 27, 32, 250})
+"""Purposes whose messages never change, so that they open between machines of any revisions: circuits, the observed
+address, the hole punch, key rotation and updates.
+"""
+OFFER_PURPOSE = 64
+"""Purpose of a task's offer. It is let in from any revision, since only a refusal ends the wait of its sender."""
 KEYS_MAX = 16
 """Maximum number of keys one message can contain; further ones are requested at the next change."""
 

@@ -22,7 +22,7 @@ from mesh.base.names import NodeId, suffix
 from mesh.base.ports import NOT_SERVED, Channel, Incoming, Member
 from mesh.link.handshake import Responder
 from mesh.link.link import Link
-from mesh.link.messages import CIRCUIT_PURPOSE
+from mesh.link.messages import CIRCUIT_PURPOSE, FROZEN_PURPOSES, OFFER_PURPOSE
 from mesh.link.ticks import next_tick
 from mesh.link.transport import PIPED
 from mesh.overlay.clone_guard import ANSWER_S, CloneGuard
@@ -34,7 +34,7 @@ from mesh.overlay.relay import RelayService, RelaySettings
 from mesh.overlay.relay_routes import Route
 from mesh.records.certificates import certificate_body_untrusted
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LEAVING, PRESENCE, ROTATION
-from mesh.records.presence import TICK_S
+from mesh.records.presence import REVISION, TICK_S
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.replica import Replica
 from mesh.replica.sync import PeerSync, RecordSync
@@ -99,6 +99,11 @@ class HeldLink:
         self.link.close_nowait(reason)
 
 
+def _is_closed(held: HeldLink, purpose: int) -> bool:
+    """Tell whether a purpose is closed because the revisions differ, so that no machine ignores a new protection."""
+    return held.link.session.peer_revision != REVISION and purpose not in FROZEN_PURPOSES
+
+
 class OtherDialler(Protocol):
     """Opens links by other means than addresses, with pauses of its own."""
 
@@ -147,6 +152,7 @@ class Overlay:
         self._read_clock = read_clock
         self._entropy = entropy
         self._refusal = refusal
+        self._software = place.software
         self.links = links
         self.other_dialler: OtherDialler | None = None
         self._running: list[HeldLink] = []
@@ -188,6 +194,9 @@ class Overlay:
         if held is None:
             self.look_for(node)
             raise Unreachable("there is no link to that machine now", hint="see `hivemesh machine list`", node=node)
+        if _is_closed(held, purpose):
+            message = f"{self._name_of(node)} runs another version of hivemesh"
+            raise Unreachable(message, hint="see `hivemesh status`", node=node, reason="version")
         await held.wait_settled()
         if reduced := held.exchange.reduced:
             raise Unreachable(
@@ -196,6 +205,15 @@ class Overlay:
                 node=node,
             )
         return await held.link.open_channel(purpose, request, bulk=bulk)
+
+    def _name_of(self, node: NodeId) -> str:
+        member = self._replica.member(node)
+        return suffix(node) if member is None else member.unique_name
+
+    def _why_closed(self, node: NodeId) -> str:
+        """Tell a machine of another revision why it is refused. Released versions show this sentence as it is."""
+        me = self._replica.me.unique_name
+        return f"{me} runs another version, {self._software}; there: hivemesh machine update {self._name_of(node)}"
 
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
         """Receive the channels that other machines open for these purposes; a service that starts again goes on with
@@ -335,6 +353,7 @@ class Overlay:
         carrier = self.links.get(via[0], fresh) if via else fresh
         fresh.local_host = carrier.link.local_host
         self.links[peer] = fresh
+        has_new_revision = self._replica.note_revision(peer, link.session.peer_revision)
         self._review_old_links(fresh)
         self._running.append(fresh)
         self._scheduler.failures.pop(peer, None)
@@ -349,6 +368,8 @@ class Overlay:
             link.close_nowait(unwanted)
         try:
             try:
+                if has_new_revision:
+                    await self._replica.save_revisions()
                 await self._run_link(fresh)
             finally:
                 self._note_closed(fresh)
@@ -467,6 +488,8 @@ class Overlay:
             try:
                 if reduced := held.exchange.reduced:
                     await incoming.channel.aclose(f"this link carries control records only: {reduced}")
+                elif _is_closed(held, incoming.purpose) and incoming.purpose != OFFER_PURPOSE:
+                    await incoming.channel.aclose(self._why_closed(held.link.peer))
                 elif refused := self._refusal(incoming.purpose, self._replica.member(incoming.channel.peer)):
                     await incoming.channel.aclose(refused)
                 elif incoming.purpose == CIRCUIT_PURPOSE:

@@ -69,6 +69,8 @@ class MemberDirectory:
         self.outage = presence.OutageDetector()
         self._newest: dict[NodeId, SeenPresence] = {}
         self._seen_ms: dict[NodeId, int] = {}
+        self.other_revision: set[NodeId] = set()
+        """The machines that spoke another revision on their last link."""
         self._names: tuple[Sequence[NodeId] | None, Counter[str]] = (None, Counter())
 
     def records_changed(self) -> None:
@@ -199,6 +201,9 @@ class MemberDirectory:
         owner = self._owner_of(certified)
         name = _name_of(certified, heard)
         is_in = state != "expelled" and node not in members.left
+        is_other_revision = node in self.other_revision
+        if heard is not None and not linked and node != self._own().node:
+            is_other_revision = heard.presence.revision != presence.REVISION
         return Member(
             node=node,
             public_key=certified.public_key,
@@ -217,6 +222,7 @@ class MemberDirectory:
             revision=None if heard is None else heard.presence.revision,
             has_namesake=self._bearers(name) > (1 if is_in or node == self._own().node else 0),
             is_ephemeral=is_ephemeral(certified),
+            is_other_revision=is_other_revision,
         )
 
     @property

@@ -28,7 +28,7 @@ from mesh.records import kinds
 from mesh.records.certificates import Certified, Genesis
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, PRESENCE, ROTATION, SESSION, Category, Role, rule_of
 from mesh.records.members import Members
-from mesh.records.presence import SeenPresence
+from mesh.records.presence import REVISION, SeenPresence
 from mesh.records.record import Record, Verdict, admit, check_rights, make, parse_untrusted, quota_group
 from mesh.records.schemas import BODIES
 from mesh.replica import store
@@ -42,6 +42,7 @@ from mesh.replica.record_cache import CACHED, RecordCache
 PUSHES_WAITING_MAX = 1024
 """Maximum number of batches of new records that may wait to be sent to peers; beyond
 that, storing another one waits."""
+_OTHER_REVISION = f"machines at another revision than {REVISION}"
 PRESENCES_WAITING_MAX = 256
 """Maximum number of batches of presence records that may wait to be checked for clones; a further one is not checked.
 """
@@ -140,6 +141,8 @@ class Replica:
         self._own_held = self.members_now.certificates.get(identity.node_id)
         self._directory = MemberDirectory(lambda: self.members_now, lambda: self._own, read_clock, linked, my_name)
         self.outage = self._directory.outage
+        stored = store.fact(database.reader, _OTHER_REVISION) or b""
+        self._directory.other_revision = {NodeId(bytes.fromhex(node)) for node in stored.decode().split()}
         now = read_clock()
         for record, received_ms in store.records_of(database.reader, PRESENCE, now.wall_ms):
             self._directory.record_presence(
@@ -164,6 +167,21 @@ class Replica:
     def member(self, node: NodeId) -> Member | None:
         """Look up one machine; expelled ones are found too. None if no certificate is known."""
         return self._directory.member(node)
+
+    def note_revision(self, node: NodeId, revision: int) -> bool:
+        """Take the revision of a machine's new link; returns whether :meth:`save_revisions` has something to save."""
+        others = self._directory.other_revision
+        was_other = node in others
+        others.discard(node)
+        if revision != REVISION:
+            others.add(node)
+        return was_other != (node in others)
+
+    async def save_revisions(self) -> None:
+        """Store which machines speak another revision, so that their work does not expire while they sleep."""
+        stored = " ".join(node.hex() for node in self._directory.other_revision).encode()
+        with suppress(OurFault):  # A link is worth more than this note.
+            await self._database.write(lambda connection: store.put_fact(connection, _OTHER_REVISION, stored))
 
     def is_expired(self, node: NodeId) -> bool:
         """Return whether a machine's state is ``expired``; cheap enough to ask for every message."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError
@@ -20,6 +21,15 @@ def warn_unheard(console: Console, names: Sequence[str], what: str) -> None:
         console.warn(
             role_note(console, what) or shown(unheard_note(absent_labels(names, known_machines(console)), what))
         )
+        warn_other_versions(console, names)
+
+
+def warn_other_versions(console: Console, names: Sequence[str]) -> None:
+    """Say which of the machines that did not answer need an update, and how they get it."""
+    with suppress(MeshError):
+        for peer in call(console.home, replies.PEERS, {"members": True}):
+            if peer["name"] in names and (update := peer.get("update")):
+                console.warn(shown(f"{peer['name']} runs another version; {update}"))
 
 
 def empty_note(console: Console, what: str, empty: str) -> str:

@@ -12,6 +12,7 @@ from mesh.overlay.overlay import Overlay
 from mesh.replica.replica import Replica
 from node.base.operations.checks import Check
 from node.base.peers.machine_names import expiry_of, may_replace
+from node.base.peers.versions import awaits_update, version_gap, way_to_update
 from node.base.system.firewall import port_advice
 from node.machines.diagnosis import NAMED_MAX, Whereabouts, is_private, judge_absence
 from node.machines.reachability import Reachability
@@ -50,6 +51,8 @@ class Absences:
         for machine in (self.replica.me, member):
             if machine.state == "expired":  # It may have a link, which then carries only records about members.
                 return Check("links", "warn", *expiry_of(machine.unique_name), "certificate")
+        if awaits_update(member):
+            return Check("version", "warn", version_gap(member, member.label), way_to_update(member, self.replica.me))
         if member.linked:
             return None
         check = self._judge(member)

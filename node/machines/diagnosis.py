@@ -18,7 +18,9 @@ from mesh.overlay.dial_policy import NOT_YOURS
 from mesh.records.certificates import LIFE_S, Certified
 from node.base.config.addresses import MESH_PORT
 from node.base.operations.checks import Check
-from node.base.system.build import compare, takes_updates
+from node.base.peers.on_demand import is_reachable
+from node.base.peers.versions import version_gap, way_to_update
+from node.base.system.build import compare, software
 from node.base.system.launchd import LOCAL_NETWORK_MEND
 from node.machines.peer_clocks import Lead
 from node.tasks.launcher.bwrap import Sandbox
@@ -43,6 +45,7 @@ _WARNINGS = (
     ("is on hold", "hold", "; see hivemesh fleet holds", "when it is no longer needed: hivemesh fleet release"),
     ("certificate expired at", "certificate", "; renew it", "renew it"),
     ("the certificate of ", "certificate", "; to renew it: ", ""),
+    ("so it counts as away", "version", "; to fix it: ", ""),
 )
 """Warnings of ``status`` that are known troubles: a part of the text, the trouble, the words before its advice, and
 what replaces them.
@@ -222,29 +225,13 @@ def denial_hint(*failures: MeshError | None) -> str:
     return f"if that machine is on, {LOCAL_NETWORK_MEND}" if any(map(may_be_denied, failures)) else ""
 
 
-def judge_versions(members: Mapping[str, Member], my_name: str, software: str) -> list[Check]:
-    """Name the live machines, given by their names, that run another version than this one."""
-    checks = []
-    for name, member in members.items():
-        relation = compare(member.version, software)
-        if member.state != "live" or relation in ("same", "unknown"):
-            continue
-        found = f"{name} runs {member.version}, this machine {software}"
-        if relation == "newer":
-            mend = (
-                f"let {name} update this machine, there: hivemesh update {my_name}"
-                if member.mine
-                else "install the newer version here"
-            )
-        elif not member.mine:
-            mend = f"ask {member.owner_name} to update it"
-        else:
-            mend = (
-                f"hivemesh machine update {name}"
-                if takes_updates(member.version)
-                else "hivemesh machine update --ssh USER@HOST"
-            )
-        checks.append(Check("version", "warn", found, mend, "version"))
+def judge_versions(members: Mapping[str, Member], me: Member) -> list[Check]:
+    """Name the live machines, given by their names, that work with this one but run another version."""
+    checks = [
+        Check("version", "warn", version_gap(member, name), way_to_update(member, me), "version")
+        for name, member in members.items()
+        if is_reachable(member) and compare(member.version, software()) not in ("same", "unknown")
+    ]
     return sorted(checks, key=lambda check: check.mend.startswith("ask "))[:NAMED_MAX]
 
 

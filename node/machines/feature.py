@@ -28,6 +28,7 @@ from node.machines.joint_introductions import JointIntroductions
 from node.machines.managed import Managed
 from node.machines.mesh import MESH
 from node.machines.node_handlers import NodeHandlers
+from node.machines.other_versions import OtherVersions
 from node.machines.pool.load import report_load
 from node.machines.trust import TrustHandlers
 from node.tasks.feature import TASKS
@@ -38,6 +39,9 @@ def _open(node: Node, nursery: Supervisor) -> MachineHandlers:
     mesh, database = node.get(MESH), node.databases["mesh.db"]
     forgotten = ForgottenMachines(database, node.replica)
     nursery.keep_running(MACHINES.name, forgotten.run)
+    versions = OtherVersions(node.replica, node.get(TASKS).context.store, node.get(INBOX).questions)
+    node.warnings.append(versions.warnings)
+    nursery.keep_running(MACHINES.name, versions.run)
     return MachineHandlers(
         node.identity,
         node.replica,

@@ -29,6 +29,7 @@ from node.base.config.addresses import Endpoint, parse_remote
 from node.base.operations.call import Call
 from node.base.peers.machine_names import GONE, find_gone, find_other, machine_labels, title
 from node.base.peers.rights import RightSettings, explain
+from node.base.peers.versions import awaits_update, way_to_update
 from node.machines.absences import Absences
 from node.machines.diagnosis import denial_hint
 from node.machines.offline_root import apply_records
@@ -265,6 +266,7 @@ class MachineHandlers:
             "last_seen_s": seen_s,
             "addresses": list(member.addresses),
             "version": member.version,
+            "update": way_to_update(member, self.replica.me) if awaits_update(member) else None,
             "slots": None,
             "slots_used": None,
             "disk_free_mb": None,

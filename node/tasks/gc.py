@@ -84,9 +84,10 @@ async def sweep_old(context: TaskContext) -> None:
     while found := context.store.expired(
         now_ms - keep_d * DAY_MS, now_ms - max(keep_d, UNFETCHED_D_MAX) * DAY_MS, kept
     ):
-        for task in filter(Results(context).must_stay, found):
+        expired = [task for task in found if not _awaits_update(context, task)]
+        for task in filter(Results(context).must_stay, expired):
             await _delete_output(context, task)
-        due = [task for task in found if task.reason != OUTPUT_ONLY or not _has_output(context, task)]
+        due = [task for task in expired if task.reason != OUTPUT_ONLY or not _has_output(context, task)]
         unused = [task for task in due if not _is_in_use(context, task)]
         old = [task for task in unused if await _release(context, task, is_expired=True)]
         deleted = await _delete(context, old, keeps_records=True)
@@ -94,6 +95,12 @@ async def sweep_old(context: TaskContext) -> None:
         await trio.lowlevel.checkpoint()
     if removed:
         _log.info("%d old tasks were removed", removed)
+
+
+def _awaits_update(context: TaskContext, task: Task) -> bool:
+    """Return whether the machine at a task's other end speaks another revision, so that nothing can be fetched."""
+    other = context.directory.member(task.key.requester if task.key.side == WORKED else task.worker)
+    return other is not None and other.is_in and other.is_other_revision
 
 
 async def _delete_output(context: TaskContext, task: Task) -> None:

@@ -23,6 +23,7 @@ PROMISES = (
     "tests/lan/test_core_alone.py",
     "tests/released/test_released.py",
     "tests/released/test_update.py",
+    "tests/released/test_other_revision.py",
 )
 """The tests of promises that cross all rooms. Every run begins with them, and is red unless they finish."""
 SHARDS = 16

@@ -20,6 +20,7 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Channel, Chan
 from node.base.peers.channels import Conversation, closing
 from node.base.peers.on_demand import LINK_S, is_reachable, link_s, whom_to_ask
 from node.base.peers.purposes import BUSY, ONLY_FOR, Purpose
+from node.base.peers.versions import awaits_update, version_gap, way_to_update, why_away
 
 RETRY_S = 0.1
 """Pause between two attempts to open a channel."""
@@ -51,6 +52,11 @@ def why_missing(error: MeshError) -> Why:
     return "refused" if closed_with(error, ONLY_FOR) else "busy" if closed_with(error, BUSY) else "away"
 
 
+def was_turned_away(error: MeshError) -> bool:
+    """Tell whether a channel was closed before any handler saw its request, as by a version on trial."""
+    return isinstance(error, Unreachable) and error.message == f"the channel ended: {BUSY}"
+
+
 def closed_with(error: MeshError, words: str) -> bool:
     """Tell whether the other machine closed the channel with these words."""
     return isinstance(error, Unreachable) and words in error.message
@@ -68,6 +74,8 @@ def remote_error(reason: str, message: str) -> MeshError:
 
 def check_reachable(member: Member, outcome: str = "") -> None:
     """Raise ``Unreachable`` if a machine is away; ``outcome`` ends the message."""
+    if awaits_update(member):
+        raise Unreachable(f"{version_gap(member, member.label)}{outcome}", hint=way_to_update(member), reason="version")
     if not is_reachable(member):
         raise Unreachable(f"{member.label} is away{outcome}", hint="see hivemesh machine list", node=member.node)
 
@@ -92,7 +100,9 @@ async def open_with_retries(
         while channel is None:
             try:
                 channel = await channels.open_channel(node, purpose.number, request)
-            except Unreachable:
+            except Unreachable as error:
+                if error.reason == "version":
+                    raise
                 await trio.sleep(RETRY_S)
     if channel is None:
         raise Unreachable(f"{name} cannot be reached", hint="see hivemesh machine list", node=node)
@@ -183,6 +193,8 @@ class Missing:
 
     def sentence(self, subject: str) -> str:
         """Say why, with the machine's name or ``it`` as the subject."""
+        if awaits_update(self.member):
+            return why_away(self.member, subject)
         return self.error.message if self.error else f"{subject} {_WITHOUT_ERROR[self.why]}"
 
 

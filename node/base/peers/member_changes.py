@@ -28,18 +28,8 @@ def pause_s(replica: Replica) -> float:
 
 
 def _states(replica: Replica) -> list[object]:
-    heard = replica.heard
     return [
-        (
-            one.node,
-            one.state,
-            one.linked,
-            one.left,
-            one.name,
-            one.roles,
-            one.version,
-            heard[one.node].presence.revision if one.node in heard else None,
-        )
+        (one.node, one.state, one.linked, one.left, one.name, one.roles, one.version, one.is_other_revision)
         for one in replica.members()
     ]
 

@@ -11,6 +11,8 @@ import trio
 from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel, Channels, Directory, Incoming, Member
+from mesh.link.messages import FROZEN_PURPOSES
+from node.base.peers.versions import awaits_update, why_away
 
 LINK_S = 10.0
 """Longest wait for a link to a live machine."""
@@ -23,8 +25,8 @@ DIALLED_MAX = 32
 
 
 def is_reachable(member: Member) -> bool:
-    """Return whether there is a link to a machine, or one can probably be made."""
-    return member.linked or member.state == "live"
+    """Return whether there is a link to a machine, or one can probably be made, on which channels open."""
+    return not member.is_other_revision and (member.linked or member.state == "live")
 
 
 def link_s(member: Member) -> float:
@@ -56,6 +58,9 @@ class OnDemandChannels:
         """Open a channel; raises ``Unreachable`` at once if the machine is not live, else after LINK_S
         without a link.
         """
+        member = self._directory.member(node)
+        if member is not None and awaits_update(member) and purpose not in FROZEN_PURPOSES:
+            raise Unreachable(why_away(member, member.label, self._directory.me), reason="version")
         deadline = math.inf
         for _ in range(TRIES - 1):
             deadline = await self._wait_link(node, deadline)

@@ -143,6 +143,8 @@ def _print_cancelled(console: Console, found: replies.Task | replies.KilledTermi
         f"{shown(task)} "
         + (f"is {shown(found['state'])}" if over else "will be cancelled as soon as its machine gets the request")
     )
+    if not over and found.get("reason") == "version":
+        console.warn(shown(f"it was not reached: {found.get('detail')}"))
 
 
 def _retry(arguments: argparse.Namespace, console: Console) -> int:

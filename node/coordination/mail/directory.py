@@ -16,6 +16,7 @@ from node.base.messages.mail import PLACES_MAX
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_MAIL
 from node.base.peers.rights import SPEAK, RightSettings, may
+from node.base.peers.versions import awaits_update, why_away
 from node.coordination.mail.message import ANSWER, RESTORED, Address, Message
 from node.coordination.roles import address as roles_address
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR, Party
@@ -182,6 +183,8 @@ class MailDirectory:
             return "it is on its way" if holder else "the reader's machine has left the mesh"
         if refusal := self.refusal(member):
             return refusal.message
+        if awaits_update(member):
+            return f"it waits, because {why_away(member, member.label)}"
         return (
             f"it is on its way to {member.label}"
             if is_reachable(member)

@@ -67,6 +67,7 @@ class Stopped:
         background: Its commands in the background, which were left alone; None if nobody has looked.
         kill: For each of these, as far as it is known, the argument of ``kill`` that ends it.
         unconfirmed: Why the pause is not known to hold; None if it is.
+        unreached: Why a task's machine cannot be told, with the way to mend that.
     """
 
     kind: str
@@ -84,6 +85,7 @@ class Stopped:
     background: Sequence[str] | None = None
     kill: Sequence[int] = ()
     unconfirmed: Literal["away", "too_old", "no_hooks"] | None = None
+    unreached: str | None = None
 
     def json(self) -> dict[str, object]:
         """Convert it to the JSON object that scripts rely on."""
@@ -117,6 +119,8 @@ class Stopped:
         """Say what was done, and to whose work."""
         if (self.kind, self.did) == ("job", "paused"):
             return f"{self.label} on {self.machine} is paused; running turns end, and no other begins"
+        if self.unreached:
+            return f"{self.label} on {self.machine} was not reached, and may still run: {self.unreached}"
         if self.unconfirmed == "away":
             return f"{self.label} on {self.machine} is not paused yet; it pauses when {self.machine} is back"
         if self.unconfirmed == "too_old":
@@ -378,6 +382,7 @@ async def _cancel(ask: Ask, task: replies.Task) -> Stopped:
         task["prompt"],
         requester,
         person,
+        unreached=found.get("detail") if found.get("reason") == "version" else None,
     )
 
 

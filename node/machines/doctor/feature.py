@@ -14,7 +14,6 @@ from node.base.operations.server import HandlerOf
 from node.base.peers.purposes import PURPOSE_CLOCK
 from node.base.replies import Reply
 from node.base.supervisor import Supervisor
-from node.base.system.build import software
 from node.hooks.feature import HOOKS
 from node.hooks.plugins.logins import named_folders
 from node.inbox.feature import INBOX
@@ -30,7 +29,7 @@ from node.sessions.feature import FLEET, WATCHER
 
 def _open(node: Node, nursery: Supervisor) -> DoctorHandler:
     node.warnings.append(partial(sandbox_warnings, node))
-    return DoctorHandler(node, node.get(MACHINES), software())
+    return DoctorHandler(node, node.get(MACHINES))
 
 
 DOCTOR: Feature[DoctorHandler] = Feature(

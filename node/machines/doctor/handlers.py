@@ -44,15 +44,10 @@ def sandbox_warnings(node: Node) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class DoctorHandler:
-    """Handler of ``doctor``.
-
-    Attributes:
-        software: The version that this node runs, as other machines see it.
-    """
+    """Handler of ``doctor``."""
 
     node: Node
     machines: MachineHandlers
-    software: str
 
     async def doctor(self, call: Call) -> list[replies.Fields]:
         """Return the checks."""
@@ -113,7 +108,7 @@ class DoctorHandler:
         checks += judge_clocks(
             {name: leads[one.node] for name, one in named.items() if one.node in leads}, sys.platform
         )
-        checks += judge_versions(named, name_of(replica.me), self.software)
+        checks += judge_versions(named, replica.me)
         if (own := replica.members_now.certificates.get(replica.me.node)) is not None and replica.me.is_in:
             checks += judge_certificate(own, name_of(replica.me), machines.read_clock().wall_s)
         return checks

@@ -24,7 +24,6 @@ from node import VERSION
 from node.base.home.paths import Home
 from node.base.journal.journal import Journal
 from node.base.messages.update import WHEEL_BYTES_MAX, UpdateOffer, UpdateReply, UpdateReport
-from node.base.peers.on_demand import is_reachable
 from node.base.peers.rights import INSTALL, RightSettings, may
 from node.base.system.build import BUILD, compare, label, read_build
 from node.base.system.files import read_plain
@@ -353,7 +352,7 @@ class Receiver:
         if sender is None or not sender.is_in or _now_ms() > last.at_ms + KEPT_MS:
             return False
         report = UpdateReport(bytes.fromhex(last.offer), last.after, last.state, last.reason)
-        if is_reachable(sender) and await send_report(self.channels, sender.node, report):
+        if sender.state == "live" and await send_report(self.channels, sender.node, report):
             async with self._turn:
                 if self.last == last:
                     await self._put(replace(last, reported=True))

@@ -14,7 +14,6 @@ from mesh.base.ports import Channels, Directory, Member
 from node.base.journal.journal import Journal
 from node.base.messages.update import UpdateOffer, UpdateReply, UpdateReport
 from node.base.peers.asking import why_missing
-from node.base.peers.on_demand import is_reachable
 from node.base.peers.rights import INSTALL, roles_for
 from node.base.system.build import compare, label, takes_updates
 from node.machines.update.attempt import ENDS, short_reason
@@ -128,7 +127,7 @@ class Sender:
         while (now_s := trio.current_time()) < min(began_s + END_S, heard_s + SILENT_S):
             if node in self._reports and (report := self._reports[node][0]).offer == offer:
                 return report.state, report.reason
-            if (member := self._directory.member(node)) is not None and is_reachable(member):
+            if (member := self._directory.member(node)) is not None and member.state == "live":
                 heard_s = now_s
             await trio.sleep(_POLL_S)
         return "unknown", "it has not reported the end yet; `hivemesh status` there shows it"

@@ -88,7 +88,7 @@ class TaskMover:
         if context.env_values.get(task.key, task.spec.env) is None:
             return False
         if task.state == "queued":
-            return not worker.linked
+            return not worker.linked or worker.is_other_revision
         # A person's pause may not have reached the idle machine yet.
         return task.state in ("asking", "accepted") and task.reason != "hold" and worker.linked
 

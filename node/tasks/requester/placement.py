@@ -35,6 +35,7 @@ from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S
 from node.base.peers.purposes import PURPOSE_CAPACITY
+from node.base.peers.versions import awaits_update, why_away
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.context import TaskContext
 from node.tasks.state.space_signals import DROP_ROW
@@ -503,6 +504,8 @@ class Placement:
             return "not a worker"
         if member.state == "expired":
             return "its certificate has expired"
+        if awaits_update(member):
+            return why_away(member, "it", self._context.directory.me)
         if member.state not in ("live", "stale") and not member.linked:
             seen_ms = member.last_seen_ms
             minutes = None if seen_ms is None else max(0, self._context.now_ms() - seen_ms) // 60_000

@@ -559,7 +559,7 @@ class TaskSubmitter:
 
     def _is_linked(self, node: NodeId) -> bool:
         member = self._context.directory.member(node)
-        return member is not None and member.linked
+        return member is not None and member.linked and not member.is_other_revision
 
 
 async def copy_snapshot(source: Path, folder: Path) -> None:

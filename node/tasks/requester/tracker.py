@@ -40,10 +40,10 @@ from node.base.messages.tasks import (
     Withdraw,
 )
 from node.base.messages.transfer import PackEnd, ResultChunk, ResultTaken, WantPack
-from node.base.peers.asking import open_channel
+from node.base.peers.asking import open_channel, was_turned_away
 from node.base.peers.channels import closing, receive_message
 from node.base.peers.member_changes import MEMBER_CHANGED
-from node.base.peers.on_demand import LOOK_S
+from node.base.peers.on_demand import LOOK_S, is_reachable
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.base.supervisor import contained
 from node.base.system.files import opened_folder
@@ -181,6 +181,9 @@ class TaskTracker:
         """Return a task with the reason and detail of the brake that keeps it from being offered; they are
         not stored.
         """
+        can_wait = not task.final and (task.is_detached or task.state != "queued")
+        if can_wait and self._awaits_update(task) and (cause := self._why_absent(task)):
+            return dataclasses.replace(task, reason="version", detail=cause)
         wait = self._waits.get(task.key) if task.state in ("queued", "offered") else None
         if wait is None and task.state == "queued" and task.key in self._gap_until_ms:
             return dataclasses.replace(task, detail=IN_GAP)
@@ -241,7 +244,15 @@ class TaskTracker:
 
     def _is_linked(self, node: NodeId) -> bool:
         member = self._context.directory.member(node)
-        return node == self._context.me or (member is not None and member.linked)
+        return node == self._context.me or (member is not None and member.linked and is_reachable(member))
+
+    def _awaits_update(self, task: Task) -> bool:
+        worker = self._context.directory.member(task.worker)
+        return worker is not None and worker.is_other_revision
+
+    def _why_absent(self, task: Task) -> str:
+        why = self._context.explain_absence(task.worker)
+        return f"{truncate(why.found, FOUND_BYTES_MAX)}; {why.mend}" if why else ""
 
     def _renew(self, key: Key) -> None:
         """Let the time for reaching a task's worker begin again."""
@@ -379,16 +390,21 @@ class TaskTracker:
         if key in self._sending:
             self._sending.remove(key)
             self._begin_gap(task)
-        if self._context.now_ms() >= max(self._deadline_ms(task), self._gap_until_ms.get(key, 0)):
-            why = self._context.explain_absence(task.worker) if task.state == "queued" else None
-            cause = f"{truncate(why.found, FOUND_BYTES_MAX)}; {why.mend}" if why else ""
-            await self._context.advance_requested(key, GaveUp(cause))
-        if (lost := self._lost_event(task)) is not None:
+        is_overdue = self._context.now_ms() >= max(self._deadline_ms(task), self._gap_until_ms.get(key, 0))
+        awaits_update = self._awaits_update(task)
+        if awaits_update:
+            # Nothing expires during that wait, and a caller that waits learns the cause at once.
+            self._waited_until_ms[key] = self._context.now_ms()
+            self._last_seen.seen(key, self._context.clock().steady_s)
+            is_overdue = not task.is_detached
+        if is_overdue and task.state == "queued":
+            await self._context.advance_requested(key, GaveUp(self._why_absent(task)))
+        if not awaits_update and (lost := self._lost_event(task)) is not None:
             await self._context.advance_requested(key, lost)
         worker = self._context.directory.member(task.worker)
         if worker is None or not worker.is_in:
             await self._end_expelled(key)
-        elif task.state == "offered" or task.until_ms > self._context.now_ms() + LONG_WAIT_MS:
+        elif awaits_update or task.state == "offered" or task.until_ms > self._context.now_ms() + LONG_WAIT_MS:
             await self._pack_sender.detach_tree(task)
 
     def _begin_gap(self, task: Task) -> None:
@@ -404,7 +420,7 @@ class TaskTracker:
         """Return when a task that has not reached its worker is given up, counted from its last brake or progress."""
         until_ms = task.until_ms + self._waited_until_ms.get(task.key, task.created_ms) - task.created_ms
         worker = self._context.directory.member(task.worker)
-        # Other machines reach it; a released version takes a circuit only after its dead link has timed out.
+        # Other machines reach it, so a circuit may follow.
         is_near = worker is not None and worker.state == "live" and not worker.linked
         return until_ms + is_near * int(self._context.times.reach_s * 1000)
 
@@ -492,7 +508,12 @@ class TaskTracker:
             raise
         self._unsent.discard(task.key)
         async with self._connected(task.key), closing(channel):
-            reply = await receive_message(channel)
+            try:
+                reply = await receive_message(channel)
+            except Unreachable as error:
+                if first and was_turned_away(error):
+                    await self._context.advance_requested(task.key, OfferUnsent())
+                raise
             if reply == WantStepFiles(of_agent=True):
                 await step_files.send(channel, step_files.load(self._context, task, CONFIG))
                 reply = await receive_message(channel)

@@ -6,6 +6,7 @@ import trio
 
 from mesh.base.names import NodeId
 from mesh.link.ticks import next_tick
+from node.base.peers.on_demand import is_reachable
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import CancelAsked, RequesterUnreachable
 from node.tasks.state.lease import LastSeen, partition_s
@@ -68,4 +69,4 @@ async def end_unreachable(context: TaskContext, queue: TaskQueue) -> None:
 
 def _is_reachable(context: TaskContext, node: NodeId) -> bool:
     member = context.directory.member(node)
-    return member is not None and (member.linked or member.state == "live")
+    return member is not None and is_reachable(member)

@@ -19,6 +19,7 @@ from mesh.base.errors import Damaged, OurFault, PeerFault, Refused
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
 from mesh.base.printable import truncate
+from node import VERSION
 from node.base.git.tree_check import check_path, is_commit_id
 from node.base.messages.empty_folders import unpack_folders
 from node.base.messages.steps import WantStepFiles
@@ -226,6 +227,14 @@ class TaskServer:
         known = context.store.get(key)
         if known is not None:
             return _report_again(known, fresh)
+        requester = context.directory.member(key.requester)
+        if requester is not None and requester.is_other_revision:
+            # Released versions show this reply as it is. They would wait in silence for a closed channel.
+            detail = (
+                f"{context.directory.me.unique_name} runs another version, hivemesh {VERSION}; "
+                f"there: hivemesh machine update {requester.unique_name}"
+            )
+            return _refusal(fresh, context.now_ms(), "refused", "version", detail)
         if any(attempt.key.attempt > key.attempt for attempt in context.store.attempts(key)):
             return _refusal(
                 fresh, context.now_ms(), "refused", "superseded", "a newer attempt at this task arrived first"

@@ -13,6 +13,7 @@ from node.cli.commands.session.record.command import period_of
 from node.cli.console import Console, shown
 from node.cli.names.labels import known_machines, named_by_label
 from node.cli.table import cut, local_time, painted
+from node.cli.unheard import warn_other_versions
 
 ID_CHARS = 13
 """Characters of a session's id that are shown; the first eight of Codex's ids are the same for a minute."""
@@ -53,6 +54,7 @@ def _print_found(console: Console, found: Any) -> None:
     if gaps := _gaps(console, found):
         for gap in gaps:
             console.warn(shown(gap))
+        warn_other_versions(console, found["unheard"])
     elif not found["words"]:
         console.note("nothing was searched for: secrets and personal data are left out of conversations")
     elif not hits:

@@ -14,6 +14,7 @@ from mesh.discovery.interfaces import LocalAddress
 from mesh.overlay.dial_policy import NOT_YOURS, PAUSED
 from node.base.messages.clock import CLOCK_MESSAGES, MESSAGE_BYTES_MAX, ClockReading
 from node.base.operations.checks import Check
+from node.base.system import build
 from node.machines.diagnosis import NAMED_MAX, Whereabouts, judge_absence, judge_clocks, judge_versions, judge_warning
 from node.machines.peer_clocks import Lead
 
@@ -71,13 +72,22 @@ def test_the_latest_clock_fits_its_message():
         ("hivemesh 0.2.0+22222222", True, "hivemesh machine update mini"),
         ("hivemesh 0.1.0", True, "hivemesh machine update --ssh USER@HOST"),
         ("hivemesh 0.1.0", False, "ask ana to update it"),
-        ("hivemesh 0.3.0", True, "let mini update this machine, there: hivemesh update laptop"),
-        ("hivemesh 0.3.0", False, "install the newer version here"),
+        ("hivemesh 0.3.0", True, "install that version here, or there: hivemesh machine update laptop"),
+        ("hivemesh 0.3.0", False, "install that version here"),
     ],
 )
-def test_another_version_is_mended_by_who_can(version: str, mine: bool, mend: str | None):
-    checks = judge_versions({"mini": replace(MINI, version=version, mine=mine)}, "laptop", "hivemesh 0.2.0+11111111")
+def test_another_version_is_mended_by_who_can(version: str, mine: bool, mend: str | None, monkeypatch):
+    monkeypatch.setattr(build, "VERSION", "0.2.0")
+    monkeypatch.setattr(build, "BUILD", "11111111")
+    laptop = replace(MINI, name="laptop", roles=frozenset({"member"}))
+    checks = judge_versions({"mini": replace(MINI, version=version, mine=mine)}, laptop)
     assert [check.mend for check in checks] == [mend] * bool(mend)
+
+
+def test_a_machine_that_may_not_offer_an_update_is_told_to_use_ssh():
+    worker = replace(MINI, name="tower", roles=frozenset({"worker"}))
+    checks = judge_versions({"mini": replace(MINI, version="hivemesh 0.9.0")}, worker)
+    assert [check.mend for check in checks] == ["hivemesh machine update --ssh USER@HOST"]
 
 
 def test_the_error_of_the_last_attempt_says_why_a_machine_is_away():

@@ -11,14 +11,26 @@ import trio
 
 from mesh.base.errors import Unreachable
 from mesh.base.ports import NOT_SERVED, Member
-from mesh.link.messages import CIRCUIT_PURPOSE
+from mesh.link import handshake
+from mesh.link.messages import CIRCUIT_PURPOSE, FROZEN_PURPOSES
 from mesh.records.kinds import ROLES_ALL, Role, role_names
+from mesh.records.presence import REVISION
 from mesh.replica import promotion, rotate_key
-from node.base.peers.purposes import PURPOSE_CIRCUIT, PURPOSE_PROMOTION, PURPOSE_ROTATION, PURPOSES, refusal
+from node.base.peers.on_demand import is_reachable
+from node.base.peers.purposes import (
+    PURPOSE_CIRCUIT,
+    PURPOSE_OFFER,
+    PURPOSE_PROMOTION,
+    PURPOSE_ROTATION,
+    PURPOSE_UPDATE,
+    PURPOSES,
+    refusal,
+)
 from tests.fakes.overlays import founder, open_machine, until
 from tests.process.nodes import ROOT
 
 NUMBERS = {one.number for one in PURPOSES}
+FROZEN = ("circuit", "observed address", "hole punch", "key rotation", "update")
 FOR_OTHER_PEOPLE = {20, 26, 27, 32, 64, 65, 66, 67, 92, 94, 97, 122, 262, 425}
 """Circuits, new keys, tasks, about which the worker's policy decides, and projects, about which shares or a host do."""
 OF_ANYBODYS_ROLE = {"admin": 40, "relay": 41}
@@ -86,3 +98,30 @@ async def test_a_handler_never_sees_a_channel_that_the_table_refuses(tmp_path):
                     await channel.receive()
             await ben.overlay.open_channel(ana.id, 64, b"hello")
             assert (await careless.receive()).purpose == 64
+
+
+async def test_between_revisions_only_the_frozen_purposes_open_and_an_offer_is_let_in(tmp_path, monkeypatch):
+    monkeypatch.setattr(handshake, "REVISION", REVISION - 1)  # Each end takes the other for an older one.
+    assert {purpose.number for purpose in PURPOSES if purpose.name in FROZEN} == FROZEN_PURPOSES
+    async with (
+        open_machine(tmp_path / "ana", founder()) as ana,
+        open_machine(tmp_path / "mini", await ana.invited("mini")) as mini,
+    ):
+        await until(lambda: ana.linked(mini) and mini.linked(ana))
+        assert not is_reachable(ana.replica.member(mini.id))
+        careless = ana.overlay.incoming(range(1024))
+        with trio.fail_after(30):
+            for purpose in NUMBERS - FROZEN_PURPOSES:
+                with pytest.raises(Unreachable, match="runs another version"):
+                    await mini.overlay.open_channel(ana.id, purpose, b"hello")
+            for purpose in NUMBERS - FROZEN_PURPOSES - {PURPOSE_OFFER.number}:
+                channel = await mini.overlay.links[ana.id].link.open_channel(purpose, b"hello")  # As an old one does.
+                with pytest.raises(Unreachable, match="there: hivemesh machine update mini"):
+                    await channel.receive()
+            await mini.overlay.links[ana.id].link.open_channel(PURPOSE_OFFER.number, b"hello")
+            assert (await careless.receive()).purpose == PURPOSE_OFFER.number
+            await mini.overlay.open_channel(ana.id, PURPOSE_UPDATE.number, b"hello")
+            assert (await careless.receive()).purpose == PURPOSE_UPDATE.number
+    async with open_machine(tmp_path / "ana") as ana:
+        ana.replica.heard.clear()  # As after an hour, when its presence has expired.
+        assert ana.replica.member(mini.id).is_other_revision
