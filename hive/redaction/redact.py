@@ -12,15 +12,11 @@ from __future__ import annotations
 import dataclasses
 import functools
 import ipaddress
-import math
 import re
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from hive.redaction.named_values import drop_headers, drop_named, drop_typed
-from hive.redaction.prefilter import Prefiltered
-from mesh.base.known_secrets import ANY_TOKEN
+from mesh.base.secret_scan.find import Confidence, Secret, find_secrets
 
 TEXT_CHARS_MAX = 128 * 1024
 """Characters of a text that is searched for secrets; a longer one is replaced as a whole by ``<too-long>``."""
@@ -76,68 +72,7 @@ def strip_hidden(text: str) -> str:
     return _HIDDEN.sub("", _LINE_END.sub("\n", text))
 
 
-# Private keys in PEM format: whole, cut off at the end, or only the last part.
-
-_PEM_BEGIN = re.compile(r"-----BEGIN [A-Z0-9 ]{0,40}PRIVATE KEY(?: BLOCK)?-----")
-_PEM_END = re.compile(r"-----END [A-Z0-9 ]{0,40}PRIVATE KEY(?: BLOCK)?-----")
-_PEM_TAIL = re.compile(r"[A-Za-z0-9+/=\s\\]*\Z")
-_PEM_TAIL_CHARS = 8192
-
-
-def _drop_pem(text: str) -> str:
-    if "PRIVATE KEY" not in text:
-        return text
-    pieces: list[str] = []
-    at = 0
-    while begin := _PEM_BEGIN.search(text, at):
-        end = _PEM_END.search(text, begin.end())
-        pieces += [_drop_pem_tails(text[at : begin.start()]), "<private-key>"]
-        if end is None:
-            return "".join(pieces)
-        at = end.end()
-    return "".join([*pieces, _drop_pem_tails(text[at:])])
-
-
-def _drop_pem_tails(text: str) -> str:
-    """Remove the end of a PEM key whose first part is in another field; recognised by its END line."""
-    pieces: list[str] = []
-    at = 0
-    for end in _PEM_END.finditer(text):
-        before = text[at : end.start()]
-        window = before[-_PEM_TAIL_CHARS:]
-        tail = _PEM_TAIL.search(window[len(window.rstrip(_PEM_ALPHABET)) :])
-        assert tail is not None
-        pieces += [before[: len(before) - len(tail[0])], "<private-key>"]
-        at = end.end()
-    return "".join([*pieces, text[at:]])
-
-
-_PEM_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/= \t\r\n\\"
-
-# Common tokens also count when they are cut off, or in lower case as in a project's name, and their type is shown.
-
-_PREFIXED = Prefiltered(
-    "akia asia agpa aida aroa anpa anva abia acca ghp_ gho_ ghu_ ghs_ ghr_ "
-    "github_pat_ glp gldt glrt glcbt gls xox xapp- sk k_live k_test "
-    "aiza ya29. npm_ pypi- hf_ dop_v1_ sg. key- fq_ shp dapi eaa dckr_ hv atatt3 sq0 :// ntfy lin_api_ :aa hm eyj",
-    r"(?P<aws>(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA|ANVA|ABIA|ACCA)[A-Z0-9]{16}|akia[a-z0-9]{16}(?![a-z0-9]))"
-    r"|(?P<github>(?:gh[pousr]_|github_pat_)\w{6,}+)"
-    r"|(?P<gitlab>gl(?:pat|ptt|dt|rt|cbt|soat)-[\w-]{8,}+)"
-    r"|(?P<slack>xox[a-z]-[A-Za-z0-9-]{8,}+|xapp-[A-Za-z0-9-]{8,}+)"
-    r"|(?P<api>(?<![A-Za-z0-9])sk-[\w-]{12,}+|[rsp]k_(?:live|test)_\w{8,}+)"
-    r"|(?P<google>AIza[\w-]{24,}+|aizasy[\w-]{24,}+|ya29\.[\w-]{16,}+)"
-    r"|(?P<token>npm_[A-Za-z0-9]{20,}+|pypi-[\w-]{20,}+|hf_[A-Za-z0-9]{16,}+|dop_v1_[a-f0-9]{32,}+"
-    r"|SG\.[\w-]{16,}+(?:\.[\w-]++)?|AGE-SECRET-KEY-1[A-Z0-9]{16,}+|fq_[\w-]{20,}+|shp(?:at|ca|pa|ss)_[A-Fa-f0-9]{16,}+"
-    r"|(?<![A-Za-z0-9])(?:dapi[a-f0-9]{24,}+|key-[a-f0-9]{24,}+|SK[a-f0-9]{32}(?![A-Za-z0-9])|EAA[A-Z][A-Za-z0-9]{24,"
-    r"}+)"
-    r"|dckr_[po]at_[\w-]{16,}+|hv[sbr]\.[\w-]{16,}+|ATATT3[\w=-]{16,}+|sq0[a-z]{3}-[\w-]{16,}+|glsa_\w{20,}+"
-    r"|https?://(?:(?<=webhook:http://)|(?<=webhook:https://)|(?<=ntfy:http://)|(?<=ntfy:https://))[\w./~%=?+:@,-]++|"
-    r"ntfy\.sh/[\w-]++"
-    r"|lin_api_\w{20,}+|(?<!\d)\d{8,10}:AA[\w-]{30,36}+|(?<![A-Za-z0-9])hm[a-hj-z]_[\w-]{16,}+)"
-    r"|(?P<invite>(?<![A-Za-z0-9])hmi_[\w-]{12,}+)"
-    r"|(?P<jwt>eyJ[\w-]{12,}+(?:\.[\w-]++){0,4})",
-)
-_TYPE_OF = {
+_PLACEHOLDER_OF = {
     "aws": "<aws-key>",
     "github": "<github-token>",
     "gitlab": "<gitlab-token>",
@@ -147,86 +82,28 @@ _TYPE_OF = {
     "token": "<token>",
     "invite": "<invite>",
     "jwt": "<jwt>",
+    "login": "<login>",
+    "private-key": "<private-key>",
 }
 
 
-def _drop_prefixed(text: str) -> str:
-    return _PREFIXED.sub(lambda found: _TYPE_OF[str(found.lastgroup)], text)
+def _secrets_in(text: str) -> Iterator[Secret]:
+    for secret in find_secrets(text, Confidence.POSSIBLE):
+        # A placeholder looks like the start of an XML element, but nothing closes it.
+        is_after_placeholder = text.startswith(("secret>", "token>", "-key>"), secret.whole[0])
+        if not is_after_placeholder or text.startswith("</", secret.whole[1]):
+            yield secret
 
 
-# Whole tokens of all known forms.
-
-_TOKEN_RUN = re.compile(r"[\w./+=%&$:?-]{15,}+", re.ASCII)
-
-
-@functools.cache
-def _any_token() -> re.Pattern[str]:
-    return re.compile(ANY_TOKEN)
-
-
-def _drop_known(text: str) -> str:
-    return _TOKEN_RUN.sub(lambda run: _any_token().sub(_replace_known, run[0]), text)
-
-
-def _replace_known(found: re.Match[str]) -> str:
-    # A common token is left to the rule that names its type.
-    return found[0] if _PREFIXED.regex.fullmatch(found[0]) else "<token>"
-
-
-# Passwords in URLs.
-
-_AFTER_SCHEME = re.compile(r"://([^\s'\"`<>]++)")
-
-
-def _drop_address_credentials(text: str) -> str:
-    return _AFTER_SCHEME.sub(_replace_credentials, text) if "://" in text else text
-
-
-def _replace_credentials(found: re.Match[str]) -> str:
-    rest = found[1]
-    authority = re.split(r"[/?#]", rest, maxsplit=1)[0]
-    if "@" in authority:
-        cut = authority.rindex("@")
-    elif ":" in authority and "@" in rest and not authority.rpartition(":")[2].isdigit():
-        cut = rest.rindex("@")  # a password with a slash in it
-    else:
-        return found[0]
-    return found[0] if rest[:cut] == "git" else f"://<login>{rest[cut:]}"
-
-
-# Random-looking strings: shorter ones only after a word such as "key" or "token".
-
-_RUN = re.compile(r"(?<![\w+/=-])[\w+/=-]{20,}+", re.ASCII)
-_NEAR_CHARS = 64
-_NEAR = re.compile(r"key|token|secret|passw|passphrase|credential|auth", re.IGNORECASE)
-_PARTS = re.compile(r"[_/+=-]")
-
-
-def _drop_random(text: str) -> str:
-    def without(found: re.Match[str]) -> str:
-        near = _NEAR.search(text, max(0, found.start() - _NEAR_CHARS), found.start()) is not None
-        return "<secret>" if _is_random(found[0][:256], near=near) else found[0]
-
-    return _RUN.sub(without, text)
-
-
-def _is_random(run: str, *, near: bool) -> bool:
-    """Estimate whether a string of 20 or more characters is a random key; ``near`` means such a word precedes it."""
-    if all(part.isalpha() or part.isdigit() or len(part) <= 4 for part in _PARTS.split(run)):
-        return False
-    upper = sum(c.isupper() for c in run)
-    lower = sum(c.islower() for c in run)
-    digits = sum(c.isdigit() for c in run)
-    entropy = _entropy_bits(run)
-    if near:
-        mixed = digits >= 3 and upper + lower >= 3
-        return mixed and (entropy >= 3.0 if "/" not in run else min(upper, lower) >= 3 and entropy >= 4.0)
-    return len(run) >= 40 and min(upper, lower, digits) >= 5 and entropy >= 4.5
-
-
-def _entropy_bits(run: str) -> float:
-    size = len(run)
-    return -sum(n / size * math.log2(n / size) for n in Counter(run).values())
+def _drop_secrets(text: str) -> str:
+    """Replace the secrets. Overlapping ones get one placeholder, that of the first and longest."""
+    pieces: list[str] = []
+    at = 0
+    for (start, end), _, kind in sorted(_secrets_in(text), key=lambda one: (one.value[0], -one.value[1])):
+        if start >= at:
+            pieces += [text[at:start], _PLACEHOLDER_OF.get(kind or "", "<secret>")]
+        at = max(at, end)
+    return "".join([*pieces, text[at:]])
 
 
 # Personal data.
@@ -305,17 +182,7 @@ def _replace_address(found: re.Match[str]) -> str:
     return "<ip-address>" if public else found[0]
 
 
-_SECRETS: tuple[_Rule, ...] = (
-    strip_hidden,
-    _drop_pem,
-    _drop_known,
-    _drop_prefixed,
-    _drop_address_credentials,
-    drop_headers,
-    drop_named,
-    drop_typed,
-    _drop_random,
-)
+_SECRETS: tuple[_Rule, ...] = (strip_hidden, _drop_secrets)
 _TRACES: tuple[_Rule, ...] = (_drop_mail, _drop_homes, _drop_addresses)
 
 
@@ -361,12 +228,7 @@ def redact_secrets(text: str) -> str:
 
 def contains_secret(text: str) -> bool:
     """Return whether the redaction rules find a secret in a text; personal data does not count."""
-    if len(text) > TEXT_CHARS_MAX:
-        return True
-    shown = clean = strip_hidden(text)
-    for rule in _SECRETS:
-        clean = rule(clean)
-    return clean != shown
+    return len(text) > TEXT_CHARS_MAX or any(_secrets_in(strip_hidden(text)))
 
 
 def redact_fields(value: T, *, depth: int = 0) -> T:

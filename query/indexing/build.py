@@ -46,7 +46,7 @@ def indexer_version() -> str:
     """Return a digest of the code that decides what an index contains, so that no change of a rule can go unnoticed."""
     digest = hashlib.sha256(sys.version.encode())
     digest.update(Path(known_secrets.__file__).read_bytes())
-    for package in ("indexing", "search"):
+    for package in ("indexing", "search", "../mesh/base/secret_scan"):
         for path in sorted((Path(__file__).parents[1] / package).rglob("*.py")):
             digest.update(path.read_bytes())
     return digest.hexdigest()

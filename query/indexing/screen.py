@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import bisect
 
+from mesh.base.ranges import Range, merged
+from mesh.base.secret_scan.find import Confidence, find_secrets, has_key_block
 from query.indexing.encoding import decode_untrusted
 from query.indexing.extract.embedded.prose import TooLong
 from query.indexing.extract.formats import allows_long_lines, embedded_prose, extract_untrusted
 from query.indexing.extract.manifests.facts import Malformed
 from query.indexing.extract.sections import line_end
 from query.indexing.ledger import Screened
-from query.indexing.secret_scan import has_key_block, has_secret, secret_ranges
-from query.search.spans import FILE_SPANS_MAX, LineTable, Span, merged
+from query.search.spans import FILE_SPANS_MAX, LineTable, Span
 
 LINE_BYTES_MAX = 4_096
 """Bytes of a line of source code; a file with a longer one counts as generated and is not indexed."""
@@ -52,18 +53,23 @@ def screen_untrusted(path: str, blob: bytes) -> Screened:
     )
 
 
+def secret_ranges(text: str) -> list[Range]:
+    """Find the parts of a text that an index must not have; a part of a file with one is left out, and only counted."""
+    return merged(secret.whole for secret in find_secrets(text, Confidence.LIKELY))
+
+
 def _split(data: bytes, spans: list[Span]) -> tuple[list[Span], list[Span]]:
     """Split spans into those without a secret and those with one in their text or headings."""
     text = data.decode()
-    if not has_key_block(text) and not has_secret(_around(data, spans)):
+    if not has_key_block(text) and not secret_ranges(_around(data, spans)):
         text = ""  # Most of a source file is bodies, which need no scan.
     ends, starts, at, position = [], [], 0, 0
-    for low, high in merged(secret_ranges(text)):
+    for low, high in secret_ranges(text):
         starts.append(position + len(text[at:low].encode()))
         at, position = high, starts[-1] + len(text[low:high].encode())
         ends.append(position)
     headings = {heading for span in spans for heading in (*span.trail, span.heading)}
-    unsafe = set(filter(has_secret, headings)) if has_secret("\n\n".join(sorted(headings))) else set()
+    unsafe = set(filter(secret_ranges, headings)) if secret_ranges("\n\n".join(sorted(headings))) else set()
     clean: list[Span] = []
     secret: list[Span] = []
     for span in spans:

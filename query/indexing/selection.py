@@ -74,7 +74,7 @@ def _by_path(
     from query.indexing.extract.formats import format_of
     from query.indexing.ignore_files import Exclusions
     from query.indexing.never_indexed import is_denied, path_text_untrusted
-    from query.indexing.secret_scan import has_secret
+    from query.indexing.screen import secret_ranges
 
     texts = rule_texts(rules, blobs)
     committed = Exclusions(texts)
@@ -99,7 +99,7 @@ def _by_path(
             return (phrase_of(path) and exclusion_of(path)) or "format"
         if is_test_code(path):
             return "test"
-        if has_secret(path):
+        if secret_ranges(path):
             return "secret"
         if (reason := exclusion_of(path)) or name not in unapproved:
             return reason

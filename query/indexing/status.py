@@ -12,8 +12,7 @@ from query.indexing.head import check_stale, read_meta
 from query.indexing.ignore_warnings import index_warnings
 from query.indexing.ledger import Counts, Ledger
 from query.indexing.project_files import ProjectFiles
-from query.indexing.secret_scan import secret_ranges
-from query.search.spans import merged
+from query.indexing.screen import secret_ranges
 
 
 def index_status(index_dir: Path, project: str, *, with_files: bool) -> dict[str, Any]:
@@ -65,6 +64,6 @@ def _left_out(ledger: Ledger) -> list[dict[str, Any]]:
 
 def _printable(path: str) -> str:
     """Hide secrets in a path, and escape bytes that are not UTF-8."""
-    for low, high in reversed(merged(secret_ranges(path))):
+    for low, high in reversed(secret_ranges(path)):
         path = f"{path[:low]}[secret]{path[high:]}"
     return path.encode(errors="surrogateescape").decode(errors="backslashreplace")

@@ -12,6 +12,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.base.printable import one_line
+from mesh.base.ranges import merged
 
 SPAN_BYTES_MAX = 2_400
 """Bytes of one span; a longer part of a file is split at line ends."""
@@ -121,17 +122,6 @@ def is_inline_code(data: bytes, at: int) -> bool:
         return False
     before = data[max(0, at - 400) : at + 1].splitlines()[-1]
     return bool(_CODE_BEFORE.fullmatch(before))
-
-
-def merged(ranges: Iterable[Range]) -> list[Range]:
-    """Sort ranges, and join those that touch or overlap."""
-    joined: list[Range] = []
-    for low, high in sorted(ranges):
-        if joined and low <= joined[-1][1]:
-            joined[-1] = (joined[-1][0], max(high, joined[-1][1]))
-        else:
-            joined.append((low, high))
-    return joined
 
 
 def outside(start: int, end: int, hidden: Sequence[Range]) -> Iterator[Range]:

@@ -17,6 +17,8 @@ from pathlib import Path
 from hive.redaction.redact import contains_secret
 from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import truncate
+from mesh.base.secret_scan.find import has_key_block
+from mesh.base.secret_scan.likely import states_secret
 from node.base.agents.extras import NOTES
 from node.base.messages.memory import ENTRIES_MAX, NOTE_BYTES_MAX, TEXT_BYTES_MAX, NotedRepository
 from node.base.projects.owners import folder_of
@@ -29,7 +31,6 @@ from node.learning.memory.merge import DEPTH_MAX, INDEX, MARK, Layout, is_note_p
 from node.learning.sync import files
 from node.terminals.checkouts.copied_from import source_identity
 from node.terminals.host.transcripts import folder_of_transcript
-from query.indexing.secret_scan import has_key_block, states_secret
 
 MARKER = ".hivemesh"
 """File in each folder that was filled. A folder without it was lost as a whole, which deletes nothing elsewhere."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import re
 
-from mesh.base.known_secrets import ANY_TOKEN, REGISTRY_SETTINGS, TEMPLATE_ENDINGS, is_home_secret, is_secret_name
+from mesh.base.known_secrets import REGISTRY_SETTINGS, TEMPLATE_ENDINGS, is_home_secret, is_secret_name
+from mesh.base.secret_scan.find import Confidence, find_secrets
 from node.base.git.untracked import is_script_of_secrets, looks_secret
 from node.tasks.state.ignored_files import private_names
-from query.indexing.secret_scan import secret_ranges
 
 DATABASE_MARKS = frozenset(("PG_VERSION", "ibdata1", "WiredTiger", "appendonly.aof"))
 """Files by which the folder of a database server is known."""
@@ -23,11 +23,6 @@ _PRIVATE_FOLDERS = (".auth", ".vagrant", ".pulumi", ".wrangler", ".cursor", "bac
 _COMPILED = (".o", ".lo", ".obj", ".Po", ".Plo", ".d", ".class", ".gcno", ".gcda", ".trs", ".d.ts", ".d.ts.map")
 """Endings of files that are named after their source, such as ``token.o``."""
 _DATABASE_STARTS = (b"SQLite format 3", b"PGDMP", b"REDIS0", b"--\n-- PostgreSQL", b"-- MySQL dump", b"-- MariaDB dump")
-_ASSIGNMENT = re.compile(
-    rb"(?im)(?:pass(?:w(?:or)?d|phrase)|_pass|secret|token|credentials?|(?:api|access|private|secret)[-_]?key)"
-    rb"""(?:_\w{1,20})?["']?[ \t]*(?:=>|[:=,>])[ \t]*(?:["'][^\s"'$<{%]{4,}["']|[\w!#*+/=@^~-]{6,}[ \t\r]*(?:$|</))"""
-)
-"""Also matches the plain words that the general search takes for names."""
 _OWN_NAME = re.compile(
     rb"""(?im)\b(\w{1,64}+)["']?[ \t]*(?:=>|[:=])[ \t]*(?:["']\1["']|(?:\1|string|number|boolean)[ \t\r]*$)"""
 )
@@ -76,13 +71,10 @@ def has_private_content(name: str, content: bytes, *, is_built: bool) -> bool:
 
 
 def _has_secret(content: bytes, only_tokens: bool) -> bool:
-    if not only_tokens and len(content) <= SETTINGS_BYTES_MAX and _ASSIGNMENT.search(content):
-        return True
+    least = Confidence.CERTAIN if only_tokens else Confidence.LIKELY
     for at in range(0, len(content), _PIECE_BYTES):
         text = content[at : at + _PIECE_BYTES + _OVERLAP_BYTES].decode("ascii", "replace")
-        for start, end in secret_ranges(text):
-            if start >= _AROUND_CHARS and _BASE64.fullmatch(text, start - _AROUND_CHARS, end + _AROUND_CHARS):
-                continue
-            if not only_tokens or re.search(f"{ANY_TOKEN}|PRIVATE KEY", text[start:end]):
+        for _, (start, end), _ in find_secrets(text, least, is_settings=len(content) <= SETTINGS_BYTES_MAX):
+            if start < _AROUND_CHARS or not _BASE64.fullmatch(text, start - _AROUND_CHARS, end + _AROUND_CHARS):
                 return True
     return False

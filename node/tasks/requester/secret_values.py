@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import os
-import re
 import stat
 from collections.abc import Mapping
 
+from mesh.base.secret_scan.find import Confidence, find_secrets
 from node.base.system.files import read_plain
 from node.tasks.requester.ignored_secrets import SETTINGS_BYTES_MAX, is_log
 from node.tasks.requester.withheld_copies import read_once
 
 VALUES_MAX = 500
 """Values that are searched for; with more, any build may contain one."""
-_ASSIGNED = re.compile(rb"""([\w.-]{1,64}+)["']?[ \t]*(?:=>|[:=>])[ \t]*(?:"([^"\n]*)"|'([^'\n]*)'|([^\s"'<,;]+))""")
-_SECRET_KEY = re.compile(rb"(?i)pass|pwd|secret|token|key|credential|salt|dsn|webhook")
-_RANDOM = re.compile(rb"(?=.*\d)(?=.*[A-Za-z])[\w+/=-]{20,200}")
-_URL_PASSWORD = re.compile(rb"://[^\s/:@]{0,200}:([^\s/@]{1,200})@")
 _VALUE_BYTES_MIN = 6
 
 
@@ -37,12 +33,9 @@ def _read_values(place: str, size_bytes: int) -> list[bytes]:
     content = read_plain(place, size_bytes) or b""
     if b"\0" in content:
         return []
-    values = _URL_PASSWORD.findall(content)
-    for key, *forms in _ASSIGNED.findall(content):
-        value = b"".join(forms)
-        if _SECRET_KEY.search(key) or _RANDOM.fullmatch(value):
-            values.append(value)
-    values += filter(_RANDOM.fullmatch, content.splitlines())  # A bare token, or the lines of a key.
+    secrets = find_secrets(content.decode("latin-1"), Confidence.POSSIBLE, is_settings=True)
+    # A URL's password is also found by itself, and a user's name alone, such as postgres, is in many builds.
+    values = [content[slice(*secret.value)] for secret in secrets if secret.kind != "login"]
     return [value for value in values if len(value) >= _VALUE_BYTES_MIN]
 
 

@@ -10,7 +10,8 @@ import bisect
 import re
 from collections.abc import Iterable
 
-from query.search.spans import FILE_SPANS_MAX, Outline, Range, Span, cut, gather, merged, outside
+from mesh.base.ranges import merged
+from query.search.spans import FILE_SPANS_MAX, Outline, Range, Span, cut, gather, outside
 
 MARKUP_BYTES_MAX = 300
 """Bytes of markup without words between two blocks of a span; longer markup ends the span and is left out."""

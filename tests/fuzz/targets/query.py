@@ -18,7 +18,7 @@ from query.access.token import SCOPE_QUERY, open_untrusted
 from query.indexing.ignore_files import IGNORE_FILE, Exclusions, parse_pattern_untrusted
 from query.indexing.indexer import index_repository
 from query.indexing.never_indexed import is_denied, path_text_untrusted
-from query.indexing.secret_scan import secret_ranges
+from query.indexing.screen import secret_ranges
 from query.search.question import LIMIT_MAX, question_untrusted
 from query.server.request_filter import Admitted, Rejected, admit_untrusted, hosts_of
 from query.server.service import QueryService
@@ -128,7 +128,7 @@ BODY = b'{"question":"how do I boil water?","limit":3}'
 TOKEN = b"Bearer hmq_" + b"a" * 16 + b"_" + b"B" * 43 + b"_" + b"c" * 6
 
 QUERY = {
-    "query.indexing.secret_scan.secret_ranges": Target(take_text, (b"a password=hunter2 in a line",), near=DOCUMENTS),
+    "query.indexing.screen.secret_ranges": Target(take_text, (b"a password=hunter2 in a line",), near=DOCUMENTS),
     "query.access.token.open_untrusted": Target(
         take_header, (TOKEN,), near=HEADERS.map(lambda text: text.encode("latin-1", "replace"))
     ),

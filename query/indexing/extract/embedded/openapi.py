@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from mesh.base.ranges import merged
 from query.indexing.extract.embedded.prose import Prose, unescape
 from query.indexing.extract.manifests.members import Member, members_of
 from query.indexing.extract.sections import indented_end, view_of
-from query.search.spans import Range, Span, gather, heading_text, hidden_ranges, merged, outside
+from query.search.spans import Range, Span, gather, heading_text, hidden_ranges, outside
 
 _Object = dict[str, str]
 """The scalar fields of an object."""

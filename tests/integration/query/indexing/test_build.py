@@ -132,9 +132,10 @@ def test_only_changed_files_are_read_unless_the_old_index_cannot_be_trusted(tmp_
 
 def test_the_version_changes_with_any_rule_or_extractor(tmp_path, monkeypatch):
     shutil.copytree(Path(build.__file__).parents[1], tmp_path / "query", ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copytree(Path(build.__file__).parents[2] / "mesh/base/secret_scan", tmp_path / "mesh/base/secret_scan")
     monkeypatch.setattr(build, "__file__", str(tmp_path / "query/indexing/build.py"))
     versions = {build.indexer_version()}
-    for name in ("indexing/secret_scan.py", "indexing/extract/markdown.py", "search/terms.py"):
+    for name in ("../mesh/base/secret_scan/likely.py", "indexing/extract/markdown.py", "search/terms.py"):
         (tmp_path / "query" / name).write_text("")
         versions.add(build.indexer_version())
     assert len(versions) == 4

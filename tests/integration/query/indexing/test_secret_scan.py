@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from query.indexing.secret_scan import secret_ranges
+from query.indexing.screen import secret_ranges
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import pytest
 
-from hive.redaction.named_values import drop_headers, drop_named, drop_typed
+from hive.redaction.redact import redact_secrets
 
 
 @pytest.mark.parametrize(
@@ -29,14 +29,14 @@ from hive.redaction.named_values import drop_headers, drop_named, drop_typed
     ],
 )
 def test_values_after_names_are_replaced(text: str, clean: str) -> None:
-    assert drop_named(text) == clean
-    assert drop_named(clean) == clean
+    assert redact_secrets(text) == clean
+    assert redact_secrets(clean) == clean
 
 
 def test_header_values_are_replaced() -> None:
-    assert drop_headers("-H 'X-Auth: abc' -H 'Accept: x'") == "-H 'X-Auth: <secret>' -H 'Accept: x'"
-    assert drop_headers("Authorization: AWS4 Credential=a, Signature=b") == "Authorization: <secret>"
-    assert drop_headers("Authorization: $TOKEN") == "Authorization: $TOKEN"
+    assert redact_secrets("-H 'X-Auth: abc' -H 'Accept: x'") == "-H 'X-Auth: <secret>' -H 'Accept: x'"
+    assert redact_secrets("Authorization: AWS4 Credential=a, Signature=b") == "Authorization: <secret>"
+    assert redact_secrets("Authorization: $TOKEN") == "Authorization: $TOKEN"
 
 
 @pytest.mark.parametrize(
@@ -51,5 +51,19 @@ def test_header_values_are_replaced() -> None:
     ],
 )
 def test_secrets_in_commands_are_replaced(text: str, clean: str) -> None:
-    assert drop_typed(text) == clean
-    assert drop_typed(clean) == clean
+    assert redact_secrets(text) == clean
+    assert redact_secrets(clean) == clean
+
+
+@pytest.mark.parametrize(
+    ("text", "clean"),
+    [
+        ("with <password>Xk29fjQp81Lm</password> in it", "with <password><secret></password> in it"),
+        ("<token>Xk29fjQp81Lm</token>", "<token><secret></token>"),
+        ("keytool -storepass Xk29fjQp81Lm;ls", "keytool -storepass <secret>;ls"),
+        ("deploy --token x release-2027-eu-west", "deploy --token <secret> release-2027-eu-west"),
+    ],
+)
+def test_what_an_index_leaves_out_is_replaced_and_what_follows_stays(text: str, clean: str) -> None:
+    assert redact_secrets(text) == clean
+    assert redact_secrets(clean) == clean

@@ -19,7 +19,7 @@ from node.hooks.gate.danger import find_dangers
 from node.hooks.gate.path_patterns import Places
 from node.tasks.launcher.mounts import credentials_in
 from query.indexing.never_indexed import is_denied
-from query.indexing.secret_scan import secret_ranges
+from query.indexing.screen import secret_ranges
 
 BY_NAME = {
     "sending a tree, a diff or a hand-off": looks_secret,

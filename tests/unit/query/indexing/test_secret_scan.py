@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from query.indexing.secret_scan import has_secret, secret_ranges
+from query.indexing.screen import secret_ranges
 from tests.fakes import secrets
 
 MIXED = "".join(random.Random(7).choices(string.ascii_letters + string.digits, k=80))
@@ -68,24 +68,24 @@ PLAIN = [
 
 @pytest.mark.parametrize("text", PLAIN)
 def test_documentation_about_secrets_is_not_one(text):
-    assert not has_secret(text)
+    assert not secret_ranges(text)
 
 
 @pytest.mark.parametrize("text", secrets.WRITTEN)
 @pytest.mark.parametrize("frame", ["{}", "Some words.\n\n    {}\n\nMore.", "`{}`"])
 def test_made_up_passwords_are_found_wherever_people_write_them(text, frame):
-    assert has_secret(frame.format(text))
+    assert secret_ranges(frame.format(text))
 
 
 @pytest.mark.parametrize("shape", secrets.SHAPES)
 @pytest.mark.parametrize("frame", ["{}", "use {} now", "x={}", '"{}"'])
 def test_tokens_of_known_shapes_are_found(shape, frame):
-    assert has_secret(frame.format(shape))
+    assert secret_ranges(frame.format(shape))
 
 
 @pytest.mark.parametrize("text", secrets.ORDINARY + secrets.PLACEHOLDERS)
 def test_placeholders_and_ordinary_text_are_quoted(text):
-    assert not has_secret(text)
+    assert not secret_ranges(text)
 
 
 def test_the_documents_of_this_repository_can_be_quoted():
@@ -97,7 +97,7 @@ def test_the_documents_of_this_repository_can_be_quoted():
 
 def test_most_passwords_in_commands_are_found():
     """The table is narrower than the hive's, which may take out more than it must; a quote that is dropped is lost."""
-    assert sum(map(has_secret, secrets.TYPED)) >= len(secrets.TYPED) * 3 // 5
+    assert sum(bool(secret_ranges(text)) for text in secrets.TYPED) >= len(secrets.TYPED) * 3 // 5
 
 
 def test_a_private_key_is_hidden_to_its_end_or_to_a_limit():
@@ -150,7 +150,7 @@ def test_hostile_text_is_scanned_in_linear_time(text):
 
 @given(st.text(max_size=300), st.sampled_from(sorted(PLANTED)), st.text(alphabet=" \n.,", min_size=1, max_size=5))
 def test_surrounding_text_does_not_hide_a_secret(before, name, gap):
-    assert has_secret(before + gap + PLANTED[name] + gap)
+    assert secret_ranges(before + gap + PLANTED[name] + gap)
 
 
 @pytest.mark.parametrize(
@@ -176,7 +176,7 @@ def test_surrounding_text_does_not_hide_a_secret(before, name, gap):
     ],
 )
 def test_secrets_of_scripts_notes_and_declarations_are_found(line):
-    assert has_secret("İ words\n" + line.replace("@", "q8Zr2LmX9vTb4KpW7nYc") + "\nmore")
+    assert secret_ranges("İ words\n" + line.replace("@", "q8Zr2LmX9vTb4KpW7nYc") + "\nmore")
 
 
 @pytest.mark.parametrize(
@@ -190,4 +190,4 @@ def test_secrets_of_scripts_notes_and_declarations_are_found(line):
     ],
 )
 def test_references_and_types_are_no_secrets(line):
-    assert not has_secret(line)
+    assert not secret_ranges(line)
