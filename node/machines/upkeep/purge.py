@@ -65,7 +65,7 @@ _FOLDERS_OF_NODE = {
     "serve": r"\.?(address\.json|(certificate|key|ordered|account)\.pem)(\.\d+(\.new)?)?",
     "phone": r"\.?(account|relay|certificate|key)\.pem(\.\d+(\.new)?)?",
     "repos": r"[a-z2-7]{26}",
-    "results": r"[0-9a-f]{16}|tmp\w{8}",
+    "results": r"[0-9a-f]{16}",
     "checkouts": r"tree-[0-9a-f]{32}|git-[0-9a-f]{16}",
     "checkpoints": NAME_PATTERN,
     "moves": r"tmp\w{8}",

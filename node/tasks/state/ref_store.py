@@ -11,7 +11,6 @@ import os
 import re
 import shlex
 import shutil
-import tempfile
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -143,13 +142,13 @@ class RefStore:
 
     def _create(self, sha256: bool, head: bytes) -> None:
         """Make the store under another name first, so that nobody sees a part of it."""
-        folder, objects = self.git_dir.parent, self.clone / "objects"
-        folder.parent.mkdir(mode=0o700, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
-            fresh = Path(scratch, "new", ".git")
-            lenders = []
-            with suppress(FileNotFoundError):
-                lenders = [objects / path for path in read_alternates(objects)]
+        fresh, objects = self.git_dir.with_name("new"), self.clone / "objects"
+        fresh.parent.parent.mkdir(mode=0o700, exist_ok=True)
+        shutil.rmtree(fresh, ignore_errors=True)
+        lenders = []
+        with suppress(FileNotFoundError):
+            lenders = [objects / path for path in read_alternates(objects)]
+        try:
             make_bare(fresh, sha256=sha256, alternates=lenders)
             _link_objects(objects, fresh / "objects")
             project = WorkTree(str(self._top())).project() or ""
@@ -157,11 +156,9 @@ class RefStore:
             replace_file(fresh / "config", config, durable=True)
             # Git copies nothing again that this commit reaches.
             replace_file(fresh / "HEAD", head or (fresh / "HEAD").read_bytes(), durable=True)
-            try:
-                fresh.parent.rename(folder)
-            except OSError:
-                if not self.git_dir.exists():  # Else another caller was faster.
-                    raise
+            fresh.rename(self.git_dir)
+        finally:
+            shutil.rmtree(fresh, ignore_errors=True)
 
     def _top(self) -> Path:
         return self.clone.parent if self.clone.name == ".git" else self.clone
