@@ -57,8 +57,6 @@ class Branches:
             raise self._refusal(f"fetch {branch} from", failed) from None
         commit = (await git.run(["rev-parse", "--verify", ref], cwd=self._top)).decode().strip()
         try:
-            if not await refs.own("base"):  # A discard has deleted the job's refs meanwhile.
-                return ""
             await refs.change([f"update {refs.prefix}{name} {commit}" for name in (_SEEN + branch, f"keep/{commit}")])
         finally:
             await git.run(["update-ref", "--no-deref", "-d", ref], cwd=self._top)

@@ -5,10 +5,7 @@ from __future__ import annotations
 import dataclasses
 from pathlib import Path
 
-import pytest
-
 from mesh.base.clock import read_clock
-from mesh.base.errors import Refused
 from node.base.operations.call import Call
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.request import RunRequest
@@ -50,8 +47,12 @@ async def test_a_result_applies_after_git_has_deleted_the_commit_on_which_it_ran
         prune(p.shop)
         assert base not in git(p.shop, "cat-file", "--batch-all-objects", "--batch-check")
         assert [change["path"] for change in await p.asks.results.changes(task)] == ["moved", "src/a.txt", "src/gone"]
-        with pytest.raises(Refused, match="cannot make the commits"):
-            await p.asks.results.branch(task, None, "result")
+        await p.asks.results.branch(task, None, "result")
+        assert git(p.shop, "diff", "--name-only", "--no-renames", "HEAD", "result").split() == [
+            "moved",
+            "src/a.txt",
+            "src/gone",
+        ]
         await apply(p, task, yes=True)
         assert (p.shop / "src/a.txt").read_text() == TEXT.replace("line 3\n", "LINE 3\n") + "mine\n"
         assert ((p.shop / "moved").read_text(), (p.shop / "docs/other").read_text()) == ("gone\n", "second\n")
