@@ -28,6 +28,7 @@ NO_STATE = (
     "put/",
     "tasks/",
     "repos/",
+    "results/",
     "jobs/",
     "checkouts/",
     "undo/",
@@ -64,7 +65,9 @@ class DamagedHome:
             if path.is_file() and not path.is_symlink()
         )
         return sorted(
-            name for name in found if not re.match(r"(repos|jobs|checkouts|undo|log)/|tasks/[^/]+/(?!log/)[^/]+/", name)
+            name
+            for name in found
+            if not re.match(r"(repos|results|jobs|checkouts|undo|log)/|tasks/[^/]+/(?!log/)[^/]+/", name)
         )
 
     def _filled(self) -> list[str]:

@@ -163,6 +163,8 @@ def test_what_the_released_version_printed_is_still_there(opened: Opened) -> Non
     meant = r"/context_pct: \d+ is None|/hive\.max_prompt_units/(value|default): 5 is 20"
     # Nor did it keep tox's environments.
     meant += r"|/tasks\.keep/(value|default): \[.*'target'\] is \[.*'target', '\.tox'\]"
+    # It named a result by a ref of the clone.
+    meant += r"|/ref: 'refs/hivemesh/\w+' is '[0-9a-f]{40}'"
     assert [one for one in changed if not re.search(meant, one)] == []
 
 
