@@ -38,7 +38,6 @@ from node.inbox.check_answer import read_answer
 from node.inbox.daily_raise import DailyRaise
 from node.inbox.history import is_standing
 from node.inbox.inbox import Inbox, InboxItem
-from node.inbox.items.call_text import PLAN_ACTION
 from node.inbox.items.choices import read_spans
 from node.inbox.items.how_to_answer import answer_there, how_to_answer, may_deny, no_lasting_yes
 from node.inbox.items.item import hints_of
@@ -54,8 +53,6 @@ LOOK_S = 5.0
 """Longest time between two events of ``inbox --watch``."""
 FETCH_S = 3.0
 """Time in which other machines must send the whole texts of their items; the rest is listed cut."""
-_CHOICES_REVISION = 4
-_LASTING_REVISION = 6
 HOOKS_S = 1.0
 """Time in which other machines must say whether they have hooks; the rest counts as unreachable."""
 FETCHES_MAX = 8
@@ -66,8 +63,6 @@ def _no_lasting(body: WaitingBody, me: Member, machine: Member | None) -> str | 
     """Return why this machine may allow a session's prompt only once, or None."""
     if body.of_session is None or body.of_session.takes_lasting or machine is None or machine.node == me.node:
         return None
-    if (machine.revision or 0) < _LASTING_REVISION:
-        return f"{machine.label} runs an older version, which takes a lasting yes only there"
     return no_lasting_yes(machine.name)
 
 
@@ -313,13 +308,6 @@ class InboxHandlers:
                     nursery.start_soon(ask, member)
         return [{"name": m.name, "label": m.label, "hooks": found.get(m.node)} for m in (me, *others)]
 
-    def _may_take_for_choice(self, item: InboxItem, words: str) -> bool:
-        """Return True for a number that goes to an agent on version 0.3.0, which ignores ``literal``."""
-        more, machine = item.body.of_session, self.replica.member(item.node)
-        if machine is None or machine.revision != _CHOICES_REVISION or (more is not None and not more.questions):
-            return False
-        return any(part.isdecimal() and len(part) == 1 for part in words.replace(",", " ").split())
-
     async def _answer_covered(self, covered: list[InboxItem], *, allow: bool, may_wake: bool) -> list[str]:
         """Pass the answer to a limit's item on to the other machines; returns a note for each that still waits."""
         me, notes = self.replica.me.node, []
@@ -402,15 +390,11 @@ class InboxHandlers:
             )
         mode, modes = call.optional_text("mode", bytes_max=16) or "", more.modes if more else ()
         if mode and not (allow and mode in modes):
-            hint = (
-                f"the possible modes: {', '.join(modes)}"
-                if modes
-                else "leave it out; a machine with an older version takes none, nor does Codex"
-            )
+            hint = f"the possible modes: {', '.join(modes)}" if modes else "leave it out; Codex takes none"
             raise Usage("--mode is for approving a session's plan", hint=hint)
         also = call.optional_text("also", bytes_max=16) or ""
         offered = [choice.name for choice in more.lasting] if more else []
-        if also and also not in offered:  # An older machine would take the answer for a plain yes.
+        if also and also not in offered:
             hint = f"it offers: {', '.join(offered)}" if offered else "leave out --also"
             raise Usage("the agent does not offer that for this request", hint=hint)
         typed = "\n".join(pick.words for pick in picks) if picks else words
@@ -443,13 +427,4 @@ class InboxHandlers:
         note = "; ".join(
             filter(None, (taken.note, *await self._answer_covered(covered, allow=allow, may_wake=may_wake)))
         )
-        if literal and self._may_take_for_choice(item, words):
-            older = f"{name} runs an older version, which may take a number for that choice"
-            note = "; ".join(filter(None, (older, note)))
-        if allow and more and not (modes or more.wakes) and item.body.what.startswith(f"{more.agent} {PLAN_ACTION}"):
-            note = "; ".join(
-                filter(
-                    None, (f"{name} runs an older version, so the session may now accept edits without asking", note)
-                )
-            )
         return {"id": item.text_id, "answer": word, "line": taken.detail or None, "note": note or None}

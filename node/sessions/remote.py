@@ -34,13 +34,11 @@ async def ask_machine(channels: Channels, member: Member, request: SessionReques
 
     Raises:
         Unreachable: The machine is away, or does not answer.
-        Refused: It runs a version without these requests.
         PeerFault: Its answer is invalid.
     """
     found: list[T] = []
-    lack = "that does not send a session's turns"
     async with open_request(
-        channels, member, PURPOSE_SESSION, SESSION_MESSAGES, request, wait_s=ANSWER_S, lack=lack
+        channels, member, PURPOSE_SESSION, SESSION_MESSAGES, request, wait_s=ANSWER_S
     ) as conversation:
         async for message in conversation:
             is_too_large = conversation.received_bytes > TURNS_BYTES_MAX + CHANNEL_MESSAGE_BYTES_MAX

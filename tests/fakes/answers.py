@@ -153,7 +153,7 @@ SHARE = {
     "see": "detail",
     "since": "2027-01-31T08:00:00.000Z",
 }
-SHARING = [{"node": "k7q2aaaa", "name": HOSTILE, "state": state} for state in ("confirmed", "pending", "old_version")]
+SHARING = [{"node": "k7q2aaaa", "name": HOSTILE, "state": state} for state in ("confirmed", "pending")]
 NOTE = {
     **LESSON,
     "id": "les-1",

@@ -84,7 +84,7 @@ def sessions(node: Node, other: Node) -> dict[str, str]:
 
 
 def decisions(node: Node) -> int:
-    """Count what all permissions rest on that are known there; every machine here has the same sessions to
+    """Count what all permissions rest on that are known there; every released machine here has the same sessions to
     learn from.
     """
     return sum(
@@ -115,7 +115,6 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         laptop, mini, tower = (network.node(name) for name in ("laptop", "mini", "tower"))
         for node in (laptop, mini):
             released.given_to(node)
-        for node in (laptop, mini, tower):
             write_sample(node.user / ".claude", node.user / ".codex", int(time.time() * 1000))
         agents = folder / "agents"
         agents.mkdir()
@@ -147,7 +146,7 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         tasks["agent"] = laptop.ask("tasks")[0]["task"]
         laptop.ask("apply", tasks["applied"])
         laptop.ask("config", "set", "tasks.keep_d", "30")
-        until("the lessons of all are known", lambda: decisions(laptop) == 3 * own)
+        until("the lessons of all are known", lambda: decisions(laptop) == 2 * own)
         laptop.ask("query", "index", str(shop), "--project", "shop")
         token = laptop.ask("access", "grant", "shop", "--label", "carol", "--expires", "1h")["token"]
         said = lasting(laptop)
@@ -248,7 +247,7 @@ def test_a_released_machine_joins_and_its_records_are_read(fleet: Fleet) -> None
     until("all see each other", lambda: attic.sees(mini, fleet.tower) and fleet.tower.sees(laptop, mini, attic))
     until("its sessions are seen", lambda: sessions(laptop, mini) == sessions(mini, mini) != {})
     for node in (laptop, fleet.tower):
-        until("the lessons of all are known", lambda: decisions(node) == 4 * own)
+        until("the lessons of all are known", lambda: decisions(node) == 3 * own)
 
 
 def marked(node: Node, mark: str) -> Path:

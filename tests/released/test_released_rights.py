@@ -36,8 +36,7 @@ def test_a_worker_that_got_the_key_is_named_and_the_advice_takes_the_key_away(tm
         laptop.end()
         laptop.program, laptop.environ = PROGRAM, environ
         laptop.up()
-        until("mini is named", lambda: warnings(laptop, "hivemesh machine update mini"))
-        (advice,) = warnings(laptop, "the key")
+        (advice,) = until("the worker is named", lambda: warnings(laptop, "the key"))
         assert warnings(box, "the key")
         expel, invite, leave, join = (shlex.split(words) for words in re.findall(r"hivemesh ([^;]+)", advice))
         laptop.run(*expel, "--yes")

@@ -41,8 +41,6 @@ class Agent:
     """Command that updates it, if that is another."""
     tested: tuple[str, ...] = ()
     """Versions with which the tests ran, oldest first."""
-    in_0_3: Literal["", "name", "hooks"] = ""
-    """How much HiveMesh 0.3.0 knows of it. A rule needs the name there, and a limit the hooks."""
     marks: tuple[str, ...] = ()
     """Environment variables that it sets for the commands that it starts, and that a person's shell never has."""
     session_variable: str = ""

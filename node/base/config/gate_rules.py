@@ -16,7 +16,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
-from node.base.agents.registry import NAMES, find_agent, one_of
+from node.base.agents.registry import NAMES, one_of
 
 LINE_CHARS_MAX = 2000
 """Characters of a rule; a longer line is invalid."""
@@ -340,14 +340,6 @@ def _check_limit(pairs: dict[str, str]) -> None:
         raise ValueError("the project of a limit is one name, without *")
     if "agent" in pairs and "quota" not in pairs and pairs["per"] not in ("session", "task"):
         raise ValueError("agent= goes only with quota=, per=session or per=task")
-
-
-def is_too_new_for_0_3(rule: Rule) -> bool:
-    """Tell whether HiveMesh 0.3.0 takes a line for invalid because of the agent that it names."""
-    if "agent" not in rule.pairs:
-        return False
-    known = agent.in_0_3 if (agent := find_agent(rule.pairs["agent"])) else ""
-    return known != "hooks" if rule.action == "limit" else not known
 
 
 def _check_when(pairs: dict[str, str]) -> None:

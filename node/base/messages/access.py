@@ -7,8 +7,6 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Range
 
-ACCESS_REVISION = 5
-"""First presence revision of machines that know this part, ``--with`` and ``--keep-dirty``."""
 REACHED_PORTS_MAX = 16
 """``--reach`` options of one task; more are a usage error."""
 

@@ -8,8 +8,6 @@ from typing import Annotated
 from mesh.base.codec import Count, Range, Size, added_later
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 
-LOGIN_REVISION = 4
-"""First presence revision of machines that know ``--login`` and the options of a terminal's agent."""
 LACKING_BYTES_MAX = 2_048
 RULES_MAX = 64
 """``--allow`` options of one ``delegate`` command; more are a usage error."""

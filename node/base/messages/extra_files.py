@@ -21,8 +21,6 @@ EXTRA_FILES_MAX = 100_000
 """Number of those files; more are refused."""
 NEWER_BYTES_MAX = 4_096
 """Bytes of the paths that keep their order in time in a task of version 0.7.0; the newest files come first."""
-CHANGED_TIMES_REVISION = 9
-"""First presence revision of machines that know ``changed_times``."""
 CHANGED_TIMES_BYTES_MAX = 4_096
 """Size of that field, enough for about 50 files; with more changes, a new commit has them."""
 TIMES, NO_VERSION = "times", "-"

@@ -9,8 +9,6 @@ from mesh.base.codec import Count, Range, Registry, Size, added_later
 from node.base.messages.tasks import WallMs
 
 MESSAGE_BYTES_MAX = 8_192
-HOLD_REVISION = 3
-"""Revision in the presence of machines that obey holds."""
 FLEET, MACHINE, PROJECT, SESSION = range(1, 5)
 SCOPES = {FLEET: "fleet", MACHINE: "machine", PROJECT: "project", SESSION: "session"}
 REASON_BYTES_MAX = 160
@@ -108,7 +106,7 @@ class EndCommands:
 
     Attributes:
         background: Process of a command in the background that ends in spite of ``only_list``, as an earlier reply
-            named it. A machine before 0.6.0 ignores it, and so ends nothing.
+            named it.
     """
 
     target: Annotated[str, Size(1, TARGET_BYTES_MAX)]

@@ -33,8 +33,6 @@ LASTING_MAX = 4
 LASTING_LABEL_BYTES_MAX = 200
 """Bytes of the label of a lasting choice; one with a longer label is left to the agent's own dialog."""
 SCORE_ZERO = 1 << 30
-TAKES_CHOICE_REVISION = 5
-"""First presence revision of machines that can answer a permission with one of its dialog's choices."""
 
 DIALOG = "dialog"
 """Mode of an item whose agent's hook waits for the answer."""

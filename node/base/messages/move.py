@@ -79,8 +79,7 @@ class Release:
     Attributes:
         name: Name of the terminal of a fork that stays on the source.
         yes: Send untracked files whatever their number and names.
-        abandon: End the agent although a draft or background work ends with it; None, from older versions, counts as
-            ``yes`` does.
+        abandon: End the agent although a draft or background work ends with it.
     """
 
     move: MoveId
@@ -134,10 +133,9 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class Want:
-    """Acceptance of an offer, with commits that need not be sent; ``takes_plan`` covers the to-do list too."""
+    """Acceptance of an offer, with commits that need not be sent."""
 
     known: Commits = ()
-    takes_plan: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

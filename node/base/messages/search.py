@@ -14,7 +14,6 @@ HITS_MAX = 200
 """Sessions that ``session search`` can be asked for; a higher limit is refused."""
 SNIPPET_BYTES_MAX = 800
 """Bytes of the excerpt in a hit; the rest is cut off."""
-RANKING_REVISION = 7
 
 _Time = Annotated[int, Range(0, TIME_MS_MAX)]
 _Number = Annotated[int, Range(0, 1 << 48)]

@@ -16,8 +16,6 @@ NAMES_MAX = 3
 TEXT_BYTES_MAX = 1_024
 """Bytes of a project, a name or a description in a row; a longer one is shown with its start."""
 PATH_BYTES_MAX = 4_096
-IDENTITY_REVISION = 7
-"""Revision in the presence of machines that know the identity of the repository in :class:`DeleteFile`."""
 
 _Number = Annotated[int, Range(0, (1 << 63) - 1)]
 _Word = Annotated[str, Size(0, 32)]

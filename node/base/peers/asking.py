@@ -16,7 +16,7 @@ import trio
 from mesh.base.codec import Registry, Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Channel, Channels, Member
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Member
 from node.base.peers.channels import Conversation, closing
 from node.base.peers.on_demand import LINK_S, is_reachable, link_s, whom_to_ask
 from node.base.peers.purposes import BUSY, ONLY_FOR, Purpose
@@ -25,7 +25,7 @@ from node.base.peers.versions import awaits_update, version_gap, way_to_update, 
 RETRY_S = 0.1
 """Pause between two attempts to open a channel."""
 
-Why = Literal["away", "silent", "too_old", "refused", "busy", "failed", "not_asked"]
+Why = Literal["away", "silent", "refused", "busy", "failed", "not_asked"]
 """The reason why a machine gave no answer; ``failed`` is an invalid answer, or another error there."""
 T = TypeVar("T")
 _WITHOUT_ERROR = {
@@ -42,13 +42,11 @@ class Silent(Unreachable):
 def why_missing(error: MeshError) -> Why:
     """Classify the error with which a request ended."""
     if isinstance(error, Refused):
-        return "too_old" if error.reason == "version" else "refused"
+        return "refused"
     if not isinstance(error, Unreachable):
         return "failed"
     if isinstance(error, Silent):
         return "silent"
-    if closed_with(error, NOT_SERVED):
-        return "too_old"
     return "refused" if closed_with(error, ONLY_FOR) else "busy" if closed_with(error, BUSY) else "away"
 
 
@@ -60,11 +58,6 @@ def was_turned_away(error: MeshError) -> bool:
 def closed_with(error: MeshError, words: str) -> bool:
     """Tell whether the other machine closed the channel with these words."""
     return isinstance(error, Unreachable) and words in error.message
-
-
-def too_old(name: str, lack: str, hint: str = "update hivemesh there") -> Refused:
-    """Describe a machine that runs a version with some lack, such as ``without roles``."""
-    return Refused(f"{name} runs a version {lack}", reason="version", hint=hint)
 
 
 def remote_error(reason: str, message: str) -> MeshError:
@@ -135,7 +128,6 @@ async def open_request(
     request: Struct,
     *,
     wait_s: float,
-    lack: str,
     bulk: bool = False,
     bytes_max: int = CHANNEL_MESSAGE_BYTES_MAX,
 ) -> AsyncIterator[Conversation]:
@@ -144,7 +136,6 @@ async def open_request(
     Raises:
         Unreachable: The machine is away, closes the channel with an error, or is silent; also if the block raises
             ``trio.TooSlowError``.
-        Refused: It does not serve the purpose; see :func:`too_old` for ``lack``.
     """
     check_reachable(member)
     try:
@@ -155,10 +146,6 @@ async def open_request(
                 yield conversation
     except trio.TooSlowError:
         raise Silent(f"{member.label} did not answer in time") from None
-    except Unreachable as closed:
-        if why_missing(closed) == "too_old":
-            raise too_old(member.name, lack) from None
-        raise
 
 
 async def ask(
@@ -209,8 +196,8 @@ class Answers(Generic[T]):
 
     @property
     def unheard(self) -> list[Member]:
-        """The machines that may have something which is not in ``got``; one that is too old has nothing."""
-        return [one.member for one in self.missing if one.why != "too_old"]
+        """The machines that may have something which is not in ``got``."""
+        return [one.member for one in self.missing]
 
 
 async def ask_all(

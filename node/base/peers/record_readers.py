@@ -12,7 +12,6 @@ from mesh.base.ports import Member
 from mesh.records.sealing import FleetSealer
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.replica import Replica
-from node.base.messages.tasks import RIGHTS_REVISION
 from node.base.peers.machine_names import title
 
 
@@ -40,23 +39,8 @@ def _takes_part(member: Member) -> bool:
     return member.is_reader or member.is_mere_worker
 
 
-def _is_old(member: Member) -> bool:
-    return member.revision is not None and member.revision < RIGHTS_REVISION
-
-
-def is_cut_off(keyring: GroupKeys, replica: Replica, node: NodeId) -> bool:
-    """Tell whether a worker lacks the newest group key, and runs a version that reads holds only with that."""
-    member = replica.member(node)
-    return (
-        member is not None
-        and member.is_mere_worker
-        and _is_old(member)
-        and (keyring.joined_keyless(node) or len(keyring.fleet) > 1)
-    )
-
-
 def warnings(keyring: GroupKeys, replica: Replica) -> list[str]:
-    """Name the machines that have the group key without a role for it, and the older versions that still serve them."""
+    """Name the machines that have the group key without a role for it."""
     me = replica.me
     own = [one for one in replica.members() if one.is_in_fleet]
     if not me.is_reader:
@@ -67,14 +51,7 @@ def warnings(keyring: GroupKeys, replica: Replica) -> list[str]:
         )
     others = [one for one in own if not one.is_reader]
     where = "here" if "admin" in me.roles else "on an admin machine"
-    found = [_has_key(one, one.name, where) for one in others if not keyring.joined_keyless(one.node)]
-    names = ", ".join(one.name for one in others[:3]) + " and others" * (len(others) > 3)
-    old = [one for one in own if one.is_reader and _is_old(one)] if others else []
-    return found + [
-        f"{one.name} runs an older version, which lets {names} read its work; to end that: "
-        f"hivemesh machine update {shlex.quote(one.name)}"
-        for one in old
-    ]
+    return [_has_key(one, one.name, where) for one in others if not keyring.joined_keyless(one.node)]
 
 
 def _has_key(member: Member, name: str, where: str) -> str:

@@ -89,7 +89,7 @@ class Differences(TypedDict, total=False):
 
     paths: Annotated[list[Difference], "The differences, those nearest to the project root first."]
     more: Annotated[int, "The number of other differences."]
-    complete: Annotated[bool, "False if the worker did not list the files of its workspace, as 0.4.0 does not."]
+    complete: Annotated[bool, "False if the worker did not list the files of its workspace."]
     packages: Annotated[list[PackageDifference] | None, "The packages that differ. Null if none were compared."]
     older_builds: Annotated[list[str], "Build output that is newer here or in another workspace."]
 
@@ -105,7 +105,6 @@ class SavedOutput(TypedDict):
         "or had secret-looking names, and each path begins with `home`, `tmp` or `tree`.",
     ]
     task: Annotated[str | None, "The last task that had the files."]
-    replaced_files: Annotated[int, "The number of files whose earlier saved version a worker of 0.5.0 deleted."]
     until: Annotated[str | None, "The end of the copy's term."]
     older_id: Annotated[str | None, "The id of the copy with the earlier versions that these files replace."]
     paths: NotRequired[Annotated[list[OutputPath], "The largest paths."]]

@@ -410,9 +410,7 @@ class Actions(TaskActions, StopActions):
             if "starting" in found
             else "the fleet is on hold"
         )
-        missing = [
-            one["name"] + " (too old)" * one["too_old"] for one in found["machines"] if one["state"] == "unheard"
-        ]
+        missing = [one["name"] for one in found["machines"] if one["state"] == "unheard"]
         self._app.tell(text + (f"; not heard of: {', '.join(missing)}" if missing else ""))
 
     async def new(self, entry: Entry | None) -> None:

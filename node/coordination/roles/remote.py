@@ -25,20 +25,13 @@ async def ask_machine(channels: Channels, member: Member, request: RoleRequest) 
 
     Raises:
         Unreachable: The machine is away, or does not answer.
-        Refused: It refuses, or runs a version without roles.
+        Refused: It refuses.
         Usage: The request was a mistake there.
         PeerFault: Its answer is invalid.
     """
     found: list[Binding] = []
     async with open_request(
-        channels,
-        member,
-        PURPOSE_ROLES,
-        ROLE_MESSAGES,
-        request,
-        wait_s=ANSWER_S,
-        lack="without roles",
-        bytes_max=MESSAGE_BYTES_MAX,
+        channels, member, PURPOSE_ROLES, ROLE_MESSAGES, request, wait_s=ANSWER_S, bytes_max=MESSAGE_BYTES_MAX
     ) as conversation:
         async for row in conversation:
             if isinstance(row, RoleRefusal):

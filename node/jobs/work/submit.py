@@ -214,7 +214,7 @@ class StepSubmitter:
             )
             files = await list_tree(context.isolated_git, folder / "sent", str(spec.tree), ["."])
             paths = list(map(os.fsencode, files))
-            spec, _ = await with_private_paths(context, slot.node, spec, known.repository.top, paths, USUAL_UMASK)
+            spec, _ = await with_private_paths(spec, known.repository.top, paths, USUAL_UMASK)
             task = Task(
                 key,
                 slot.node,

@@ -2,16 +2,10 @@
 
 from __future__ import annotations
 
-from functools import partial
-
-from mesh.base.names import NodeId
-from mesh.replica.group_keys import GroupKeys
-from mesh.replica.replica import Replica
 from node.base.features import Feature, Node
-from node.base.messages.hold import HOLD_REVISION
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_END_COMMANDS, PURPOSE_HOLD
-from node.base.peers.record_readers import is_cut_off, make_brake_sealer
+from node.base.peers.record_readers import make_brake_sealer
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
 from node.hooks.protocol import BEFORE_DENIAL
@@ -31,15 +25,7 @@ from node.terminals.feature import KEY_GUARD, TERMINALS
 def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
     context = node.get(TASKS).context
     records = HoldRecords(node.replica, node.replica, make_brake_sealer(node.keyring, node.replica))
-    holds = Holds(
-        context,
-        records,
-        node.get(PAUSES),
-        node.journal,
-        node.home.tasks_db,
-        partial(_is_too_old, node.keyring, node.replica),
-        node.live.rights,
-    )
+    holds = Holds(context, records, node.get(PAUSES), node.journal, node.home.tasks_db, node.live.rights)
     context.brakes.fill("hold", holds.wait_for_unstored)
     context.brakes.at_offer.append(holds.wait_for_worker)
     ender = CommandEnder(node.get(WATCHER), holds)
@@ -51,12 +37,6 @@ def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
     node.warnings.append(handlers.warnings)
     nursery.keep_running("holds", _run, node, holds)
     return handlers
-
-
-def _is_too_old(keyring: GroupKeys, replica: Replica, node: NodeId) -> bool:
-    return (heard := replica.heard.get(node)) is not None and (
-        heard.presence.revision < HOLD_REVISION or is_cut_off(keyring, replica, node)
-    )
 
 
 async def _run(node: Node, holds: Holds) -> None:

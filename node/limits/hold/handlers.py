@@ -142,7 +142,7 @@ class HoldHandlers:
         for command, process in zip(report.background, report.processes, strict=False):
             if process.pid == pid:
                 hint = f"type there: kill -TERM {-pid if process.is_group else pid}"
-                raise Refused(f"{machine.label} did not end it; a version before 0.6.0 cannot", hint=hint)
+                raise Refused(f"{machine.label} did not end it", hint=hint)
             commands.append(BackgroundCommand(command=plain(command, COMMAND_BYTES_MAX), pid=process.pid))
         ended = [plain(command, COMMAND_BYTES_MAX) for command in report.ended]
         return BackgroundCommands(ended=ended, commands=commands)
@@ -281,11 +281,7 @@ class HoldHandlers:
         with trio.move_on_after(CONFIRM_S):
             while True:
                 synced, stored = holds.synced(), holds.context.store.holds()
-                reachable = (
-                    one.node
-                    for one in self._others()
-                    if (one.linked or one.state == "live") and not holds.is_too_old(one.node)
-                )
+                reachable = (one.node for one in self._others() if one.linked or one.state == "live")
                 if all(agrees(stored, holds.published.get(node, Published())) for node in reachable):
                     return
                 await synced.wait()
@@ -295,7 +291,7 @@ class HoldHandlers:
         if waiting is None:
             waiting = (holds.waiting() if scope == MACHINE else await count_waiting(holds)).tasks
         stored = self._stored()
-        machines = [_machine_json(me, _applying(stored.in_force, scope, target), heard=True, too_old=False)]
+        machines = [_machine_json(me, _applying(stored.in_force, scope, target), heard=True)]
         machines += [] if scope == MACHINE else [self._other_json(one, stored, scope, target) for one in self._others()]
         paused = [
             {"agent": agent, "session": session, "source": source}
@@ -325,10 +321,10 @@ class HoldHandlers:
 
     def _other_json(self, member: Member, stored: StoredHolds, scope: int, target: str) -> dict[str, object]:
         """Describe another machine; one that is away keeps a hold that it has confirmed, but may have set one since."""
-        theirs, too_old = self.holds.published.get(member.node, Published()), self.holds.is_too_old(member.node)
+        theirs = self.holds.published.get(member.node, Published())
         applying = _applying(theirs.holds, scope, target)
-        heard = not too_old and agrees(stored, theirs) and (bool(applying) or member.linked or member.state == "live")
-        return _machine_json(member, applying, heard=heard, too_old=too_old)
+        heard = agrees(stored, theirs) and (bool(applying) or member.linked or member.state == "live")
+        return _machine_json(member, applying, heard=heard)
 
     def warnings(self) -> tuple[str, ...]:
         """Return the reasons for which nothing starts, for ``status`` and ``doctor``; agents read them too."""
@@ -371,7 +367,7 @@ def _applying(holds: Sequence[Hold], scope: int, target: str) -> list[Hold]:
     return sorted(found, key=lambda one: (one.scope, one.since_ms))
 
 
-def _machine_json(member: Member, holds: Sequence[Hold], *, heard: bool, too_old: bool) -> dict[str, object]:
+def _machine_json(member: Member, holds: Sequence[Hold], *, heard: bool) -> dict[str, object]:
     first = holds[0] if holds and heard else None
     return {
         "node": base32(member.node),
@@ -379,5 +375,4 @@ def _machine_json(member: Member, holds: Sequence[Hold], *, heard: bool, too_old
         "state": "held" if first else "free" if heard else "unheard",
         "since": rfc3339(first.since_ms) if first else None,
         "own_hold": any(one.scope == MACHINE for one in holds),
-        "too_old": too_old,
     }

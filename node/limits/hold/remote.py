@@ -44,7 +44,7 @@ async def count_waiting(holds: Holds, ends: Sequence[HoldEnd] = (), resume: str 
             context.channels, member.node, PURPOSE_HOLD, HOLD_MESSAGES, request, Waiting, bytes_max=MESSAGE_BYTES_MAX
         )
 
-    others = (one for one in holds.others() if not holds.is_too_old(one.node))
+    others = holds.others()
     workers = {task.worker for task in context.store.live(REQUESTED)}
     heard = await ask_all((one for one in others if resume or one.linked or one.node in workers), ask_one, wait_s=ASK_S)
     answers = [own, *(answer for _, answer in heard.got)]
@@ -78,7 +78,6 @@ async def end_commands(holds: Holds, ender: CommandEnder, machine: Member, order
             HOLD_MESSAGES,
             order,
             wait_s=ASK_S if order.ends_nothing else END_S,
-            lack="that can only pause; update hivemesh there",
             bytes_max=MESSAGE_BYTES_MAX,
         ) as conversation:
             reply = await conversation.receive()

@@ -63,7 +63,6 @@ class Holds:
 
     Attributes:
         store_path: The file ``tasks.db``.
-        is_too_old: Tells whether a machine runs a version that knows no holds.
         rights: Returns the settings that give rights.
         published: The records of the owner's machines, as last read.
         trouble: The error of the last try to store or publish holds, or empty.
@@ -74,7 +73,6 @@ class Holds:
     pauses: Pauses
     journal: Journal
     store_path: Path
-    is_too_old: Callable[[NodeId], bool]
     rights: Callable[[], RightSettings]
     published: dict[NodeId, Published] = field(default_factory=dict)
     trouble: str = ""
@@ -290,12 +288,7 @@ class Holds:
         holds = self._covering(shared((*self.context.store.holds().in_force, *self._unstored)), task.spec.project)
         if not holds or any(has_taken(self.published.get(task.worker, Published()), one) for one in holds):
             return None
-        wait = wait_for_hold(holds[0], mine=True)
-        return (
-            replace(wait, detail=f"it is too old for holds, and gets nothing while {wait.detail}")
-            if self.is_too_old(task.worker)
-            else wait
-        )
+        return wait_for_hold(holds[0], mine=True)
 
     def waiting(self, ends: Sequence[HoldEnd] = ()) -> Waiting:
         """Count the tasks that wait on this machine because of a hold, and those of them that some ends

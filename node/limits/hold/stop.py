@@ -84,7 +84,7 @@ class Stopped:
     running: Sequence[str] = ()
     background: Sequence[str] | None = None
     kill: Sequence[int] = ()
-    unconfirmed: Literal["away", "too_old", "no_hooks"] | None = None
+    unconfirmed: Literal["away", "no_hooks"] | None = None
     unreached: str | None = None
 
     def json(self) -> dict[str, object]:
@@ -123,8 +123,6 @@ class Stopped:
             return f"{self.label} on {self.machine} was not reached, and may still run: {self.unreached}"
         if self.unconfirmed == "away":
             return f"{self.label} on {self.machine} is not paused yet; it pauses when {self.machine} is back"
-        if self.unconfirmed == "too_old":
-            return f"{self.label} on {self.machine} is not paused"
         if self.unconfirmed == "no_hooks":
             return f"{self.label} on {self.machine} is not stopped: it has no hooks; the pause holds after a restart"
         if self.ended and self.did == "paused":
@@ -234,9 +232,6 @@ def _summarize(stopped: Sequence[Stopped], machines: Sequence[Row]) -> str:
     away = Counter(session.machine for session in paused if session.unconfirmed == "away")
     for machine, count in sorted(away.items()):
         parts.append(f"{count} on {machine} will pause when {machine} is back")
-    too_old = Counter(session.machine for session in paused if session.unconfirmed == "too_old")
-    for machine, count in sorted(too_old.items()):
-        parts.append(f"{count} on {machine} cannot be paused")
     parts.append("no task starts on the machines that have confirmed")
     return "; ".join(parts)
 
@@ -438,13 +433,8 @@ def _without_hooks(paused: Collection[replies.Session], bare_machines: Sequence[
 
 
 def _unheard(machines: Sequence[Row]) -> list[str]:
-    warnings = []
-    for one in machines:
-        if one["too_old"]:
-            warnings.append(f"{one['name']} runs a version that cannot pause; update hivemesh there")
-        elif one["state"] == "unheard":
-            warnings.append(f"{one['name']} is not reached; it follows when it is back")
-    return warnings
+    unheard = (one["name"] for one in machines if one["state"] == "unheard")
+    return [f"{name} is not reached; it follows when it is back" for name in unheard]
 
 
 def _last_attempts(tasks: Sequence[replies.Task]) -> dict[str, replies.Task]:
@@ -465,7 +455,7 @@ def _paused(row: replies.Session, back: str, held: Row, bare_machines: Collectio
         paused = replace(paused, unconfirmed="no_hooks")
     for machine in held["machines"]:
         if machine["node"] == row["node"] and machine["state"] == "unheard":
-            paused = replace(paused, unconfirmed="too_old" if machine["too_old"] else "away")
+            paused = replace(paused, unconfirmed="away")
     doing = row.get("doing")
     if not doing or row["status"] == "needs_you":
         return paused

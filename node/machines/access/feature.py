@@ -32,9 +32,7 @@ def _drift_warnings(node: Node) -> list[str]:
 
 def _open(node: Node, nursery: Supervisor) -> AccessHandlers:
     mesh, indexes = node.get(MESH), IndexUpdates(node.home.index_dir)
-    handlers = AccessHandlers(
-        node.replica, mesh.grants, node.sealer, node.home, mesh.issuer.open, lambda: node.load(INDEX_SOURCE)
-    )
+    handlers = AccessHandlers(node.replica, mesh.grants, node.sealer, node.home, lambda: node.load(INDEX_SOURCE))
     node.on_resume.append(handlers.apply)
     node.warnings += [handlers.warnings, indexes.warnings, partial(_drift_warnings, node)]
     for run in (AuditAnchor(node.replica, mesh.grants, node.sealer).run, handlers.run, indexes.run):

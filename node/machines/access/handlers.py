@@ -21,15 +21,13 @@ from mesh.base.errors import MeshError, Usage
 from mesh.base.names import GrantId, NodeId, base32, typed_project
 from mesh.base.ports import Entry, Sealer
 from mesh.base.quantities import parse_duration_s
-from mesh.records.invite import OpenInvite
-from mesh.records.kinds import CERTIFICATE, GRANT, GRANT_REVOCATION, Role
+from mesh.records.kinds import GRANT, GRANT_REVOCATION, Role
 from mesh.records.schemas import AboutBody
 from mesh.replica.replica import Replica
 from node.base.config.project_names import NAMELESS
 from node.base.home.paths import Home
 from node.base.operations.call import Call
-from node.base.peers.member_changes import MEMBER_CHANGED
-from node.sessions.share.grant_records import grant_of, make_room, needs_plain_names, seal_names, unseal_names
+from node.sessions.share.grant_records import grant_of, make_room, seal_names, unseal_names
 from node.sessions.share.index_source import check_grant, nameless_warnings
 from query.access.grant_store import Register
 from query.access.grants import GrantName, GrantRow, find_grant
@@ -73,7 +71,6 @@ class AccessHandlers:
     Attributes:
         home: Has the indexes, the server's address and the revocation file; None for a register that is outside any
             home.
-        invites: Lists the open invites of this machine.
         load_source: Loads the sender of published indexes.
     """
 
@@ -81,7 +78,6 @@ class AccessHandlers:
     register: Register
     sealer: Sealer
     home: Home | None = None
-    invites: Callable[[], Iterable[OpenInvite]] = tuple
     load_source: Callable[[], Awaitable[Source]] | None = None
     _publishing: trio.Lock = field(default_factory=trio.Lock)
 
@@ -427,37 +423,19 @@ class AccessHandlers:
         for grant in told - lost:
             await self.replica.withdraw(GRANT_REVOCATION, grant + _LOST)
 
-    def _hides_names(self) -> bool:
-        return not needs_plain_names(self.replica) or not all(invite.body.mine for invite in self.invites())
-
     async def _publish_grant(self, body: GrantBody) -> None:
-        content = encode(seal_names(body, self.sealer) if self._hides_names() else body)
+        content = encode(seal_names(body, self.sealer))
         await self.replica.publish(GRANT, body.grant, encode(AboutBody(body.serve_at, content)))
 
     async def _convert_records(self) -> None:
-        """Encrypt or decrypt the names in this machine's earlier records, those of ended grants too, as the mesh needs
-        them now.
-        """
-        me, hides = self.replica.me.node, self._hides_names()
+        """Encrypt the plain names in this machine's earlier records, those of ended grants too."""
+        me = self.replica.me.node
         for entry in reversed(self.replica.entries(GRANT)):
-            if entry.author == me and (body := grant_of(entry)) and bool(body.sealed) != hides:
-                plain = unseal_names(body, me, self.sealer)
-                if not plain.sealed:
-                    await self._publish_grant(plain)
+            if entry.author == me and (body := grant_of(entry)) and not body.sealed:
+                await self._publish_grant(body)
 
     async def run(self) -> None:
         """Keep the register and the records in step, until cancelled."""
-        with self.replica.changes({CERTIFICATE, MEMBER_CHANGED}) as changes:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._run_revocations)
-                hides = self._hides_names()
-                async for _ in changes:
-                    if hides != self._hides_names():
-                        hides = not hides
-                        await self.try_publish()
-
-    async def _run_revocations(self) -> None:
-        """Apply received revocations of this machine's grants, until cancelled."""
         # The record of a lost grant comes back from another machine.
         changes = self.replica.changes({GRANT, GRANT_REVOCATION})
         while True:

@@ -14,8 +14,6 @@ from query.server.address import FOLDER
 
 PORTS = range(8787, 8797)
 """Ports of which the first free one is proposed."""
-SETUP_REVISION = 8
-"""First revision that starts its server for a source, and refuses a phone's cookie on a host that serves outsiders."""
 
 
 def free_port() -> int:

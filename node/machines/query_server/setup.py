@@ -117,7 +117,7 @@ class ServerSetup:
         if not subject.authority.startswith("https://"):
             raise Refused("phone.acme_directory must begin with https://", reason="authority")
         for member in self._phone_machines():
-            if (member.revision or 0) < places.SETUP_REVISION:
+            if member.is_other_revision:  # Up to 0.7.0, it would accept a cookie that the server has seen.
                 raise Refused(f"the server could take over a login of {member.name}'s phones", reason="old_phones")
         async with self._ordering:
             attempts = self._certificates.attempts(subject)

@@ -15,7 +15,6 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
 from node.base.features import Node
 from node.base.messages.space import (
     CHOSEN_MAX,
-    IDENTITY_REVISION,
     PATH_BYTES_MAX,
     ROWS_MAX,
     SPACE_MESSAGES,
@@ -130,13 +129,6 @@ class SpaceHandlers:
         if member.node == self._node.replica.me.node:
             path = _file_of(call) if isinstance(request, DeleteFile) else ""
             return await self._local.answer(request, path=path, cwd=call.optional_text("cwd", bytes_max=4_096) or "")
-        if isinstance(request, DeleteFile) and (member.revision or 0) < IDENTITY_REVISION:
-            report = await self._ask_other(member, replace(request, is_confirmed=False, identity=""))
-            refusal = (
-                "its older version would also delete from other repositories of this name; type the command there, "
-                f"or first: hivemesh machine update {member.unique_name}"
-            )
-            return replace(report, end=replace(report.end, refusal=refusal))
         return await self._ask_other(member, request)
 
     async def _ask_other(self, member: Member, request: Request) -> Report:
@@ -149,7 +141,6 @@ class SpaceHandlers:
             SPACE_MESSAGES,
             request,
             wait_s=DELETE_S if deletes(request) else LIST_S,
-            lack="without a disk budget",
         ) as conversation:
             for _ in range(ROWS_MAX + 1):
                 message = await conversation.receive()
@@ -168,8 +159,6 @@ class SpaceHandlers:
             raise PeerFault("the request is invalid")
         sender = self._node.replica.member(incoming.channel.peer)
         refusal = self._why_not(sender)
-        if isinstance(request, DeleteFile) and sender and (sender.revision or IDENTITY_REVISION) < IDENTITY_REVISION:
-            refusal = refusal or f"the version on {sender.label} does not say which repository is meant; update it"
         if refusal and isinstance(request, FreeSpace):
             request = replace(request, before_ms=0)
         elif refusal and isinstance(request, DeleteFile):

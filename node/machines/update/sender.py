@@ -29,7 +29,6 @@ SILENT_S = 240.0
 """Seconds that a machine may be without a link during its update; then the wait ends."""
 WARNED_S = 7 * 86_400
 _POLL_S = 0.2
-_TOO_OLD = ("too_old", "its version cannot be updated over the link")
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,15 +92,14 @@ class Sender:
         If cancelled: an update that has started goes on.
         """
         if not takes_updates(member.version):
-            return _TOO_OLD
+            return "too_old", "its version cannot be updated over the link"
         offer = UpdateOffer(secrets.token_bytes(16), release.version, release.build, len(release.wheel), older)
         fields = {"machine": member.name, "to": label(release.version, release.build), "offer": offer.offer.hex()}
         self._journal.record("update.offered", **fields)
         try:
             reply = await self._offer(member, offer, release.wheel)
         except MeshError as error:
-            why = why_missing(error)
-            return _TOO_OLD if why == "too_old" else ("refused" if why == "refused" else "away", error.message)
+            return "refused" if why_missing(error) == "refused" else "away", error.message
         if reply.state != "started":
             return reply.state if reply.state in ("same", "asked") else "refused", reply.detail
         self._journal.record("update.started", **fields)
@@ -118,7 +116,7 @@ class Sender:
                 patience_s = RESTART_S
                 raise Unreachable("it is restarting")
             except Unreachable as error:
-                if why_missing(error) in ("too_old", "refused") or trio.current_time() >= began_s + patience_s:
+                if why_missing(error) == "refused" or trio.current_time() >= began_s + patience_s:
                     raise
             await trio.sleep(5 * _POLL_S)
 

@@ -31,11 +31,10 @@ async def ask(channels: Channels, member: Member, request: Struct, take: Send) -
 
     Raises:
         Unreachable: The machine is away, or its answer breaks off.
-        Refused: It runs a version without these requests, or has no such answer.
+        Refused: It has no such answer.
     """
-    lack = "that sends no whole conversations and no skills"
     async with open_request(
-        channels, member, PURPOSE_RECORD, RECORD_MESSAGES, request, wait_s=ANSWER_S, lack=lack, bulk=True
+        channels, member, PURPOSE_RECORD, RECORD_MESSAGES, request, wait_s=ANSWER_S, bulk=True
     ) as conversation:
         while not isinstance(message := await _next(conversation, member), AnswerEnd):
             await take(message)

@@ -18,7 +18,6 @@ from node.base.features import Node
 from node.base.messages.search import (
     HITS_MAX,
     QUERY_BYTES_MAX,
-    RANKING_REVISION,
     SEARCH_MESSAGES,
     SNIPPET_BYTES_MAX,
     AskSearch,
@@ -81,7 +80,6 @@ class SearchHandlers:
             **await self._rank(to_rank, call, replace(request, limit=room), end_s, found | own),
             "words": words,
             "unheard": [one.member.name for one in answers.missing],
-            "too_old": [one.member.name for one in answers.missing if one.why == "too_old"],
             "partial": [row for machine, one in answers.got for row in _left_out(machine, one.end)],
         }
 
@@ -97,12 +95,10 @@ class SearchHandlers:
             within_ms=int(1_000 * max(end_s - time.monotonic(), RANKING_S_MIN)),
             repository=call.agent.repository if call.agent else "",
         )
-        old = [machine for machine in machines if (machine.revision or RANKING_REVISION) < RANKING_REVISION]
-        able = [machine for machine in machines if request.terms and machine not in old]
+        able = machines if request.terms else []
         answers = await ask_all(able, lambda machine: self._ask(machine, request), first=[self.replica.me.node])
         totals = added([answer.end.totals for _, answer in answers.got])
-        gaps = [(machine, "too_old", "runs a version without ranking; update hivemesh there") for machine in old]
-        gaps += [(missing.member, "unheard", "did not send its best sessions") for missing in answers.missing]
+        gaps = [(missing.member, "unheard", "did not send its best sessions") for missing in answers.missing]
         for machine, answer in answers.got:
             if answer.end.stopped_ms is not None:
                 gaps.append((machine, "time", "ran out of time while ranking; search again, or narrow the search"))
@@ -125,7 +121,7 @@ class SearchHandlers:
             return await self.scanner.search(request)
         hits: list[Hit] = []
         async with open_request(
-            self.channels, member, PURPOSE_SEARCH, SEARCH_MESSAGES, request, wait_s=ANSWER_S, lack="without search"
+            self.channels, member, PURPOSE_SEARCH, SEARCH_MESSAGES, request, wait_s=ANSWER_S
         ) as conversation:
             while not isinstance(message := await conversation.receive(), SearchEnd):
                 if not isinstance(message, Hit) or len(hits) == request.limit:

@@ -53,16 +53,6 @@ def unseal_names(body: GrantBody, author: NodeId, sealer: Sealer) -> GrantBody:
     return body
 
 
-def needs_plain_names(replica: Replica) -> bool:
-    """Return whether a machine is too old to decrypt the names of grants, in a mesh of only one person's members and
-    viewers.
-    """
-    older = (replica.member(node) for node, heard in replica.heard.items() if heard.presence.revision < 1)
-    return any(one and one.is_in for one in older) and all(
-        one.is_reader or one.state == "expelled" for one in replica.members()
-    )
-
-
 async def make_room(replica: Replica) -> None:
     """Prepare the quota for a new grant or share.
 

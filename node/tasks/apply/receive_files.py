@@ -80,9 +80,8 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
         task.key.task, task.key.attempt, tuple(map(os.fsencode, patterns)), while_running=not task.final
     )
     received, matches, total_bytes = Received(patterns=request.patterns), matcher(patterns), 0
-    lack = "that cannot send files from a workspace"
     async with open_request(
-        context.channels, worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, wait_s=math.inf, lack=lack, bulk=True
+        context.channels, worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, wait_s=math.inf, bulk=True
     ) as conversation:
         conversation.channel.keep()
         while not isinstance(message := await _next(conversation, worker.name), FilesEnd):

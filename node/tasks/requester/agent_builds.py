@@ -17,7 +17,6 @@ from trio.to_thread import run_sync
 
 from mesh.base.errors import Refused
 from mesh.base.known_secrets import TEMPLATE_ENDINGS
-from mesh.base.names import NodeId
 from mesh.base.printable import escaped_exactly, first_few, truncate
 from node.base.agents.catalog import task_part
 from node.base.git.command import GitFailed
@@ -195,7 +194,7 @@ async def _denied_source(
     return await run_sync(next, filter(is_denied, sources), "")
 
 
-def with_lacking(context: TaskContext, worker: NodeId, spec: TaskSpec, builds: Builds) -> TaskSpec:
+def with_lacking(spec: TaskSpec, builds: Builds) -> TaskSpec:
     """Add the names of the builds that an agent lacks."""
     if spec.agent is None:
         return spec

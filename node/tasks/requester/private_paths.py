@@ -11,7 +11,6 @@ from pathlib import Path
 from trio.to_thread import run_sync
 
 from mesh.base.codec import encode
-from mesh.base.names import NodeId
 from node.base.git.empty_folders import folders_above
 from node.base.git.restricted import USUAL_MODES
 from node.base.git.untracked import looks_secret
@@ -20,18 +19,11 @@ from node.base.messages.private_paths import SHARED_RIGHTS, pack_masks
 from node.base.messages.tasks import TaskSpec
 from node.base.system.files import opened_user_folder
 from node.tasks.requester.tree_layout import SPEC_BYTES_MAX
-from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import folders_of
 
 
 async def with_private_paths(
-    context: TaskContext,
-    worker: NodeId,
-    spec: TaskSpec,
-    top: Path,
-    paths: Collection[bytes],
-    umask: int,
-    further: Mapping[str, os.stat_result] = {},
+    spec: TaskSpec, top: Path, paths: Collection[bytes], umask: int, further: Mapping[str, os.stat_result] = {}
 ) -> tuple[TaskSpec, list[str]]:
     """Return the specification with the private ones of a tree's ``paths`` and of the ``further`` files, and notes."""
     spec = replace(spec, private_paths=b"")

@@ -74,7 +74,6 @@ from node.tasks.requester.validate import (
     with_assignments,
     with_shard,
 )
-from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import check_prompt
 from node.tasks.state.context import TaskContext
@@ -285,10 +284,8 @@ class TaskSubmitter:
         if request.terminal is not None:
             spec = await self._for_terminal(spec, request)
         spec = await with_identity(spec, request.cwd, context, request.node)
-        spec = with_lacking(context, request.node, _for_agent(spec, request.agent), draft.builds)
+        spec = with_lacking(_for_agent(spec, request.agent), draft.builds)
         spec = context.with_fleet_use(spec, request.node)
-        if (too_old := too_old_for_options(context, request.node, spec)) is not None:
-            raise Refused(too_old.detail, reason=too_old.reason)
         if self.lessons is not None and context.needs_briefing(request.node):
             spec = dataclasses.replace(spec, lessons=await self.lessons(spec, repository.top if repository else folder))
         if snapshot is not None:
@@ -354,7 +351,7 @@ class TaskSubmitter:
         builds = await choose_builds(self._context, request, snapshot)
         extra_files, further, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
         present = dataclasses.replace(
-            with_lacking(self._context, request.node, spec, builds),
+            with_lacking(spec, builds),
             tree=snapshot.commit,
             boundary=snapshot.boundary,
             git_state=snapshot.git_state,
@@ -380,11 +377,9 @@ class TaskSubmitter:
         self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot, further: Mapping[str, os.stat_result]
     ) -> tuple[TaskSpec, list[str]]:
         spec = dataclasses.replace(spec, place=dataclasses.replace(spec.place, environments=snapshot.environments))
-        spec, notes = with_tree_layout(self._context, request.node, spec, snapshot)
+        spec, notes = with_tree_layout(spec, snapshot)
         top = snapshot.repository.top
-        spec, of_modes = await with_private_paths(
-            self._context, request.node, spec, top, snapshot.paths, request.umask, further
-        )
+        spec, of_modes = await with_private_paths(spec, top, snapshot.paths, request.umask, further)
         return spec, notes + of_modes
 
     def check_can_submit(self, node: NodeId, cluster: str = "", *, is_terminal: bool = False) -> None:

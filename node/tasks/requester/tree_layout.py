@@ -6,21 +6,17 @@ import os
 from dataclasses import replace
 
 from mesh.base.codec import encode
-from mesh.base.names import NodeId
 from node.base.git.broken_links import without_provided
 from node.base.git.snapshot import Snapshot
 from node.base.messages.empty_folders import pack_folders
 from node.base.messages.extra_files import some_paths
 from node.base.messages.tasks import TaskSpec
-from node.tasks.state.context import TaskContext
 
 SPEC_BYTES_MAX = 54 * 1024
 """Size of a specification up to which folders are added, so that a very long command still fits into an offer."""
 
 
-def with_tree_layout(
-    context: TaskContext, worker: NodeId, spec: TaskSpec, snapshot: Snapshot
-) -> tuple[TaskSpec, list[str]]:
+def with_tree_layout(spec: TaskSpec, snapshot: Snapshot) -> tuple[TaskSpec, list[str]]:
     """Return the specification with the snapshot's empty folders, and notes for the user."""
     notes = _link_notes(spec, snapshot)
     spec = replace(spec, empty_folders=b"")

@@ -88,7 +88,6 @@ def left_json(left: LeftOutput | None, folder: bytes) -> replies.Task:
                 "id": one.id,
                 "reason": one.reason,
                 "task": one.task or None,
-                "replaced_files": one.replaced_files,
                 "older_id": one.older_id or None,
                 "until": rfc3339(one.until_ms) if one.until_ms else None,
                 **(_paths_json(one.paths, one.folder) or {}),

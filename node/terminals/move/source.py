@@ -298,7 +298,7 @@ class Source:
         ] * context.has_message(*key)
         if self._awaited(key) is not None:
             return False
-        if found and not (order.yes if order.abandon is None else order.abandon):
+        if found and not order.abandon:
             raise Refused(
                 f"the session would lose {', '.join(found)}",
                 reason="unfinished",
@@ -328,7 +328,7 @@ class Source:
             offer = await self._offer(order, record, snapshot, scratch)
             async with open_exchange(context, NodeId(order.target), offer, bulk=True) as exchange:
                 want = await exchange.reply(Want, WORK_S, tell)
-                sent = await self._with_plan(key, files, want, tell)
+                sent = await self._with_plan(key, files, tell)
                 try:
                     if snapshot is not None:
                         await self._send_pack(exchange, snapshot, scratch, want)
@@ -361,14 +361,14 @@ class Source:
         context.journal.record("session.moved", agent=key[0], session=key[1], to=context.name(order.target))
         return record
 
-    async def _with_plan(self, key: Key, files: dict[str, Path], want: Want, tell: Tell) -> dict[str, Path]:
+    async def _with_plan(self, key: Key, files: dict[str, Path], tell: Tell) -> dict[str, Path]:
         """Add the plan and the to-do list to a conversation's files, and name the agent's other files."""
         folders = self.context.agent_folders(key[0])
 
         def add() -> dict[str, Path]:
             return files | {name: path for name, path in folders.plan_and_todos(key[1]).items() if may_travel(path)}
 
-        sent = await trio.to_thread.run_sync(add) if want.takes_plan else files
+        sent = await trio.to_thread.run_sync(add)
         for about, path in await trio.to_thread.run_sync(folders.staying, key[1], sent):
             await tell(f"stays behind ({about}): {escaped_exactly(str(path))}")
         return sent

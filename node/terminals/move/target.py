@@ -140,14 +140,8 @@ class Target:
         order, key, git = expected.order, expected.key, context.tasks.own_git
         folders = context.folders_in(order.agent, await self._folder_of_login(key, offer.login))
         async with open_scratch(context.scratch) as scratch:
-            await exchange.send(
-                Want(
-                    await list_known(
-                        git, await find_base(self.context.tasks, self._record(expected, offer), offer.tree)
-                    ),
-                    takes_plan=True,
-                )
-            )
+            known = await list_known(git, await find_base(git, self._record(expected, offer), offer.tree))
+            await exchange.send(Want(known))
             files = await self._download(exchange, order.agent, scratch)
             await self._wait_unloaded(key, exchange)
             async with self._storing:

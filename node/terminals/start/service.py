@@ -171,13 +171,7 @@ class Starter:
         if not machine.mine:
             raise Refused(f"{machine.label} starts sessions only for the machines of its owner", reason="other_person")
         async with open_request(
-            self.node.channels,
-            machine,
-            PURPOSE_START,
-            START_MESSAGES,
-            request,
-            wait_s=wait_s,
-            lack="that does not offer its projects and agents",
+            self.node.channels, machine, PURPOSE_START, START_MESSAGES, request, wait_s=wait_s
         ) as conversation:
             reply = await conversation.receive()
         if isinstance(reply, OrderFailed):

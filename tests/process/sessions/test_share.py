@@ -188,9 +188,7 @@ def test_a_released_version_carries_the_end_of_a_share(fresh: World, tmp_path: P
     assert op(laptop, "share.list") == []
 
 
-def test_a_released_version_lists_and_revokes_grants_and_has_their_names_until_a_person_is_invited(
-    tmp_path: Path,
-) -> None:
+def test_a_released_version_lists_and_revokes_grants_without_their_names(tmp_path: Path) -> None:
     released = Installation(tmp_path / "installed", V0_1_0)
     with open_network(tmp_path) as network:
         laptop, old, desk = (
@@ -202,10 +200,9 @@ def test_a_released_version_lists_and_revokes_grants_and_has_their_names_until_a
         laptop.ask("access", "rotate", grant)
         network.pair(laptop, old)
         until("it has the rotation", lambda: records(old, GRANT_REVOCATION))
-        until("it has the names", lambda: grants(old) == [(PROJECT, "canary-label", "active")])
         link = laptop.ask("invite", "--for", "ben")["link"]
         assert canaries(records(laptop, GRANT)) == set()
-        until("it has lost the names", lambda: grants(old) == [("(encrypted)", "", "active")])
+        until("it lists the grant", lambda: grants(old) == [("(encrypted)", "", "active")])
         desk.ask("join", link)
         laptop.ask("share", PROJECT, "--with", "ben")
         until("all have the audit head", lambda: records(old, AUDIT_HEAD) and records(desk, AUDIT_HEAD), 150)

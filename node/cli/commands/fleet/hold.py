@@ -90,7 +90,7 @@ def _print_holds(console: Console, found: Any, word: str) -> None:
     for hold in found["holds"]:
         console.text(("still " if word == "off" else "") + _hold_text(hold), indent=2)
     if word == "status" and not found["holds"]:
-        unheard = [one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]]
+        unheard = [one["name"] for one in found["machines"] if one["state"] == "unheard"]
         note = unheard_note(absent_labels(unheard, known_machines(console)), "holds")
         console.text(shown(note) or _without_holds(found))
     for one in found["paused"]:
@@ -142,8 +142,6 @@ def _print_ended(console: Console, found: Mapping[str, Any]) -> None:
 
 def _print_machines(console: Console, machines: list[dict[str, Any]]) -> None:
     def note(one: Mapping[str, Any]) -> str:
-        if one["too_old"]:
-            return "too old for holds: update hivemesh there"
         if one["state"] == "unheard":
             return "not heard of; it follows when it is back"
         return "its own hold; there: hivemesh hold off --here" if one["own_hold"] and one is not machines[0] else ""
@@ -187,7 +185,5 @@ def _print_advice(console: Console, found: Mapping[str, Any], word: str) -> None
         console.warn(f"warning: holds cannot be stored or passed on: {shown(found['trouble'])}")
     if word != "on":
         return
-    if old := ", ".join(shown(one["name"]) for one in found["machines"] if one["too_old"]):
-        console.warn(f"warning: {old} cannot hold, and starts what it has accepted; no holding machine sends it more")
     if any(one["scope"] != "session" for one in found["holds"]):
         console.note("what has begun finishes; to start again: hivemesh fleet release")

@@ -66,10 +66,8 @@ def _print_found(console: Console, found: Any) -> None:
 
 
 def _gaps(console: Console, found: Any) -> list[str]:
-    away = [name for name in found["unheard"] if name not in found["too_old"]]
     return [
-        *filter(None, [unheard_note(absent_labels(away, known_machines(console)), "conversations")]),
-        *(f"{name} runs a version without search; update hivemesh there" for name in found["too_old"]),
+        *filter(None, [unheard_note(absent_labels(found["unheard"], known_machines(console)), "conversations")]),
         *(
             one["text"]
             + (f"; to search them, add: --machine {quote(one['name'])} --until {one['until']}" if one["until"] else "")

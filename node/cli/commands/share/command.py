@@ -160,8 +160,6 @@ def _print_shared(console: Console, found: Any) -> None:
             )
     if pending := _machines(found, "pending"):
         console.warn(f"warning: not confirmed by {pending}; the change applies there after the next sync")
-    if old := _machines(found, "old_version"):
-        console.warn(f"warning: an older version runs on {old}; nothing is shared from there until it is updated")
     console.note(shown(f"to end it: hivemesh share remove {project} --with {shlex.quote(found['person'])}"))
 
 

@@ -28,7 +28,7 @@ from node.base import replies
 from node.base.features import Node
 from node.base.messages import publishing as wire
 from node.base.operations.call import Call
-from node.base.peers.asking import open_request, too_old
+from node.base.peers.asking import open_request
 from node.base.peers.channels import Conversation, expected
 from node.base.peers.machine_names import find_other, title
 from node.base.peers.purposes import PURPOSE_PUBLISH
@@ -36,7 +36,7 @@ from node.base.supervisor import Supervisor
 from node.base.wakeup import Wakeup
 from node.machines.certificates.wording import is_public_host, parse_host
 from node.machines.mesh import MESH
-from node.machines.query_server.places import SETUP_REVISION, cure
+from node.machines.query_server.places import cure
 from node.machines.query_server.process import NAME
 from query.access.messages import GrantCopies, RevocationBody
 from query.access.publications import NO_VERIFIER, Publication, taken
@@ -144,8 +144,6 @@ class Source:
         if not host.mine:
             hint = "to publish on it anyway, see: hivemesh share index publish --help"
             raise Refused(f"{host.label} is another person's machine", reason="role", hint=hint)
-        if host.revision is not None and host.revision < SETUP_REVISION:
-            raise too_old(host.label, "without --via", f"hivemesh machine update {shlex.quote(host.unique_name)}")
         one = Publication(typed_project(call.text("project")), "published", host.node, host.name)
         self._refuse_taken(one)
         name = call.optional_text("host")
@@ -274,7 +272,6 @@ class Source:
             wire.PUBLISHING_MESSAGES,
             wire.PublishRequest(one.project, action, **place),
             wait_s=_WAITS_S.get(action, GRANTS_S),
-            lack="that cannot serve published indexes",
             bulk=action == "index",
         )
 

@@ -78,9 +78,8 @@ class RemotePorts:
             yield await self._request(stack, relay, request)
 
     async def _request(self, stack: AsyncExitStack, relay: Member, request: OpenPort) -> tuple[int, Channel]:
-        lack = "that cannot forward phones"
         conversation = await stack.enter_async_context(
-            open_request(self._channels, relay, PURPOSE_PHONE_PORT, PHONE_MESSAGES, request, wait_s=math.inf, lack=lack)
+            open_request(self._channels, relay, PURPOSE_PHONE_PORT, PHONE_MESSAGES, request, wait_s=math.inf)
         )
         with trio.fail_after(ANSWER_S):
             state = await conversation.expect(PortState)

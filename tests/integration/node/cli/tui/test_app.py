@@ -485,7 +485,7 @@ async def test_warnings_stand_in_the_bottom_line():
 @on_asyncio
 async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
     async with screen(state_of(row("a"))) as app:
-        machines = [{"name": "mini", "state": "unheard", "too_old": True}]
+        machines = [{"name": "mini", "state": "unheard"}]
         app.client.answers["hold.on"] = lambda _: {"holds": [{"scope": "fleet"}], "machines": machines}
         app.client.answers["hold.off"] = lambda _: {
             "holds": [{"scope": "project", "project": "shop"}],
@@ -496,7 +496,7 @@ async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
         assert not app.client.asked("hold.on")
         assert "HELD" not in text_of(app)
         await press(app, *by_menu("hold"), "y")
-        await shows(app, " HELD ", "not heard of: mini (too old)")
+        await shows(app, " HELD ", "not heard of: mini")
         await press(app, B, "H", "y")
         await shows(app, " HELD shop ", "tasks that start: 2")
         assert app.client.asked("hold.off") == [{"wide": True}]

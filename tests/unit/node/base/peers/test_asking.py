@@ -57,7 +57,7 @@ ASKERS: dict[Purpose, Callable[[Channels, Member], Awaitable[object]]] = {
 }
 
 
-@pytest.mark.parametrize("why", ["away", "silent", "too_old", "refused", "busy", "failed"])
+@pytest.mark.parametrize("why", ["away", "silent", "refused", "busy", "failed"])
 @pytest.mark.parametrize("purpose", ASKERS, ids=lambda purpose: purpose.name)
 async def test_a_machine_without_an_answer_is_missing_with_its_reason(
     purpose: Purpose, why: str, nursery: trio.Nursery, autojump_clock: MockClock
@@ -72,12 +72,11 @@ async def test_a_machine_without_an_answer_is_missing_with_its_reason(
             await incoming.channel.send(b"\xff garbage")
         await trio.sleep_forever()
 
-    if why != "too_old":
-        await nursery.start(serve, there, ALL_MINE, replace(purpose, at_once=why != "busy"), handler)
+    await nursery.start(serve, there, ALL_MINE, replace(purpose, at_once=why != "busy"), handler)
     member = machine(1, "stale", linked=False) if why == "away" else OTHER
     answers = await ask_all([member], lambda one: ASKERS[purpose](here, one), wait_s=2)
     assert (answers.got, [(one.member, one.why) for one in answers.missing]) == ([], [(member, why)])
-    assert answers.unheard == ([] if why == "too_old" else [member])
+    assert answers.unheard == [member]
     assert trio.current_time() == (2 if why == "silent" else 0)
 
 
@@ -106,7 +105,6 @@ async def test_a_live_machine_whose_link_takes_longer_than_the_wait_is_counted(
         context=SimpleNamespace(channels=OnDemandChannels(network.join(ME.node), directory), store=store),
         waiting=lambda _: Waiting(1, 0, False, ""),
         others=lambda: [machine(1, linked=False)],
-        is_too_old=lambda _: False,
     )
 
     async def handler(incoming: Incoming) -> None:
