@@ -52,7 +52,8 @@ from node.sessions.watcher import Watcher
 
 OPEN_MAX = 48
 """Open items of this machine; the oldest call without a dialog yields to a further item. If there is none, a prompt is
-left to the agent's dialog, a call without one is denied, and a question waits.
+left to the agent's dialog, a call without one is denied, and a question waits. One further item counts the sessions
+that are left out.
 """
 SESSION_OPEN_MAX = 8
 """Open items of one session; further ones are treated in the same way."""
@@ -245,6 +246,7 @@ class OpenItems:
         own_terminal: Finds the terminal of a session; set by the terminals.
         before_yes: Saves a call's files again, where no hook is left to do that.
         blurred_ms: When an agent's window has lost the focus; 0 once it has it again.
+        left_out: Sessions whose denied call has found no room or has lost it, until the person has seen their count.
         asked: The text of the open question of each session, if its hook cannot answer it.
     """
 
@@ -262,6 +264,7 @@ class OpenItems:
         self.own_terminal: Callable[[SessionKey], OwnTerminal | None] = lambda session: None
         self.before_yes: Callable[[HookEvent], Awaitable[None]] | None = None
         self.blurred_ms: dict[ProcessKey, int] = {}
+        self.left_out: set[SessionKey] = set()
         self.asked: dict[SessionKey, CallText] = {}
 
     def __iter__(self) -> Iterator[OpenItem]:
@@ -369,12 +372,15 @@ class OpenItems:
             one.change(mode=DIALOG, until_ms=0, opener="", terminal="")
         self.wake()
 
-    def add(self, one: OpenItem) -> bool:
-        """Open an item; returns False if there is no room."""
+    def add(self, one: OpenItem, *, is_count: bool = False) -> bool:
+        """Open an item; returns False if there is no room. The count of those that found none always has some."""
         rivals = self.of(one.session, one.mode)
         if one.call is None or len(rivals) < SESSION_OPEN_MAX:
-            rivals = self._open if len(self._open) >= OPEN_MAX else []
+            rivals = self._open if len(self._open) >= OPEN_MAX and not is_count else []
         oldest = next((rival for rival in rivals if rival.mode == PASS), None)
+        if rivals is self._open and (loser := oldest or one).mode == PASS:
+            self.left_out.add(loser.session)
+            self.wake()
         if rivals and oldest is None:
             return False
         one.shown_ms = self.now_ms()

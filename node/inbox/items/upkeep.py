@@ -10,6 +10,7 @@ from functools import partial
 import trio
 
 from mesh.base.names import NodeId
+from mesh.base.printable import counted, first_few
 from node.base.agents.transcript import Kind
 from node.base.messages.inbox import (
     ANSWERERS_MAX,
@@ -47,6 +48,8 @@ to answer.
 """
 REFRESH_MS = 300_000
 """Interval at which an open item is published again; a third of the record's life."""
+NAMED_MAX = 10
+_NO_SESSION = ("", "left out")
 
 
 class Upkeep:
@@ -74,6 +77,7 @@ class Upkeep:
         self._deciders = deciders
         self._takes_lasting = takes_lasting
         self._unlisted_since: dict[SessionKey, int] = {}
+        self._counted: set[SessionKey] = set()
 
     def _follow_sessions(self) -> None:
         """Keep an item for each session that needs a person, and close those of sessions that moved on."""
@@ -101,10 +105,31 @@ class Upkeep:
             for key in needy
             if not self._items.of(key, DIALOG, THERE, SCREEN)
         }
+        left_out = set(self._items.left_out)
         for key, since_ms in self._unlisted_since.items():
             if now_ms - since_ms >= SETTLE_MS:
                 item = item_without_hook(sessions[key], secrets.token_bytes(48), self._items.asked.get(key))
-                self._items.add(OpenItem(item, key))
+                if not self._items.add(OpenItem(item, key)):
+                    left_out.add(key)
+        if left_out != self._counted:
+            self._count(left_out)
+
+    def _count(self, left_out: set[SessionKey]) -> None:
+        """Replace the item that counts the sessions for whose prompts there is no room."""
+        self._counted = left_out
+        for one in self._items.of(_NO_SESSION, PROBLEM):
+            self._items.expire(one, "withdrawn")
+        if not left_out:
+            return
+
+        async def dismiss() -> None:
+            self._items.left_out.clear()
+
+        named = first_few(sorted(session[:12] for _, session in left_out), NAMED_MAX, str)
+        what = f"the inbox is full, and lacks the prompts of {counted(len(left_out), 'session')}"
+        text = CallText(what, "text", f"Answer in their own windows, or make room here: {named}")
+        item = self._items.make(PROBLEM, "", text, SessionRequest(PROBLEM, ""))
+        self._items.add(OpenItem(item, _NO_SESSION, dismiss=dismiss), is_count=True)
 
     def _is_overtaken(self, one: OpenItem) -> bool:
         """Tell whether a call was put off only for a missing count, and its session has gone on without it."""
