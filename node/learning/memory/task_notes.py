@@ -1,6 +1,7 @@
 """Notes for agents with a home of their own: those of delegated tasks and jobs, and of terminals in a sandbox.
 
-They get a copy. What they change in it waits for a yes, since nobody watched what they read.
+They get a copy. What they change in it waits for a yes, since nobody watched what they read. What
+cannot wait is saved for ``undo``.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from pathlib import Path
 import trio
 
 from hive.redaction.redact import redact
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, Refused
 from node.base.agents.extras import NOTES, NOTES_AGENT
 from node.base.agents.registry import get_agent
 from node.base.messages.memory import ENCODED_BYTES_MAX, NotedRepository
@@ -30,6 +31,8 @@ from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.project_environment import project_folder
 from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE
 from node.terminals.checkouts.copied_from import record_source
+from node.undo.loss import Loss
+from node.undo.save import set_aside
 
 ASK_S = 5.0
 """Seconds that a task waits for its requester's newest notes; then it starts with those that are here."""
@@ -95,27 +98,33 @@ class TaskNotes:
         """Store what an agent has changed in its copy, before its home is deleted. It may be called again."""
         if self.exchange.is_on and agent_of(task.spec):
             with contained("the notes of a task"):
-                for name, reason in list((await self.books.run(self._collect, task)).items())[:3]:
-                    self.context.tell_set_aside(
-                        f"task {task.text_id[:8]}: its note {redact(name)!r} {reason}; it is not shared"
-                    )
+                await self.books.run(self._collect, task)
                 self.exchange.on_fetched()
 
-    def _collect(self, task: Task) -> dict[str, str]:
+    def _collect(self, task: Task) -> None:
         folder = self.context.folder_of(task.key).resolve()
         # Searched, since the path of a workspace's tree may have changed since the start.
         marker = next(folder.glob(f"home/{_PROJECTS}/*/memory/{folders.MARKER}"), None)
         if marker is None or (data := files.read(folder / GIVEN_NOTES, ENCODED_BYTES_MAX)) is None:
-            return {}
+            return
         repository, given = merge.unpack_untrusted(data)
         shown = merge.layout_of(given)
         reading = folders.read_folder(marker.parent, shown)
         # With this salt a second call makes the same entries, so that nobody is asked twice.
         author = replace(self.books.author(), salt=task.key.task)
         notes, _, left_out = merge.record_edits(given, shown, reading.texts, author)
+        held = reading.held | dict.fromkeys(left_out, folders.NO_ROOM)
+        causes = [f"its note {redact(name)!r} {reason}" for name, reason in held.items()]
+        label = f"{'terminal' if task.terminal else 'task'} {task.text_id[:8]}"
         if notes != given:
-            label = f"{'terminal' if task.terminal else 'task'} {task.text_id[:8]}"
-            self.books.offer(repository, notes, f"{OF_TASK}{task.text_id} {task.key.attempt}", label)
+            try:
+                self.books.offer(repository, notes, f"{OF_TASK}{task.text_id} {task.key.attempt}", label)
+            except Refused as refused:
+                causes.insert(0, refused.message)
+        if causes:
+            loss = Loss([str(marker.parent)], ignored=())
+            copy = set_aside(str(self.context.undo_dir), loss, what=f"the end of {label}", by="hivemesh")
+            saved = f"; its memory is saved: hivemesh undo {copy.id}" if copy else ""
+            self.context.tell_set_aside(f"{label}: not shared, because {'; '.join(causes[:3])}{saved}")
         if task.terminal is None:
             files.write(folder / GIVEN_NOTES, None)
-        return reading.held | dict.fromkeys(left_out, folders.NO_ROOM)

@@ -1,0 +1,35 @@
+"""A task's changes to its memory, when too many wait for an answer."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from mesh.base.db import Database
+from node.base.messages.memory import NotedRepository
+from node.learning.memory import folders, merge, notebooks, store
+from node.learning.memory.task_notes import TaskNotes
+from node.tasks.state.agent_notes import GIVEN_NOTES
+from node.undo.store import list_copies
+
+
+def test_a_change_that_cannot_wait_is_saved_for_undo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(notebooks, "WAITING_MAX", 0)
+    folder, told = tmp_path / "task", []
+    memory = folder / "home/.claude/projects/tree/memory"
+    memory.mkdir(parents=True)
+    (memory / folders.MARKER).touch()
+    (memory / "cents.md").write_text("In whole cents.\n")
+    (folder / GIVEN_NOTES).write_bytes(merge.pack(NotedRepository("o0123456789ab", "", "shop"), merge.Notes()))
+    context: Any = SimpleNamespace(folder_of=lambda key: folder, undo_dir=tmp_path / "undo", tell_set_aside=told.append)
+    task: Any = SimpleNamespace(key=SimpleNamespace(task=bytes(16), attempt=1), text_id="abcdefgh", terminal=None)
+    with closing(Database(tmp_path / "memory.db", store.SCHEMA, durable=False)) as database:
+        books = notebooks.Notebooks(database, [], lambda: merge.Author("mini", 1, b""))
+        TaskNotes(context, books, context)._collect(task)
+    [copy] = list_copies(str(context.undo_dir))
+    assert [path.read_text() for path in Path(copy.folder).rglob("cents.md")] == ["In whole cents.\n"]
+    assert f"hivemesh undo {copy.id}" in told[0]
