@@ -442,9 +442,10 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "hive.distil",
         "switch",
-        True,
+        False,
         "Have an agent write lessons about the steps and jobs that went badly, at most 20 times a day.",
-        details="Switching `hive.lessons` off stops this too.",
+        details='The answer "also excerpts" to the inbox\'s offer of lessons turns it on. Switching `hive.lessons` off '
+        "stops this too.",
     ),
     Setting(
         "hive.read_sessions",

@@ -62,6 +62,7 @@ class _Switches:
             await live.edit(partial(add_to_setting, home, "hive.read_messages", project))
         if to_excerpts:
             await live.edit(partial(set_setting, home, "hive.read_sessions", "on"))
+            await live.edit(partial(set_setting, home, "hive.distil", "on"))
 
     async def end(self, project: str) -> None:
         if project in self.node.live.current.hive_read_messages:

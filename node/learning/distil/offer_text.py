@@ -18,7 +18,7 @@ FURTHER_KINDS = (
 """What only the wider consent covers."""
 EXCERPTS = (
     'With "also excerpts", in all projects, a session\'s provider also gets the calls and output around '
-    "repeated failures and corrections, up to 10 times a day."
+    "repeated failures and corrections, up to 10 times a day, and a job's model reads what went wrong in it."
 )
 
 

@@ -19,7 +19,9 @@ DISTILLER = "did not go smoothly"
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
-    with open_job_fleet(tmp_path_factory.mktemp("leftovers"), agents=("claude",)) as opened:
+    with open_job_fleet(
+        tmp_path_factory.mktemp("leftovers"), agents=("claude",), settings="hive.distil = true"
+    ) as opened:
         yield opened
 
 
