@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     _Result = TypeVar("_Result")
 
 _AUTO = (
-    "Let this clone's agents run commands, hooks and MCP servers in a sandbox without prompts from now on (--auto)? "
-    "Your rules still hold."
+    "Let this clone's agents run commands, hooks and MCP servers without prompts from now on, on machines that have a "
+    "sandbox (--auto)? Your rules still hold."
 )
 _AS_ME = (
     "Commands of this clone can run as ssh would (--as-me): with your home and services there, and no sandbox. "

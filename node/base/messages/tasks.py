@@ -553,7 +553,7 @@ class Capacity:
         has_setup: It has a setup cache for the repository.
         platform: System and processor, such as ``linux-x86_64``; told only to the owner, and before 0.8.0 only for a
             step.
-        has_sandbox: The step would run in a sandbox.
+        has_sandbox: The task would run in a sandbox; told only to the owner.
         network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.
         has_auto_setup: A step can have automatic setup.

@@ -6,25 +6,30 @@ import os
 import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused
+from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId
 from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
 from node.base.messages.auto_setup import AUTO_SETUP, INSTALL_BYTES_MAX, AutoSetup, Install
 from node.base.messages.extra_files import some_paths
+from node.base.messages.tasks import KIND_RUN, AskCapacity
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
 from node.tasks.environment.further_files import counted_files, unused_locks
 from node.tasks.environment.installers import INSTALLERS, PYTHON
 from node.tasks.requester.clone_answer import CloneOptions, LaterOption, stored_answer, stored_options
+from node.tasks.requester.placement import request_capacity
 from node.tasks.state.context import TaskContext
 
+ASK_S = 3.0
+"""Time for a worker to tell whether it has a sandbox; without an answer, the question says nothing about one."""
 MANIFEST_BYTES_MAX = 64 << 20
 """Largest manifest or `yarn.lock` that is read to choose an install's options; a larger one counts as empty."""
 _VENV_VERSION = re.compile(rb"(?m)^version(?:_info)? *= *(3\.\d{1,2})\b")
@@ -100,13 +105,23 @@ async def decide_auto_setup(
         return AutoSetup(installs), notes
     if stored is None and choice.may_ask:
         what = "use the tools" if snapshot.setup else "install its dependencies"
+        name, start = member.name if member else "that machine", "tasks"
+        if await _lacks_sandbox(context, worker):
+            start = f"there is no sandbox on {name}, so tasks have your whole account there. Tasks"
         raise Refused(
-            f"tasks of this clone can {what} on {member.name if member else 'that machine'}, "
-            "and keep their build output there for the next run",
+            f"{start} of this clone can {what} on {name}, and keep their build output there for the next run",
             reason=AUTO_SETUP,
             hint="add --auto-setup or --no-setup",
         )
     return None, ()
+
+
+async def _lacks_sandbox(context: TaskContext, worker: NodeId) -> bool:
+    """Ask a machine whether it would run a command without a sandbox. Another person's never does."""
+    with trio.move_on_after(ASK_S), suppress(MeshError):
+        capacity = await request_capacity(context, worker, AskCapacity(KIND_RUN, None, 1, ""))
+        return bool(capacity.platform) and not capacity.has_sandbox
+    return False
 
 
 def local_python(top: Path, installs: Iterable[Install]) -> str:

@@ -117,11 +117,10 @@ class CapacityServer:
         if not requester.mine:
             return capacity
         platform = f"{capacity.system}-{cluster.machine if cluster else os.uname().machine}"[:32]
-        capacity = replace(capacity, platform=platform)
+        capacity = replace(capacity, platform=platform, has_sandbox=context.sandbox != "none")
         if asked.step is not None:
             capacity = replace(
                 capacity,
-                has_sandbox=context.sandbox != "none",
                 brake=wait.reason if wait else "",
                 network=context.settings.network,
                 has_auto_setup=context.has_mounts or context.sandbox == "none",

@@ -235,6 +235,16 @@ def test_a_failed_install_ends_a_run_before_its_command(person: Person):
     person.sh(top, code=125)
 
 
+def test_the_first_question_says_that_there_is_no_sandbox(person: Person):
+    before = person.mini.ask("config", "get", "tasks.sandbox")["value"]
+    person.mini.run("config", "set", "tasks.sandbox", "off")
+    try:
+        person.sh(person.project("unboxed", {}, ""))
+    finally:
+        person.mini.run("config", "set", "tasks.sandbox", before)
+    assert person.questions[0].startswith("There is no sandbox on mini, so tasks have your whole account there. Tasks")
+
+
 def test_a_variable_that_the_project_reads_is_named_once_and_stays_here(person: Person):
     top = person.project("variable", {"t.sh": 'echo "$RUN_SLOW $HOME $GIVEN"'}, "")
     environ = {"RUN_SLOW": "walrus-1", "UNRELATED": "1", "GIVEN": "1"}
