@@ -1,17 +1,30 @@
-"""Carries the instructions, skills and model of an agent into a task, and names all its other settings as left out."""
+"""Carries the instructions, skills and model of an agent into a task, and names all its other settings as left out.
+
+A task would lose the denials in those settings, so it is refused if there are any.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from mesh.base.errors import Refused
 from node.base.agents.config import Collector, ConfigFormat, Installation, Target, decoded, table
 from node.base.agents.parts.plugin import at, parse_settings
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
-PERMISSIONS = "the agent's own permissions, also those that deny, in"
+PERMISSIONS = "the agent's own permissions in"
+_DENIED_POLICY = re.compile(r"""decision\s*=\s*["']deny""")
+
+
+def _lost_denials(found: Collector, path: str) -> Refused:
+    return Refused(
+        f"this agent's task would ignore the denials in {found.shown(path)}",
+        reason="agent_config",
+        hint="turn them into rules with hivemesh rule add, and remove them there; or choose another agent",
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +41,7 @@ class PlainConfig:
         project_folder: A project's folder for the agent.
         model: Path of keys to the chosen model.
         permissions: Dotted keys of the settings that allow or deny.
+        denies: Tells whether the content of a file of settings denies something.
         ignored: Dotted keys of those without meaning for a task.
         others: Further files and folders in the person's or the project's folder, each with its kind.
         locked: See :class:`Installation`.
@@ -42,6 +56,7 @@ class PlainConfig:
     project_folder: str
     model: Sequence[str]
     permissions: Sequence[str]
+    denies: Callable[[dict[str, Any]], object]
     ignored: Sequence[str]
     others: Mapping[str, str]
     locked: Sequence[str]
@@ -71,6 +86,9 @@ class PlainConfig:
         for folder in folders:
             for name in sorted(self.others.keys() & found.names_in(folder)):
                 inside = found.names_in(f"{folder}/{name}")
+                for path in (f"{folder}/{name}/{one}" for one in inside if self.others[name] == PERMISSIONS):
+                    if _DENIED_POLICY.search(decoded(found.read(path) or b"")):
+                        raise _lost_denials(found, path)
                 if "." in name or any(one.partition(".")[0] != "hivemesh" for one in inside):
                     found.leave_out(self.others[name], found.shown(f"{folder}/{name}"))
         return found.finish({}, next(filter(None, reversed(models)), None), None, has_own_server=False)
@@ -85,6 +103,8 @@ class PlainConfig:
         if not isinstance(settings, dict):
             found.leave_out("the invalid", found.shown(path))
             return {}
+        if self.denies(settings):
+            raise _lost_denials(found, path)
         known = ("$schema", ".".join(self.model), *self.permissions, *self.ignored)
         flat: dict[str, Any] = {}
         for key, value in settings.items():

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from node.base.agents.copilot.output import Reader
 from node.base.agents.credentials import Login, LoginSource, UnusableSettings, key_of, read_json_settings
-from node.base.agents.parts.plugin import parse_settings
+from node.base.agents.parts.plugin import at, parse_settings
 from node.base.agents.parts.task import Command, Launch, TaskPart
 from node.base.agents.registry import plugin_of
 from node.base.agents.task_events import Event
@@ -92,6 +92,7 @@ class _Task(TaskPart):
             project_folder=".github",
             model=("model",),
             permissions=("allowedUrls", "deniedUrls", "permissions"),
+            denies=lambda settings: settings.get("deniedUrls") or at(settings, "permissions", "deny"),
             ignored=("theme", "banner", "beep", "mouse", "ide", "autoUpdate", "trustedFolders", "statusLine"),
             others={
                 "hooks": "the hooks in",

@@ -20,6 +20,16 @@ if TYPE_CHECKING:
 _FOLDER = ".config/opencode"
 
 
+def _denies(settings: Any) -> bool:
+    """Check for a denied permission or a tool that is switched off, also in the settings of one of its agents."""
+    if isinstance(settings, list):
+        return any(map(_denies, settings))
+    if not isinstance(settings, dict):
+        return bool(settings == "deny")
+    tools = settings.get("tools")
+    return (isinstance(tools, dict) and False in tools.values()) or any(map(_denies, settings.values()))
+
+
 class _Task(TaskPart):
     keys = tuple((variable, KEY) for variable in USUAL_KEYS.values())
     address = ADDRESS
@@ -73,6 +83,7 @@ class _Task(TaskPart):
             project_folder=".opencode",
             model=("model",),
             permissions=("permission", "permissions", "tools"),
+            denies=_denies,
             ignored=("provider", "providers", "theme", "keybinds", "tui", "autoupdate", "share", "server"),
             others={
                 **dict.fromkeys(("plugin", "plugins", "tool", "tools"), "the plugins in"),
