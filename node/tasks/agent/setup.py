@@ -377,22 +377,45 @@ async def _why_unfit(context: TaskContext, task: Task, agent: str) -> tuple[str,
             f"tasks need version {part.oldest_major} of {known.title}, since older ones run the tree's plugins. "
             f"The one on {me} is older or did not answer --version; there: {known.install}",
         )
+    if part.may_skip_gate and not await _runs_gate(context, agent):
+        return (
+            "no_agent",
+            f"the {known.title} on {me} does not confirm that it runs the hook which applies your rules; "
+            f"update HiveMesh there, or install {known.title} {known.tested[-1]}",
+        )
     return None
+
+
+async def _runs_gate(context: TaskContext, agent: str) -> bool:
+    if await _version_of(program_of(context, agent), context.environment) in get_agent(agent).tested:
+        return True
+    program = find_executable(program_name(context, agent), context.environment)
+    with suppress(Refused):
+        return await task_part(agent).runs_gate(program or agent, context.environment)
+    return False
 
 
 async def is_too_old(agent: str, program: AgentProgram | None, environ: Mapping[str, str]) -> bool:
     """Check whether an agent's program is too old for tasks; one that does not tell its version counts as such."""
-    from node.base.agents.program_run import ProgramRun
-
     oldest = task_part(agent).oldest_major
     if program is None or not oldest:
         return False
+    major = (await _version_of(program, environ)).partition(".")[0]
+    return int(major or 0) < oldest
+
+
+async def _version_of(program: AgentProgram | None, environ: Mapping[str, str]) -> str:
+    """Return the version that a program prints; empty if it prints none."""
+    from node.base.agents.program_run import ProgramRun
+
+    if program is None:
+        return ""
     with trio.move_on_after(RENEW_S), suppress(OSError, Unreachable), tempfile.TemporaryDirectory() as empty:
         run = ProgramRun(program.words, Path(empty), dict(environ))
         await run.run("--version")
-        if found := re.search(rb"([0-9]{1,4})\.[0-9]", run.output):
-            return int(found[1]) < oldest
-    return True
+        if found := re.search(rb"[0-9]{1,4}[.][0-9][-.0-9a-z]*", run.output):
+            return found[0].decode()
+    return ""
 
 
 def agents_of(context: TaskContext) -> tuple[str, ...]:

@@ -18,7 +18,9 @@ import trio
 from mesh.base.errors import Unreachable
 from node.base.agents.codex.login import ADDRESS, LOGIN_FILE, task_login
 from node.base.agents.codex.server import ask_new_server
+from node.base.agents.config import listed
 from node.base.agents.credentials import Login, read_login_file
+from node.base.agents.parts.plugin import at
 from node.base.agents.program_run import NO_TOOLS, ProgramRun
 
 _OPTIONS = ("exec", "--json", "--ephemeral", "--skip-git-repo-check", "--sandbox", "read-only", "-")
@@ -87,6 +89,16 @@ async def _provider(folder: Path, login: Login) -> dict[str, Any] | None:
     if address := login.env.get(ADDRESS):
         own["openai_base_url"] = address
     return {key: own[key] for key in _PROVIDER_KEYS if key in own}
+
+
+async def trusts_hook(program: str, environ: Mapping[str, str], setting: str) -> bool:
+    """Ask an app server whether it would run the one hook of a setting; raises Refused."""
+    with tempfile.TemporaryDirectory() as empty:
+        on_path = {**environ, "PATH": f"{os.path.dirname(program)}:{environ.get('PATH', '')}"}
+        options = ("-c", "features.hooks=true", "-c", setting)
+        answer = await ask_new_server(Path(empty), on_path, "hooks/list", {"cwds": [empty]}, program, options)
+    hooks = listed(at(answer, "data", 0, "hooks"))
+    return any(at(hook, "command") == "true" and at(hook, "trustStatus") == "trusted" for hook in hooks)
 
 
 async def list_models(program: str, environ: Mapping[str, str], folder: Path) -> bytes:

@@ -124,7 +124,12 @@ async def ask_background_server(folder: Path, method: str, params: Json) -> Json
 
 
 async def ask_new_server(
-    folder: Path, environ: Mapping[str, str], method: str, params: Json, name: str = "codex"
+    folder: Path,
+    environ: Mapping[str, str],
+    method: str,
+    params: Json,
+    name: str = "codex",
+    options: Sequence[str] = (),
 ) -> Json:
     """Start a server on a Codex folder for one request; ``name`` is the name or path of its program.
 
@@ -136,7 +141,7 @@ async def ask_new_server(
         raise Refused("codex is not on PATH" if name == "codex" else "the setting agents.codex names no program")
     try:
         process = await trio.lowlevel.open_process(
-            [program, "app-server"],
+            [program, "app-server", *options],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

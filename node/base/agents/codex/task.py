@@ -32,6 +32,7 @@ class _Task(JobPart):
     leave = "codex logout"
     renew = ("mcp", "list")
     usage_in_transcripts = True
+    may_skip_gate = True
     conversation = "sessions/*/*/*/*{session}.jsonl"
     restored = "sessions/2026/01/01/rollout-2026-01-01T00-00-00-{session}.jsonl"
     own_files = ("tmp/codex-*",)
@@ -73,6 +74,12 @@ class _Task(JobPart):
         from node.base.agents.codex.ask import list_models
 
         return await list_models(program, environ, folder)
+
+    async def runs_gate(self, program: str, environ: Mapping[str, str]) -> bool:
+        from node.base.agents.codex.ask import trusts_hook
+
+        handler: Handler = {"type": "command", "command": "true", "timeout": 60}
+        return await trusts_hook(program, environ, codex_hooks({"PreToolUse": handler}))
 
     def provider_name(self, environ: Mapping[str, str]) -> str:
         return provider_name(environ)

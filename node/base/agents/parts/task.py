@@ -141,6 +141,8 @@ class TaskPart(ABC):
     """Regular expressions for further paths that the credential proxy lets it post to; each reply must state usage."""
     oldest_major: int = 0
     """If not 0, a program whose ``--version`` begins with a lower number, or has none, is refused."""
+    may_skip_gate: bool = False
+    """An untested version could skip the gate's hook without a word, so :meth:`runs_gate` must confirm it."""
     unsafe_files: tuple[str, ...] = ()
     """Files of a project that it cannot be kept from loading, and by which it would run the tree's code."""
     conversation: str
@@ -177,6 +179,10 @@ class TaskPart(ABC):
     def environment(self, temporary: str) -> dict[str, str]:
         """Return the variables that turn off its telemetry and updates, given the folder for temporary files."""
         return {}
+
+    async def runs_gate(self, program: str, environ: Mapping[str, str]) -> bool:
+        """Ask an untested version whether it would run the gate's hook; raises Refused if it does not say."""
+        return True
 
     def secrets(self, login: Login) -> tuple[str, ...]:
         """List the secrets in some credentials."""
