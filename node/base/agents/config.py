@@ -343,6 +343,7 @@ class ConfigFormat:
             absolute, ``~/a`` in the home and ``/a`` in the tree.
         deny_reading: Writes denials for such patterns.
         denied_commands: Lists the commands that some denials forbid, as the patterns of rules.
+        exceptions: Lists the patterns of files that stay readable all the same, each after a ``!``.
     """
 
     denials: Callable[[Collector], list[str]]
@@ -351,6 +352,7 @@ class ConfigFormat:
     unreadable_paths: Callable[[Sequence[str]], list[str]]
     deny_reading: Callable[[Collector, Sequence[str]], list[str]]
     denied_commands: Callable[[Sequence[str]], list[str]] = lambda denials: []
+    exceptions: Callable[[Sequence[str]], list[str]] = lambda denials: []
 
 
 def decoded(data: bytes) -> str:

@@ -15,9 +15,11 @@ from node.base.agents.catalog import task_part
 from node.base.agents.config import EFFORT, MODEL, Collector, Installation, Origin, Target, is_plain_path, is_within
 from node.base.agents.credentials import Login
 from node.base.messages.agent_config import CONFIG_BYTES_MAX, AgentConfig, ConfigFile
+from node.base.messages.extra_files import some_paths
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import read_file
 from node.tasks.agent.config_files import ProjectFiles
+from node.tasks.agent.hidden_paths import hiding_binds, load_hidden
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -112,6 +114,9 @@ def install_config(
     # In a terminal the person saves choices in these files.
     locked = installation.locked if is_auto or spec.terminal is None else ()
     binds = tuple(_locks(locked, f"{folder}/home", home, has_mounts=context.has_mounts))
+    if hidden := load_hidden(folder):
+        binds += tuple(hiding_binds(folder, hidden, (trees[0], str(tree))))
+        notes.append(f"denied to the agent, and so to its commands too: {some_paths(hidden)}")
     return InstalledConfig(installation, model or login.model, effort, binds, tuple(given), tuple(notes))
 
 

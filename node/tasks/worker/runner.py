@@ -28,6 +28,7 @@ from node.base.operations.protocol import NOTE
 from node.base.supervisor import contained, run_supervised
 from node.base.system.processes import stat_fields
 from node.base.system.remove import remove_folder, remove_parts
+from node.tasks.agent.denied_files import record_denied_files
 from node.tasks.agent.monitor import enforce_budget, report_so_far, with_agent_report
 from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.agent.setup import renew_login
@@ -216,6 +217,7 @@ class TaskRunner:
             folder = context.folder_of(key)
             if task.spec.git_state:
                 await trio.to_thread.run_sync(restore_git_state, folder, task.spec)
+            await record_denied_files(context, task)
             task = context.store.get(key) or task
             if task.cancel_asked:
                 now_ms = context.now_ms()

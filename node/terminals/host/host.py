@@ -30,6 +30,7 @@ from node.base.system.processes import start_time
 from node.base.system.remove import remove_folder, remove_parts
 from node.sessions.transcripts.given_prompts import mark_given
 from node.sessions.transcripts.workspace import read_place
+from node.tasks.agent.denied_files import record_denied_files
 from node.tasks.agent.setup import renew_login_of
 from node.tasks.executor.main import MARK
 from node.tasks.launcher.executor_handle import (
@@ -287,6 +288,7 @@ class TerminalHost:
             await check_out(context.isolated_git, folder, task.spec.tree)
             sandboxed = task.caps.sandbox or context.sandbox != "none"
             setup = await restore_setup(context, task)  # It also creates the empty folders, where a shell may start.
+            await record_denied_files(context, task)
             cwd = os.fsencode(start_folder(folder / "tree", task.spec.folder))
             return TerminalState(project=task.spec.project, cwd=cwd, sandboxed=sandboxed), setup
         place, state = await self.places.find(task.spec), TerminalState(session="" if spec.fork else spec.resume)

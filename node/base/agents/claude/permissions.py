@@ -61,6 +61,11 @@ def unreadable_paths(rules: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(found))
 
 
+def exceptions(rules: Sequence[str]) -> list[str]:
+    """List the exceptions of those denials."""
+    return [rule.removeprefix("Read(").removesuffix(")") for rule in rules if rule.startswith("Read(!")]
+
+
 def denied_commands(rules: Sequence[str]) -> list[str]:
     """List the commands that some denials forbid. A rule's pattern covers further words by itself."""
     patterns = []

@@ -71,6 +71,7 @@ class _Task(JobPart):
             permissions.unreadable_paths,
             permissions.deny_reading,
             permissions.denied_commands,
+            permissions.exceptions,
         )
 
     def launch(self, launch: Launch) -> Command:
