@@ -6,6 +6,7 @@ more rights than a tool.
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 import socket
@@ -34,6 +35,7 @@ from node.coordination.tools.feature import AGENT_TOOLS, TASK_MAIL, TaskSocket, 
 from node.hooks.mcp.tools import OPERATIONS, TOOLS
 from node.hooks.task_socket import FETCH_MAIL, MAIL_MARK
 from node.sessions.feature import CALLERS
+from node.tasks.agent.given_login import without_login
 from node.tasks.agent.task_gate import TOOLS_FILE, has_tools
 from node.tasks.feature import TASKS
 from node.tasks.state.task import Task
@@ -90,6 +92,8 @@ class _Server:
             async for task in states:
                 if task.state != "starting":  # Only then is its agent listed, and can be answered.
                     break
+        with self.node.get(TASKS).context.opened(self.served.task) as at:
+            call.args = json.loads(without_login(at, json.dumps(call.args).encode()))
         tool = next((tool for tool in TOOLS.values() if tool.operation == call.operation), None)
         if tool is not None:
             call.args = tool.operation_arguments(call.args)

@@ -33,6 +33,7 @@ from node.hooks.protocol import DECIDED
 from node.inbox.check_answer import ALLOW, may_answer
 from node.inbox.inbox import Inbox
 from node.inbox.items.choices import check_picks
+from node.tasks.agent.given_login import without_login
 from node.tasks.agent.prompt_format import (
     QUESTION_BYTES_MAX,
     AgentQuestion,
@@ -324,6 +325,8 @@ class AgentPrompts:
                     await self._add(task, name, read_file(at, name + ASKED, QUESTION_BYTES_MAX + 1))
 
     async def _add(self, task: Task, name: str, data: bytes) -> None:
+        with self._context.opened(task) as at:
+            data = without_login(at, data)
         try:
             question = read_question_untrusted(data, name, task)
         except Malformed as fault:

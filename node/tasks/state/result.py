@@ -146,9 +146,11 @@ _FAULTS = {
     "size": "the result is larger than allowed",
     "changes": "git could not read the work tree after the task",
     "artifacts": "git could not store the artifacts",
+    "login": "a commit of the task holds its agent's login",
 }
 _LEFT = {
-    "files": "files that cannot be read, or belong to another repository, were left out of the result",
+    "files": "files that cannot be read, hold the agent's login or belong to another repository "
+    "were left out of the result",
     "repositories": "repositories inside the tree were left out of the result",
 }
 _VALIDATORS: dict[str, Callable[[str, int], bool]] = {

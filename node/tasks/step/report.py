@@ -23,6 +23,7 @@ from node.hooks.directions import HEARD
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.workspace import Workspace
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
+from node.tasks.agent.given_login import without_login
 from node.tasks.agent.monitor import AgentMonitor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -58,7 +59,7 @@ def read_report_file(at: int, name: str) -> HomeFile | None:
         os.fdopen(open_file(inside, os.fsdecode(last)), "rb") as file,
     ):
         if os.fstat(file.fileno()).st_nlink == 1:
-            return HomeFile(name, file.read(LETTER_BYTES_MAX + 1))
+            return HomeFile(name, without_login(at, file.read(LETTER_BYTES_MAX + 1)))
     return None
 
 

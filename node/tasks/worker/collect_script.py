@@ -12,6 +12,7 @@ The script prints a header (see ``result``) and a thin pack:
 - Commits on other branches and in the stash become parents of a separate commit, because the repository is deleted
   afterwards.
 - Files that git cannot convert or that are too large are left out, and named in the file LEFT_OUT.
+- Files that hold the agent's login are left out and named too. If a commit holds it, there is no result.
 - Files requested with ``--artifact`` are sent as a second tree, byte for byte. With ``--as-me``, older files
   are still in the tree, and stay out.
 - With ``--keep-dirty`` the task's HEAD and index differ from the sent commit, so the tree is compared with the index of
@@ -25,6 +26,7 @@ import re
 
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import RESULT_BYTES_MAX
+from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.state.result import COLLECTOR_EMAIL
 from node.tasks.worker.workspace_parts import READY
 
@@ -69,8 +71,8 @@ END
 """
 SCRIPT = r"""
 umask 077
-repo=$1 tree=$2 sent=$3 start=$4 blocks=$5 since=$6
-shift 6
+repo=$1 tree=$2 sent=$3 start=$4 blocks=$5 since=$6 logins=$7
+shift 7
 tip= strays= artifacts= left= found=
 began=$sent branch= view=$repo
 [ ! -f "$repo/BEGAN" ] || IFS=: read -r began branch <"$repo/BEGAN"
@@ -117,6 +119,35 @@ leave_out() {
     cut -f 2- "$scratch/large" >>"$scratch/left" || fail room
     git update-index --index-info <"$scratch/large" || fail changes
     make_tip
+}
+
+# Whether one of the objects whose ids are on stdin holds the agent's login. An error of grep counts as a yes. Without "tr", grep would
+# keep a binary file in memory as one line.
+holds_login() {
+    git cat-file --batch | LC_ALL=C tr '\000' '\n' | LC_ALL=C grep -aqFf "$logins"
+    [ $? -ne 1 ]
+}
+
+# Take the files that hold it out of the index again. Each line on stdin has a file's id, a blank, and the entry that replaces it.
+leave_out_logins() {
+    cat >"$scratch/candidates" || fail room
+    cut -d ' ' -f 1 "$scratch/candidates" | holds_login || return 0
+    while read -r id entry; do
+        ! echo "$id" | holds_login || printf '%s\n' "$entry"
+    done <"$scratch/candidates" >"$scratch/secret"
+    cut -f 2- "$scratch/secret" >>"$scratch/left" || fail room
+    git update-index --index-info <"$scratch/secret" || fail changes
+}
+
+leave_out_changed_logins() {
+    git diff-index --cached --no-renames --no-abbrev "$base" |
+        LC_ALL=C sed 's/^:\([0-7]*\) [0-7]* \([0-9a-f]*\) \([0-9a-f]*\) [A-Z]/\3 \1 \2/' >"$scratch/changed" || fail changes
+    leave_out_logins <"$scratch/changed"
+}
+
+leave_out_artifact_logins() {
+    git ls-files -s | LC_ALL=C sed 's/^[0-7]* \([0-9a-f]*\) 0/\1 0 \1/' >"$scratch/changed" || fail artifacts
+    leave_out_logins <"$scratch/changed"
 }
 
 is_where_it_began() {
@@ -220,6 +251,7 @@ collect_changes() {
     [ "$view" = "$repo" ] || { add_forced; restore_sent_changes; }
     base=$head
     [ "$head" = "$sent" ] || git merge-base --is-ancestor "$sent" "$head" || base=$sent
+    [ ! -s "$logins" ] || leave_out_changed_logins
     make_tip
 }
 
@@ -291,6 +323,7 @@ collect_artifacts() {
         *) eval "$clean"; printf 'artifact %s\n' "$one" >>"$scratch/left" || fail room ;;
         esac
     done
+    [ ! -s "$logins" ] || leave_out_artifact_logins
     [ ! -f "$scratch/artifacts" ] || artifacts=$(git write-tree) || fail artifacts
 }
 
@@ -321,6 +354,10 @@ until pack; do
         shift
     fi
 done
+if [ -s "$logins" ] && [ -n "$tip$strays$artifacts" ]; then
+    git rev-list --objects $tip $strays $artifacts ${sent:+"^$sent"} -- >"$scratch/objects" || fail changes
+    ! LC_ALL=C cut -d ' ' -f 1 "$scratch/objects" | holds_login || fail login
+fi
 [ ! -s "$scratch/left" ] || left="${left}left files\n"
 [ -z "$left" ] || [ -z "$sent" ] || cat "$scratch/left" "$scratch/repositories" 2>/dev/null | head -c 4096 >"$repo/LEFT_OUT"
 printf 'hivemesh-result 1\n'
@@ -373,6 +410,7 @@ def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...
         start,
         str(blocks),
         f"{folder}/{READY}" if spec.access.as_me else "",
+        f"{folder}/{LOGIN_FORMS}",
         *spec.artifacts,
     ]
     return tuple(word.encode("utf-8", "surrogateescape") for word in words)

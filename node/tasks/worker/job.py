@@ -20,6 +20,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.config.task_environment import task_environment
 from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, NO_LIMIT_S, has_result, has_setup, program_words
 from node.base.system.files import inner_place, opened_folder
+from node.tasks.agent.given_login import LOGIN_FORMS, record_login
 from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.environment.toolchains import manager_variables
 from node.tasks.executor.job import EGRESS_PORT, EgressRoute, JobSpec, JobStep, SandboxLaunch
@@ -114,6 +115,9 @@ def build_job_spec(
     env = with_proxy_variables(context, task, env)
     tooled = _with_tools(context, task, project, env, home)
     agent_setup = prepare(context, task, tooled, cwd, tree, home)
+    if agent_setup.secrets and not agent_setup.credentials:  # Behind the proxy it has only placeholders.
+        with opened_folder(folder, task.inode) as at:
+            record_login(at, agent_setup.secrets)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
     own = {
         **tooled,
@@ -343,7 +347,8 @@ def build_collect_step(context: TaskContext, task: Task, env: dict[str, str], st
     """
     folder = context.folder_of(task.key)
     env = {**context.isolated_git.environment(SETTINGS), **AUTHOR, **env}
-    sandbox = build_sandbox_launch(context, task, SandboxSpec(task_binds(str(folder)), env, str(folder / "tree")))
+    binds = (*task_binds(str(folder)), Bind(str(folder / LOGIN_FORMS), optional=True))
+    sandbox = build_sandbox_launch(context, task, SandboxSpec(binds, env, str(folder / "tree")))
     words = collect_command(task.spec, str(folder), start)
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 

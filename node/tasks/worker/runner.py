@@ -29,6 +29,7 @@ from node.base.supervisor import contained, run_supervised
 from node.base.system.processes import stat_fields
 from node.base.system.remove import remove_folder, remove_parts
 from node.tasks.agent.denied_files import record_denied_files
+from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.agent.monitor import enforce_budget, report_so_far, with_agent_report
 from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.agent.setup import renew_login
@@ -85,7 +86,7 @@ from node.tasks.worker.workspace_parts import WORKSPACE
 if TYPE_CHECKING:
     from node.tasks.cluster.gateway import Gateway
 
-WORK_FOLDERS = ("repo", WRAPPERS, WORKSPACE, SECOND, *OWN_FOLDERS)
+WORK_FOLDERS = ("repo", WRAPPERS, WORKSPACE, SECOND, LOGIN_FORMS, *OWN_FOLDERS)
 CLEANUP_WAIT_S = 120.0
 """Longest wait for the executor of a finished task to exit before its work folders are deleted; after it, the regular
 clean-up deletes them.

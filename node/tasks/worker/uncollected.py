@@ -83,7 +83,7 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool) -> st
         except OSError:
             return "its changes could not be collected on the machine that ran it. "
     lost = (
-        f"{NAMED_LEFT_OUT}, because too large, unreadable or a repository of its own: "
+        f"{NAMED_LEFT_OUT}, because too large, unreadable, with the agent's login or a repository of its own: "
         f"{first_few(names, NAMED_MAX, escaped_exactly)}"
         if names
         else "its changes could not be collected"

@@ -107,6 +107,7 @@ def prepare_sandboxed_agent(
         tuple(map(os.fsencode, (*program.words, *arguments))),
         env=env,
         binds=binds,
+        secrets=tuple(map(str.encode, known.secrets(login))),
         credentials=credentials,
         notes=config.notes,
     )

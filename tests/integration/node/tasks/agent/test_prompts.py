@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 from pathlib import Path
 
 import pytest
@@ -13,11 +14,13 @@ from node.base.config.run_settings import RunSettings
 from node.base.messages.agents import AgentSpec
 from node.inbox.inbox import InboxItem
 from node.inbox.records import WaitingRecords
+from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.agent.prompts import OPEN_MAX
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Key
 from tests.fakes.machines import FAST, Fleet, Machine
+from tests.fakes.trees import git, make_repository
 
 ASK = """
 ask() { printf '{"tool_name":"Bash","tool_input":{"command":"%s"}}' "$1" | sh "$HOME/asks/ask" 60 | tr -d '"{}'; }
@@ -53,6 +56,34 @@ async def item(seen: Tasks, kind: str = "permission", *others: InboxItem) -> Inb
             if one.body.kind == kind and one.body.request not in [other.body.request for other in others]:
                 return one
         await trio.sleep(0.02)
+
+
+async def test_the_login_reaches_the_requester_in_no_prompt_message_or_file(tmp_path: Path):
+    fleet, token = Fleet(tmp_path), "a-login-of-no-known-form-0123456789"
+    script = """
+    cp "$HOME/.claude/.credentials.json" report.txt; echo fixed >a.txt
+    token=$(sed 's/.*"accessToken": *"\\([^"]*\\)".*/\\1/' report.txt)
+    ask "curl $token" >/dev/null; say "it is $token"
+    """
+    mini, laptop = machine(fleet, script), fleet.machine("laptop")
+    (tmp_path / ".claude").mkdir()
+    login = {"accessToken": token, "expiresAt": 1 << 42, "scopes": ["user:inference"]}
+    (tmp_path / ".claude/.credentials.json").write_text(json.dumps({"claudeAiOauth": login}))
+    shop = make_repository(tmp_path / "shop", {"a.txt": "one\n"})
+    with trio.fail_after(60):
+        async with mini.up(), laptop.up() as asks:
+            request = RunRequest(mini.node, [], cwd=shop, agent=AgentSpec("claude", "fix it"))
+            key = (await asks.start(request)).task.key
+            prompt = await item(asks)
+            assert prompt.body.command == "curl " + "*" * len(token)
+            await asks.inbox.answer(asks.inbox.item(prompt.text_id), allow=True)
+            task = await asks.wait_final(key)
+            assert task.agent.message == "it is ***"
+            assert "report.txt" in task.detail
+            assert git(shop, "ls-tree", "--name-only", task.result.tip) == "a.txt"
+            assert git(shop, "show", f"{task.result.tip}:a.txt") == "fixed"
+            while list(tmp_path.rglob(LOGIN_FORMS)):  # noqa: ASYNC110 - the clean-up has no event
+                await trio.sleep(0.02)
 
 
 async def test_any_machine_of_the_owner_may_answer_a_trusted_requesters_agent(tmp_path: Path):

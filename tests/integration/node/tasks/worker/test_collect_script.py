@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import os
 import resource
 import shutil
@@ -16,6 +17,8 @@ import pytest
 
 from node.base.git.command import Git
 from node.base.messages.tasks import TaskSpec, has_result
+from node.base.system.files import opened_folder
+from node.tasks.agent.given_login import record_login
 from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, note_of, read_result_head_untrusted
 from node.tasks.worker.collect_script import AUTHOR, SETTINGS, STATUS, collect_command, ignored_in
 from tests.fakes.trees import git, make_repository, write
@@ -81,6 +84,49 @@ def files(left: Left, tip: str) -> list[str]:
 
 def parents(left: Left, tip: str) -> list[str]:
     return git(left.folder / "shop", "rev-parse", f"{tip}^@").splitlines()
+
+
+LOGIN = b"a-login-of-no-known-form-0123456789"
+
+
+def give_login(left: Left) -> None:
+    with opened_folder(left.folder) as at:
+        record_login(at, [LOGIN, b"ollama"])
+
+
+def received(left: Left) -> bytes:
+    command = ["git", "cat-file", "--batch-all-objects", "--batch"]
+    return subprocess.run(command, cwd=left.folder / "shop", capture_output=True, check=True).stdout
+
+
+def test_files_and_artifacts_with_the_login_are_left_out_and_named(left: Left):
+    give_login(left)
+    (left.tree / "a.txt").write_bytes(b"token: " + LOGIN)
+    (left.tree / "b.txt").unlink()
+    (left.tree / "tab\tand é").write_bytes(b"\0\xff" + base64.b64encode(b"x" + LOGIN))
+    write(left.tree, {"work.txt": "ollama\n", "out/good": "x", "out/env": LOGIN.decode()})
+    head = collect(left, "out/*")
+    assert git(left.folder / "shop", "diff", "--name-status", left.sent, head.tip) == "D\tb.txt\nA\twork.txt"
+    assert files(left, head.artifacts) == ["out/good"]
+    assert LOGIN not in received(left)
+    assert (left.folder / "repo/LEFT_OUT").read_text().splitlines() == ["a.txt", r'"tab\tand \303\251"', "out/env"]
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "echo $1 >a.txt; git commit -qam one; echo clean >a.txt; git commit -qam two",
+        "git commit -q --allow-empty -m $1",
+        "git checkout -qb side; echo $1 >a.txt; git commit -qam one; git checkout -q --detach HEAD^",
+        "touch $1",
+    ],
+)
+def test_a_login_in_the_history_or_a_name_holds_the_result_back(left: Left, script: str):
+    give_login(left)
+    env = GIT.environment(SETTINGS) | AUTHOR
+    subprocess.run(["sh", "-ec", script, "sh", LOGIN], cwd=left.tree, env=env, check=True)
+    assert collect(left).fault == "login"
+    assert LOGIN not in received(left)
 
 
 def test_no_changes_give_no_result(left: Left):
@@ -243,7 +289,8 @@ def test_a_file_over_the_size_limit_is_left_out_and_named(left: Left):
     assert git(left.folder / "shop", "show", f"{head.tip}:b.txt") == "changed"
     assert (head.fault, sorted(left_out(left))) == ("", [":(top)x", "also large", "large"])
     assert (
-        note_of(head, ()) == "files that cannot be read, or belong to another repository, were left out of the result"
+        note_of(head, ()) == "files that cannot be read, hold the agent's login or belong to another repository "
+        "were left out of the result"
     )
     assert not list((left.folder / "repo").glob("objects/*/tmp_*"))
 
