@@ -1,8 +1,10 @@
-"""The parts of ``git commit`` that ``job accept`` leaves out, because it runs nothing of a job's tree at home."""
+"""The hooks and the signature that a job's own git leaves out, because it runs nothing of a repository at home."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
+from pathlib import Path
 
 from node.base.git.command import Git
 from node.base.git.repository import Repository, read_config
@@ -12,13 +14,15 @@ _HOOKS = ("pre-commit", "commit-msg", "pre-merge-commit")
 
 async def find_skipped(git: Git, repository: Repository) -> tuple[list[str], bool]:
     """Return the user's hooks that could have refused a commit, and whether git is set to sign commits."""
-    settings = await read_config(git, repository.top, r"^(core\.hookspath|commit\.gpgsign)$")
-    # The last value of each is our own, which switches it off.
-    paths = [value for name, value in settings if name == "core.hookspath"][:-1]
-    signs = [value.lower() for name, value in settings if name == "commit.gpgsign"][:-1]
-    return _hooks_in(repository, paths), bool(signs) and signs[-1] not in ("false", "no", "off", "0")
+    # The last value is our own, which switches it off.
+    signs = [value.lower() for _, value in await read_config(git, repository.top, r"^commit\.gpgsign$")][:-1]
+    return await find_hooks(git, repository.top, _HOOKS), bool(signs) and signs[-1] not in ("false", "no", "off", "0")
 
 
-def _hooks_in(repository: Repository, paths: list[str]) -> list[str]:
-    folder = repository.top / os.path.expanduser(paths[-1]) if paths else repository.objects.with_name("hooks")
-    return [name for name in _HOOKS if os.access(folder / name, os.X_OK)]
+async def find_hooks(git: Git, top: Path, names: Iterable[str]) -> list[str]:
+    """Return those of some hooks that the user's own git would run in a work tree."""
+    values = await git.run(["config", "-z", "--type=path", "--get-all", "core.hooksPath"], cwd=top)
+    *paths, _our_own = values.removesuffix(b"\0").split(b"\0")
+    if not paths:
+        paths = [(await git.run(["rev-parse", "--git-common-dir"], cwd=top)).removesuffix(b"\n") + b"/hooks"]
+    return [name for name in names if os.access(top / os.fsdecode(paths[-1]) / name, os.X_OK)]

@@ -12,6 +12,7 @@ from mesh.base.printable import one_line
 from node.base.git.command import GitFailed, last_line
 from node.jobs.branch.base import HEADS, named
 from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.skipped_hooks import find_hooks
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.remote import RemoteGit
 from node.jobs.delivery.signing import BECAME, Signer
@@ -61,6 +62,13 @@ class Branches:
         finally:
             await git.run(["update-ref", "--no-deref", "-d", ref], cwd=self._top)
         return commit
+
+    async def must_run_hook(self) -> bool:
+        """Tell whether only the person may push, since the repository has a ``pre-push`` hook.
+
+        The node cannot run that hook: an agent may have written it, and it would have the node's rights.
+        """
+        return bool(await find_hooks(self._git, self._top, ["pre-push"]))
 
     async def push(self, commit: str, branch: str) -> None:
         """Move a branch forward to a commit; the remote refuses any other move."""

@@ -12,7 +12,7 @@ from datetime import datetime
 from mesh.base.errors import Refused, explained
 from mesh.base.printable import one_line
 from node.base.git.command import GitFailed
-from node.jobs.branch.base import named
+from node.jobs.branch.base import HEADS, named
 from node.jobs.branch.branch import CUT_OFF
 from node.jobs.delivery import fixes, texts
 from node.jobs.delivery.forge import GITEA_DRAFT, STOPPED, Check, verdict_of
@@ -163,6 +163,9 @@ async def _update_branch(look: Look, layer: Layer, below: Layer | None, pull: Pu
         await _follow(look, layer, below)
     if layer.head != layer.pushed and await _may_push(look, layer, below):
         await look.save()
+        if await look.branches.must_run_hook():
+            await _ask_own_push(look, layer)
+            return
         await look.branches.push(layer.head, layer.branch)
         layer.pushed, layer.ci = layer.head, ""
         await look.save()
@@ -182,6 +185,8 @@ async def _take_remote(look: Look, layer: Layer) -> None:
             reason="deleted",
             hint="restore it, or close its pull request",
         )
+    if layer.head != layer.pushed:  # The person may have pushed it, so the checks that were seen are old.
+        layer.ci = ""
     if layer.head == layer.pushed or await look.branches.contains(remote, layer.head):
         layer.head = remote
     elif not layer.pushed:
@@ -246,6 +251,18 @@ async def _tell_conflict(look: Look, layer: Layer, base: str, paths: list[str]) 
         )
         what = f"pull request #{layer.number} conflicts with {base}"
         await look.questions.ask_stuck(layer, f"conflict {layer.pushed}", what, text)
+
+
+async def _ask_own_push(look: Look, layer: Layer) -> None:
+    """Name the command that pushes with the repository's hook; a later look finds the commit on the remote."""
+    site = look.stack.site
+    command = ["git", "-C", look.job_branch.base.top, "push", site.remote, f"{layer.head}:{HEADS}{layer.branch}"]
+    text = (
+        "This repository has a pre-push hook, which a job cannot run. "
+        f"Type in a terminal on {look.jobs.ports.context.directory.me.name}:\n  {shlex.join(command)}"
+    )
+    what = f"stage {look.stack.layers.index(layer) + 1} waits for your own git push"
+    await look.questions.ask_stuck(layer, f"hook {layer.head}", what, text)
 
 
 async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:

@@ -167,5 +167,6 @@ def test_the_lines_of_claudectl_run_as_written(tmp_path: Path):
         for line, (_, said) in WITH_SESSIONS.items():
             words = [latest[word]() if word in latest else names.get(word, word) for word in shlex.split(line)]
             run = two.run if "--self" in words or "accept" in words else node.run
-            ran = run(*words, cwd=impl if line.endswith(("inbox", "whoami")) else shop, stdin="{}")
+            is_in_impl = line.endswith(("inbox", "whoami")) or "bus send" in line  # A role means the repository here.
+            ran = run(*words, cwd=impl if is_in_impl else shop, stdin="{}")
             assert said in ran.out + ran.err, (line, ran)

@@ -3,6 +3,7 @@ for GitHub.
 """
 
 import os
+import shlex
 import threading
 
 import pytest
@@ -425,3 +426,34 @@ def test_a_job_is_refused_before_it_starts_if_it_could_not_be_delivered_and_a_lo
     assert "git push first" in home.fault(*words, code=5, cwd=top)["hint"]
     assert "no remote" in home.fault(*words, code=5, cwd=scene.fleet.shop)["message"]
     assert {ref.split("/")[3] for ref in stored_refs(home.home, top, "refs/hivemesh/job")} == {job}
+
+
+def test_with_a_pre_push_hook_the_person_pushes_the_stage_and_each_fix(scene):
+    hook = scene.top / ".git/own-hooks/pre-push"
+    hook.parent.mkdir()
+    hook.write_text(f"#!/bin/sh\ncat >> {hook}.ran\n")
+    hook.chmod(0o755)
+    run_git(scene.top, "config", "core.hooksPath", str(hook.parent))
+
+    def command(start):
+        item = until("it waits", lambda: (row := scene.look()[0])["inbox"] and row["inbox"], 60)
+        text = scene.home.run("inbox", item).out
+        return shlex.split(next(line for line in text.splitlines() if start in line).partition(start)[2])
+
+    scene.start(ONE)
+    scene.answer(1, "push")
+    words = command("git -C ")
+    assert scene.branches() == ["main"]
+    assert not hook.with_suffix(".ran").exists()
+    run_git(scene.top, *scene.options, "-C", *words)
+    one = scene.stage(1, state="open")
+    assert one["pushed"] in hook.with_suffix(".ran").read_text()
+
+    scene.fleet.on(WRITER, CI).play("WRITE one.txt mended")
+    scene.server.set_check(scene.name, one["pushed"], "unit", "failure")
+    scene.answer(1, "push")
+    words = command("git -C ")
+    assert scene.remote("show", f"{one['branch']}:one.txt") == "first"
+    run_git(scene.top, *scene.options, "-C", *words)
+    scene.look()
+    assert scene.remote("show", f"{one['branch']}:one.txt") == "mended"

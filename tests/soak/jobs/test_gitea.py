@@ -22,15 +22,13 @@ def test_steps_and_fixes_run_on_a_second_machine_and_the_token_reaches_only_the_
         open_job_fleet(tmp_path, 2, settings=settings_for(server)) as fleet,
     ):
         scene, seen = Scene(fleet, server), tmp_path / "seen"
-        # Nothing listens on this proxy's port, and the hook would stop the push.
+        # Nothing listens on this proxy's port.
         (fleet.home.user / ".gitconfig").write_text(
             f'[core]\nsshCommand = "env >> {seen}; {ssh}"\n[http]\nproxy = http://127.0.0.1:9\n'
         )
         fleet.home.kill()
         fleet.home.environ["GIT_CONFIG_GLOBAL"] = str(fleet.home.user / ".gitconfig")
         fleet.home.up()
-        (scene.top / ".git/hooks").mkdir(exist_ok=True)
-        (scene.top / ".git/hooks/pre-push").symlink_to("/bin/false")
         if way == "ssh":
             run_git(
                 scene.top,

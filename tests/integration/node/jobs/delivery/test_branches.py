@@ -30,3 +30,36 @@ async def test_nothing_is_pushed_to_a_remote_whose_address_changed_after_the_yes
     with pytest.raises(Refused, match="stranger/shop") as refusal:
         await Branches(line, site, settings).push("1" * 40, "stage")
     assert refusal.value.reason == "other_remote"
+
+
+@pytest.mark.parametrize("place", ["plain", "linked", "local", "global", "not executable", "elsewhere"])
+async def test_a_hook_counts_exactly_when_git_itself_would_run_it(tmp_path, place):
+    environ, top = {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}, tmp_path / "shop"
+
+    async def git(*words: str) -> int:
+        words = ("git", "-c", "user.name=a", "-c", "user.email=a@example.com", *words)
+        return (await trio.run_process(words, cwd=top, env=environ, check=False)).returncode
+
+    top.mkdir()
+    await git("init", "-q", "-b", "main")
+    await git("init", "-q", "--bare", "../remote")
+    await git("commit", "-qm", "one", "--allow-empty")
+    hook = {"local": top / ".husky", "global": tmp_path / "hooks"}.get(place, top / ".git/hooks") / "pre-push"
+    hook.parent.mkdir(exist_ok=True)
+    hook.write_text("#!/bin/sh\nexit 1\n")
+    hook.chmod(0o644 if place == "not executable" else 0o755)
+    if place in ("local", "elsewhere"):
+        await git("config", "core.hooksPath", ".husky")
+    if place == "global":
+        await git("config", "--global", "core.hooksPath", "~/hooks")
+    if place == "linked":
+        await git("worktree", "add", "-q", "../linked")
+        top = tmp_path / "linked"
+    context = SimpleNamespace(environment=environ, folder=tmp_path / "tasks")
+    line, site = (
+        SimpleNamespace(base=SimpleNamespace(top=str(top)), context=context),
+        SimpleNamespace(repository="me/shop"),
+    )
+    is_refused = await git("push", "-q", "../remote", "main") != 0
+    assert is_refused == (place not in ("not executable", "elsewhere"))
+    assert await Branches(line, site, ForgeSettings()).must_run_hook() == is_refused
