@@ -33,7 +33,7 @@ from node.base.messages.tasks import GATE_ASKS, REASON_BYTES_MAX, RECORD_BYTES_M
 from node.base.operations.call import Call
 from node.base.peers.machine_names import machine_labels, title
 from node.base.peers.member_changes import MEMBER_CHANGED
-from node.base.peers.on_demand import whom_to_ask
+from node.base.peers.on_demand import is_reachable, whom_to_ask
 from node.inbox.check_answer import read_answer
 from node.inbox.daily_raise import DailyRaise
 from node.inbox.history import is_standing
@@ -190,7 +190,7 @@ class InboxHandlers:
     def _row(self, item: InboxItem) -> replies.InboxItem:
         me, more = self.replica.me, item.body.of_session or SessionRequest("", "", form="")
         machine = me if item.node == me.node else self.replica.member(item.node)
-        reachable = machine is not None and (item.node == me.node or machine.linked or machine.state == "live")
+        reachable = machine is not None and (item.node == me.node or is_reachable(machine))
         row = self.core.item_json(item) | {
             "agent": more.agent or None,
             "project": more.project or None,
