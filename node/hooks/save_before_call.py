@@ -219,7 +219,9 @@ class BeforeCall:
         from node.undo.save import save_only_copies
 
         losses = completed(discards, SAVE_S)
-        self._named = self._unsaved = [name for loss in losses for name in (*loss.paths, *loss.refs)]
+        self._named = [path for loss in losses for path in loss.paths]
+        in_git = [name for loss in losses for name in loss.refs] + [loss.work_tree for loss in losses if loss.staged]
+        self._unsaved = self._named + in_git
         limits = Limits(SAVE_BYTES_MAX, 3 * SAVE_S, self._settings.get("copies_bytes_max"))
         saved = save_only_copies(
             self._home.undo_dir,

@@ -78,6 +78,7 @@ class OnlyCopies:
         in_git: Staged files and refs that are only copies, by their path or name.
         named: Paths that a person is shown in place of all others, if git could not tell which files have changed.
         left_out: Files and folders that may exist nowhere else and are not in ``files``, with a key of ``REASONS``.
+        ignored: The files that git ignores.
         bulk: The files of large ignored folders, which are saved last.
     """
 
@@ -89,6 +90,7 @@ class OnlyCopies:
         self.in_git: list[str] = []
         self.named: list[str] = []
         self.left_out: dict[str, str] = {}
+        self.ignored: set[str] = set()
         self.bulk: set[str] = set()
 
     def __bool__(self) -> bool:
@@ -103,6 +105,7 @@ class OnlyCopies:
         self.in_git += other.in_git
         self.named += other.named
         self.left_out |= other.left_out
+        self.ignored |= other.ignored
         self.bulk |= other.bulk
 
     def in_order(self) -> list[str]:
@@ -308,6 +311,8 @@ class _Search:
                 left += inside[:room]
             elif in_repository:
                 found.files |= self._settings_in(path)
+        if ignored:
+            own.ignored = set(own.files)
         is_named_file = start in self.paths and start in own.files
         if ignored and not is_named_file and (own.size > IGNORED_BYTES_MAX or len(own.files) > IGNORED_FILES_MAX):
             found.files |= self._settings_in(start)

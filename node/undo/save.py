@@ -203,12 +203,13 @@ def save_only_copies(
         size, names, start = size + found.size, found.names(tree.top), tree.top.rstrip("/") + "/"
         if by == "hivemesh":
             names = [name for name in names if name != TASK_MARK]
+        is_ignored = bool(limits) and not found.in_git and found.ignored.issuperset(found.files)
         about |= {
             "files": tuple(names[:NAMES_MAX]),
             "files_count": len(names),
             "left_out": {path.removeprefix(start): why for path, why in sorted(found.left_out.items())[:NAMES_MAX]},
             "left_out_count": len(found.left_out),
-            "is_build": bool(limits) and not found.in_git and all(map(is_named_like_output, names)),
+            "is_build": is_ignored and all(map(is_named_like_output, names)),
         }
         with open(f"{folder}/manifest.json", "x", opener=_private) as file:
             manifest = {"files": files, "folders": found.folders, "absent": found.absent, "repositories": parts}

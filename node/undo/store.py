@@ -68,7 +68,7 @@ class Copy(NamedTuple):
         series: Equal for the files that runs of one command have left in one place.
         is_announced: Only the node deletes it after its term, since it must tell the owner.
         is_screened: It has no logins of a run, or its owner was told of them.
-        is_build: The names of all its files suggest build output, so it goes before other copies.
+        is_build: All its files are ignored and named like build output, so it goes before other copies.
     """
 
     id: str

@@ -56,9 +56,9 @@ def completed(discards: Discards, seconds: float) -> list[Loss]:
                     (UNTRACKED, IGNORED),
                 )
             )
-    for tree, folder, words, guess in discards.cleans:
+    for tree, folder, dry_run, guess in discards.cleans:
         with suppress(GitError):  # Then the guess stays.
-            listed = Repository(tree, deadline).run("-C", folder, "--no-literal-pathspecs", *words)
+            listed = Repository(tree, deadline).run("-C", folder, "--no-literal-pathspecs", *dry_run)
             names = _removed_names(listed)
             losses = [loss for loss in losses if loss is not guess]
             losses.append(Loss(os.path.normpath(f"{folder}/{name}") for name in names))

@@ -275,8 +275,8 @@ def test_builds_make_room_first_and_of_those_the_repeated_ones(clean: Path, tmp_
         loss = Loss([f"{clean}/{name}"])
         return set_aside(f"{tmp_path}/undo", loss, what=f"rm {name}", by="claude", limits=Limits(999, 60, 250))
 
-    (clean / "build").mkdir()
-    notes, model = save("notes", "a"), save("build/model", "b")
+    shell(clean, "mkdir build vendor")
+    notes, model = save("vendor/not-ignored", "a"), save("build/model", "b")
     *_, older, newest = [save("build/app", text) for text in "cdefg"]
     assert store.list_copies(f"{tmp_path}/undo") == [newest, older, model, notes]
 
