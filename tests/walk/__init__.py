@@ -13,10 +13,11 @@ import sys
 from pathlib import Path
 
 NAMESPACES = ("unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc")
-OVER_DEFAULT, OVER_LIMIT, SHORT_DISK = SITUATIONS = (
-    "kept over the default budget",
+OVER_DEFAULT, OVER_LIMIT, SHORT_DISK, HELD = SITUATIONS = (
+    "kept of a repeated run over the default budget",
     "deleted for a set limit",
     "deleted for a short disk",
+    "held for lack of a copy",
 )
 """A walk that never met one of these has not tested the rule."""
 

@@ -90,12 +90,10 @@ def why_forbidden(
     if lost.kind in (Kind.RESULT, Kind.TERMINAL, Kind.JOB) and now_s < lost.source_until_s:
         return "it was neither applied nor removed"
     lacks_space = pressure.is_short or "disk.bytes_max" in pressure.exceeded
-    if lost.is_older_version and (lacks_space or "tasks.kept_bytes_max" in pressure.exceeded):
+    if lost.is_older_version and lacks_space:
         return ""
     if now_s - lost.since_s < DAY_S:
         return "it was in its first day"
-    if lost.is_older_version and not lost.is_in_workspace and pressure.is_over_default:
-        return ""
     if lost.kind == Kind.DELETED and any(setting.startswith("undo.") for setting in pressure.exceeded):
         return ""
     if not lacks_space:

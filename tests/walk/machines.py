@@ -177,8 +177,9 @@ class Machine:
         return json.loads(ran.out.splitlines()[-1])
 
     def hook(self, event: str, command: str, call: str, cwd: Path) -> Ran:
-        """Report a shell call as Claude Code does."""
+        """Report a shell call as Claude Code does, in a mode that has no dialog."""
         fields = {"session_id": "1a2b3c4d5e", "cwd": str(cwd), "tool_use_id": call, "hook_event_name": event}
+        fields["permission_mode"] = "dontAsk"
         report = json.dumps({**fields, "tool_name": "Bash", "tool_input": {"command": command}})
         return self._call(_hook, (event, "--agent", "claude", "--home", str(self.home)), cwd, report, is_typed=False)
 

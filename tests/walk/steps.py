@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import signal
@@ -12,14 +13,17 @@ from datetime import datetime
 from itertools import product
 from pathlib import Path
 
+from tests.walk import HELD
 from tests.walk.clock import DAY_S
-from tests.walk.ledger import COPY_S, FOREVER, JOB_S, TASK_D, Content, Kind
+from tests.walk.ledger import COPY_S, FOREVER, JOB_S, SHORT_BYTES, TASK_D, Content, Kind
 from tests.walk.machines import DISK_BYTES, Machine, Project, settle, until
 from tests.walk.world import SLACK_S, World
 
 OVER_BUDGET_BYTES = 1_050_000_000
 """More than the default budget of the walk's disks."""
 LARGE_BYTES = 120_000_000
+UNSAVED_BYTES = 250_000_000
+"""More than the copy of one tool call may hold. The file is sparse, so it takes no memory."""
 DATABASES = (
     ("PG_VERSION", "global/pg_control", "base/1/16384"),
     ("ibdata1", "mysql.ibd", "shop/orders.ibd"),
@@ -87,8 +91,10 @@ def _any_ending(world: World) -> str:
     return world.chance.choice(["succeeds", "succeeds", "fails", "is killed", "is killed", "is cancelled"])
 
 
-def _train(world: World, project: Project, path: str, ballast_bytes: int = 0, *, has_workspace: bool = True) -> None:
-    ending = _any_ending(world)
+def _train(
+    world: World, project: Project, path: str, ballast_bytes: int = 0, *, has_workspace: bool = True, ending: str = ""
+) -> None:
+    ending = ending or _any_ending(world)
     options = [world.chance.choice(["--warm", "--warm", "--fresh"])] if has_workspace else []
     outside = world.chance.choice(["", "", "", "home/runs/model.pt", "tmp/exp/model.pt"])
     world.say(f"a run {options} in {_name(project)} writes {path}, {outside!r} and {ballast_bytes} bytes, and {ending}")
@@ -183,16 +189,58 @@ def apply_result(world: World) -> None:
         world.forget("applied", lambda content: content is result)
 
 
-def _delete_as_agent(world: World, project: Project, paths: list[str], command: str) -> None:
-    shown = world.chance.choice([command, "./tidy.sh"])
-    world.say(f"an agent in {_name(project)} calls `{shown}`, which destroys {', '.join(paths)}")
-    files = world.invent(*paths)
-    project.shell(_writing(files))
+def _delete_as_agent(world: World, project: Project, paths: list[str], command: str, size_bytes: int = 0) -> None:
+    """Let an agent that nobody watches destroy files, unless the hook denies that. The first has ``size_bytes``."""
+    # No hook can know what a script deletes, so only small files are left to one.
+    shown = command if size_bytes else world.chance.choice([command, "./tidy.sh"])
+    world.say(f"an agent in {_name(project)} calls `{shown}`, which destroys {', '.join(paths)} ({size_bytes} bytes)")
+    machine, files = project.machine, world.invent(*paths)
+    project.shell(_writing(files) + f"truncate -s '>{size_bytes}' {paths[0]}")
     now_s = time.time()
-    project.machine.hook("PreToolUse", shown, files[paths[0]][-12:], project.top)
-    project.shell(command)
-    project.machine.hook("PostToolUse", shown, files[paths[0]][-12:], project.top)
-    world.ledger.append(Content(Kind.DELETED, files, project, project.machine, now_s, now_s + COPY_S))
+    call = files[paths[0]][-12:]
+    reply = json.loads(machine.hook("PreToolUse", shown, call, project.top).out or "{}")
+    is_denied = reply.get("hookSpecificOutput", {}).get("permissionDecision") == "deny"
+    project.shell(command)  # After a denial it is the person who does that, in their own shell.
+    if is_denied:
+        _answer_held_call(world, machine, is_large=bool(size_bytes))
+        return
+    machine.hook("PostToolUse", shown, call, project.top)
+    world.ledger.append(Content(Kind.DELETED, files, project, machine, now_s, now_s + COPY_S))
+
+
+def _answer_held_call(world: World, machine: Machine, *, is_large: bool) -> None:
+    """A denied deletion needs a cause, and must wait in the inbox."""
+    if not (is_large or machine.settings or machine.free_bytes() < SHORT_BYTES):
+        world.fail("a deletion was held, although its copy would have fitted")
+    held = [item for item in machine.ask("inbox") if "it discards" in str(item)]
+    if not held:
+        world.fail("a deletion was denied, but the inbox does not have it")
+    for item in held:
+        machine.ask("deny", item["id"])
+    world.counts[HELD] += 1
+
+
+def delete_too_much(world: World) -> None:
+    """Delete more than the copy of one call may hold, also under a name that suggests a build."""
+    folder = world.chance.choice([f"data{world.number}", "out"])
+    command = world.chance.choice([f"rm -rf {folder}", f"git clean -fdx {folder}"])
+    paths = [f"{folder}/model.pt", f"{folder}/notes.md"]
+    _delete_as_agent(world, world.chance.choice([*world.projects, world.notes]), paths, command, UNSAVED_BYTES)
+
+
+def delete_without_room(world: World) -> None:
+    """Delete a file that has no room: on the disk, or within the limit of the copies."""
+    project = world.chance.choice([*world.projects, world.notes])
+    machine, name = project.machine, f"take{world.number}.wav"
+    make_room(world)
+    if world.chance.choice([True, False]):
+        machine.resize_disk(machine.used_bytes() + 150_000_000)
+    else:
+        machine.settings["undo.copies_bytes_max"] = 1_000_000
+        machine.ask("config", "set", "undo.copies_bytes_max", "1000000")
+    world.note_pressure(machine)
+    _delete_as_agent(world, project, [name], f"rm {name}", 60_000_000)
+    make_room(world)
 
 
 def delete_files(world: World) -> None:
@@ -475,21 +523,23 @@ def pass_time(world: World) -> None:
     _pass_hours(world, hours)
 
 
-def _leave_large_output(world: World, ballast_bytes: int) -> None:
-    """Let a large only copy get older than a day, on a machine with room and without limits."""
+def _leave_large_output(world: World, ballast_bytes: int, runs: int = 1) -> None:
+    """Let the output of runs of one command get older than a day, on a machine with room and without limits."""
+    ending = _any_ending(world)
     make_room(world)
     world.check()
-    _train(world, world.projects[1], f"ckpt/{world.number}.pt", ballast_bytes, has_workspace=False)
+    for _ in range(runs):
+        _train(world, world.projects[1], f"ckpt/{world.number}.pt", ballast_bytes, has_workspace=False, ending=ending)
     world.say("26 hours pass")
     _pass_hours(world, 26)
     world.check()
 
 
 def exceed_budgets(world: World) -> None:
-    """Exceed the default budget, and then a set one, each with nothing else to excuse a loss."""
+    """Exceed the default budget by repeated runs, and then a set one, each with nothing else to excuse a loss."""
     lasting = [content for content in world.ledger if content.until_s > time.time() + 2 * DAY_S]
-    is_over = any(content.ballast_bytes == OVER_BUDGET_BYTES for content in lasting)
-    _leave_large_output(world, LARGE_BYTES if is_over else OVER_BUDGET_BYTES)
+    is_over = sum(content.ballast_bytes for content in lasting) >= OVER_BUDGET_BYTES
+    _leave_large_output(world, LARGE_BYTES if is_over else OVER_BUDGET_BYTES // 2, runs=2)
     world.say("a script sets disk.bytes_max to 100 MB on mini")
     world.mini.settings["disk.bytes_max"] = 100_000_000
     world.note_pressure(world.mini)
@@ -523,7 +573,7 @@ DECK = (
     *[train, pass_time] * 5,
     *[train_without_workspace] * 3,
     *[train_large, train_without_repository, apply_over_ignored_file, accept_over_ignored_file],
-    *[exceed_budgets, run_short, take_holiday],
+    *[exceed_budgets, run_short, take_holiday, delete_too_much, delete_without_room],
     *[build, delete_files, lower_setting] * 2,
     *[look_at_terminal, remove_terminal, free_caches] * 2,
     *[cancel_install, apply_result, delete_database, work_in_terminal, run_job, discard_job, clone_anew, lose_laptop],

@@ -120,7 +120,8 @@ class World:
                 self.counts[OVER_LIMIT] += bool(pressure.exceeded) and not pressure.is_short
         if earlier.get(self.mini, Pressure()) | self._pressures[self.mini] == Pressure(is_over_default=True):
             large = [content for content in self.ledger if content.ballast_bytes and not content.is_in_workspace]
-            self.counts[OVER_DEFAULT] += any(time.time() - content.since_s > DAY_S for content in large)
+            old = [content for content in large if time.time() - content.since_s > DAY_S]
+            self.counts[OVER_DEFAULT] += any(content.is_older_version for content in old)
         self._confirmed.clear()
         if allowed:
             self._check_told(allowed)
