@@ -379,7 +379,7 @@ def _meet_ignored_file(world: World, *, is_job: bool) -> None:
         if own[name] not in project.shell(f"cat {name}"):
             world.fail(f"the advice of `{' '.join(words)}` has replaced {name}")
             return
-    project.shell(f"git merge -q {name}; git rm -q {name}; git commit -qm local")
+    project.shell(f"git merge -q {name}; git reset -q --keep ORIG_HEAD")
     copy = re.search(r"hivemesh undo (\w+)", printed)
     if not copy or project.run("undo", copy[1]).code or own[name] not in project.shell(f"cat {name}; rm {name}"):
         world.fail(f"the merge has replaced {name}, and no copy was named")
