@@ -544,6 +544,7 @@ def exceed_budgets(world: World) -> None:
     world.mini.settings["disk.bytes_max"] = 100_000_000
     world.note_pressure(world.mini)
     world.mini.ask("config", "set", "disk.bytes_max", "100000000")
+    _pass_hours(world, 1)  # After a change, the node pauses for a second before it checks.
 
 
 def run_short(world: World) -> None:
