@@ -38,6 +38,7 @@ WAYS_OF = {
     **dict.fromkeys(("Access.auto", "Access.optional_auto"), "auto"),
     # These change neither the home nor the hooks.
     **dict.fromkeys(("Access.isolated", "Access.gpu", "Access.ports", "Access.optional_ports"), ""),
+    "Access.offline": "",
 }
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range
+from mesh.base.codec import Count, Range, added_later
 
 REACHED_PORTS_MAX = 16
 """``--reach`` options of one task; more are a usage error."""
@@ -25,6 +25,7 @@ class Access:
         optional_ports: Ports from a clone's stored answer. The task runs without those that it cannot have at once.
         auto: Its agent runs commands without prompts, and has its permissions and the project's hooks and servers.
         optional_auto: The same from a clone's stored answer. Without a sandbox the task runs without it.
+        offline: It reaches only its model and the package sources, whatever else it has. So it needs a sandbox.
     """
 
     as_me: bool = False
@@ -34,6 +35,7 @@ class Access:
     optional_ports: Ports = ()
     auto: bool = False
     optional_auto: bool = False
+    offline: bool = added_later(False)
 
     @property
     def wants_auto(self) -> bool:
