@@ -27,6 +27,7 @@ WAYS_OF = {
     "tasks/worker/capacity.py": "delegated",
     "terminals/host/job.py": "terminal",
     "terminals/host/sandboxed_agent.py": "sandboxed",
+    "terminals/move/service.py": "terminal",
     "terminals/move/source.py": "terminal",
     "terminals/move/target.py": "terminal",
     "terminals/new.py": "terminal sandboxed",

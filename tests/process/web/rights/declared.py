@@ -262,6 +262,7 @@ ITEMS: dict[str, list[Effect]] = {
     "machines/joint_introductions.py": [ONLY_THERE],
     "machines/membership/promote.py": [DISMISSES],
     "machines/membership/scripted_joins.py": [ONLY_THERE],
+    "machines/other_versions.py": [DISMISSES],
     "machines/update/receiver.py": [ONLY_THERE],
     "tasks/agent/prompts.py": [STARTS_TASK],
     "tasks/requester/given_up.py": [DISMISSES, RETRIES],
