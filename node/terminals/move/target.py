@@ -140,7 +140,7 @@ class Target:
         order, key, git = expected.order, expected.key, context.tasks.own_git
         folders = context.folders_in(order.agent, await self._folder_of_login(key, offer.login))
         async with open_scratch(context.scratch) as scratch:
-            known = await list_known(git, await find_base(git, self._record(expected, offer), offer.tree))
+            known = await list_known(git, await find_base(context.tasks, self._record(expected, offer), offer.tree))
             await exchange.send(Want(known))
             files = await self._download(exchange, order.agent, scratch)
             await self._wait_unloaded(key, exchange)
