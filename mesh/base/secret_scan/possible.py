@@ -208,5 +208,6 @@ RULES = (
         r"(?P<login>[^\s:\"'<>/-][^\s:\"'<>/]{0,63}:(?!\d{1,5}(?:[\s\"'/]|\Z)|\s|//)[^\s\"'<>]++)",
     ),
     Rule(" join ", r"(?:hivemesh|hivemesh machine|relay) join (?P<invite>[^\s<>-][^\s<>]{11,}+)"),
-    Rule("", r"(?a)(?<![\w+/=-])[\w+/=-]{20,}+", _is_random),
+    # In NAME=VALUE, the name is no part of the random string.
+    Rule("", r"(?a)(?<![\w+/-])(?![A-Za-z_]{1,64}=[\w+/-])[\w+/-][\w+/=-]{19,}+", _is_random),
 )

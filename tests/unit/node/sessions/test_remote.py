@@ -17,7 +17,7 @@ from node.sessions.remote import ask_machine, request_handler
 from tests.fakes.channels import ALL_MINE, FakeNetwork
 
 LAPTOP, MINI = b"l" * 16, b"m" * 16
-MEMBER: Any = SimpleNamespace(node=MINI, name="mini", label="mini", state="live", linked=True)
+MEMBER: Any = SimpleNamespace(node=MINI, name="mini", label="mini", state="live", linked=True, is_other_revision=False)
 ASK = AskTurns("claude", "s-1", "", PARTS_MAX)
 PART = TurnPart(True, "user", "done", None, "text", "fix it")
 

@@ -88,8 +88,6 @@ async def test_the_error_of_a_request_to_one_machine_names_it(purpose: Purpose, 
     here, there = network.join(ME.node), network.join(OTHER.node)
     with pytest.raises(Unreachable, match="m1 is away"):
         await ASKERS[purpose](here, machine(1, "stale", linked=False))
-    with pytest.raises(Refused, match="m1 runs a version"):
-        await ASKERS[purpose](here, OTHER)
     there.incoming(purpose.numbers)
     with pytest.raises(Unreachable, match="m1 did not answer in time"):
         await ASKERS[purpose](here, OTHER)

@@ -57,7 +57,7 @@ def test_a_large_output_does_not_push_out_small_copies(limit: str, days: float, 
 
 def test_older_versions_go_after_caches_and_even_in_their_first_day():
     items = [item(f"version{days}", budget.OLDER, days, "output") for days in (0.1, 0.2)]
-    items += [item("cache", budget.REPLACEABLE, 0), item("newest", budget.ONLY_COPY, 0, "output")]
+    items += [item("cache", budget.REPLACEABLE, 0, "workspaces"), item("newest", budget.ONLY_COPY, 0, "output")]
     assert deleted(items, room_bytes=300 * MB) == "cache"
     assert deleted(items, room_bytes=200 * MB) == "cache version0.2"
     assert deleted(items, room_bytes=0) == "cache version0.2 version0.1"

@@ -9,7 +9,15 @@ from node.limits.spend.remote import Exchange
 
 async def test_a_live_machine_that_does_not_answer_is_unheard_until_it_does(autojump_clock, monkeypatch):
     mini = SimpleNamespace(
-        node=b"m", name="mini", mine=True, is_in=True, is_in_fleet=True, roles={"member"}, state="live", linked=False
+        node=b"m",
+        name="mini",
+        mine=True,
+        is_in=True,
+        is_in_fleet=True,
+        roles={"member"},
+        state="live",
+        linked=False,
+        is_other_revision=False,
     )
     replica = SimpleNamespace(
         me=SimpleNamespace(is_reader=True), members=lambda: [mini], member=lambda _: mini, heard={}, wake=bool
