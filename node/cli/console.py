@@ -341,6 +341,10 @@ class Console:
             )
         return self.ask_word(f"{question} {'[Y/n]' if default else '[y/N]'}", default=default) == "yes"
 
+    def offer(self, question: str, *, default: bool = False) -> bool:
+        """Ask about what the command does not name; without a terminal or with ``--yes``, the answer is no."""
+        return self.may_ask() and not self.yes and self.ask(question, default=default)
+
     def ask_word(self, question: str, *others: str, default: bool = False) -> str:
         """Return ``yes``, ``no`` or one of some other words, of which the first letter is enough.
 

@@ -719,9 +719,7 @@ def _build_answers(call: Call) -> dict[str, bool]:
 
 
 def _without_folder(call: Call) -> int:
-    if call.flag("empty_folder"):
-        return IN_EMPTY
-    return NOT_AT_ALL if call.flag("own_folder") or (call.flag("typed") and call.agent is None) else IN_TOP
+    return IN_EMPTY if call.flag("empty_folder") else NOT_AT_ALL
 
 
 def _with_paths(call: Call) -> tuple[str, ...]:

@@ -41,6 +41,7 @@ from node.tasks.state.task import Task
 
 EARLIER_MAX = 100
 """Number of earlier tasks of a conversation that are named when a later one is applied first."""
+_LATER = "written there after this task, so it may be another run's version"
 _RECEIVED = "received"
 
 
@@ -224,9 +225,7 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
     results, context = tasks.results, tasks.context
     patterns = call.texts("artifacts", count_max=ARGUMENTS_MAX, bytes_max=ARGV_BYTES_MAX)
     async with results.lock:
-        task = await results.load_ended(
-            task.key, folder_of_call(call), may_run=call.flag("typed") and call.agent is None
-        )
+        task = await results.load_ended(task.key, folder_of_call(call), may_run=call.agent is None)
     cwd, folder = folder_of_call(call), context.folder_of(task.key)
     repository: Repository | None
     if task.origin:
@@ -260,6 +259,12 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
                 await remove_parts(folder, (_RECEIVED,))
 
 
+def _refuse_unless_kept(call: Call, doubt: str) -> None:
+    """Refuse the call, unless its caller asks about such files, and then fetches them again."""
+    if not call.flag("keep_newer"):
+        raise Refused(f"nothing was written; {doubt}", reason="needs_yes", hint="to take it all the same, add --yes")
+
+
 async def _write_received(
     tasks: Tasks,
     call: Call,
@@ -275,11 +280,12 @@ async def _write_received(
         for path in await tasks.results.files_in_git(task):
             received.files.pop(path, None)
     later = list(map(os.fsdecode, received.newer))
-    if later and call.flag("keep_newer"):  # The caller asks first, and then fetches them again.
-        received.files = {path: file for path, file in received.files.items() if path not in received.newer}
+    may_replace = call.flag("yes") or call.flag("replace")
+    if later and may_replace:
+        await call.warn(f"{_LATER}: {first_few(later, 1)}")
     elif later:
-        text = f"written there after this task, so it may be another run's version: {first_few(later, 1)}"
-        await call.warn(text)
+        _refuse_unless_kept(call, f"{_LATER}: {first_few(later, 1)}")
+        received.files = {path: file for path, file in received.files.items() if path not in received.newer}
     known = []
     if repository:
         known = [
@@ -292,7 +298,7 @@ async def _write_received(
     plan = await trio.to_thread.run_sync(
         partial(plan_artifacts, top, received.files, known, case_sensitive=case_sensitive)
     )
-    if plan.builds and call.flag("typed") and not call.flag("yes"):
+    if plan.builds and not call.flag("yes"):
         raise Refused(
             f"nothing was written, because the task's absolute paths would break your {name_some(plan.builds)}",
             reason="needs_yes",
@@ -306,11 +312,13 @@ async def _write_received(
         )
     unchanged = len(received.files) - len(plan.seen)
     kept = []
-    if call.flag("keep_newer"):
+    if not may_replace:
         for path, written_ms in received.older.items():
             if (stamp := plan.seen.get(path)) and stamp.changed_ns // 1_000_000 > written_ms:
                 kept.append(os.fsdecode(path))
                 del plan.seen[path], received.files[path]
+    if kept:
+        _refuse_unless_kept(call, f"yours is newer: {first_few(kept, 1)}")
     paths, worked = list(map(os.fsdecode, plan.seen)), (task.created_ms, task.ended_ms or task.created_ms)
     await _check_edits(tasks, call, gate, repository, top, paths, worked)
     copy = await write_artifacts(context, task, top, received.files, plan)

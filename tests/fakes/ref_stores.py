@@ -12,6 +12,11 @@ def store_of(home: Path, top: Path) -> Path:
     return home / "results" / (top / ".git/hivemesh-store").read_text()
 
 
+def result_git(home: Path, top: Path, task: str, *words: str) -> str:
+    """Run git in the store of a clone; ``RESULT`` in a word stands for the result of a task."""
+    return git(store_of(home, top), *(word.replace("RESULT", f"refs/hivemesh/{task}") for word in words))
+
+
 def stored_refs(home: Path, top: Path, start: str = "refs/hivemesh") -> list[str]:
     """List the refs in the store of a clone, and check that the clone has none."""
     assert git(top, "for-each-ref", start) == ""

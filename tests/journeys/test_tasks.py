@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.ref_stores import result_git
 from tests.process import shapes
 from tests.process.nodes import Node, git, open_network, until
 from tests.process.shapes import check
@@ -95,5 +96,5 @@ def test_it_comes_home_although_no_node_was_there_when_it_ended(pair: tuple[Node
         node.up("--runs", "mine", listen=node.facts["listen"][0])
     over = laptop.ask("wait", task, code=4)
     assert (over["state"], over["result"]["commits"], over["result"]["files_changed"]) == ("failed", 1, 1)
-    assert git(laptop, shop, "cat-file", "-s", f"{over['result']['ref']}:big").strip() == "3000000"
+    assert result_git(laptop.home, shop, task, "cat-file", "-s", "RESULT:big") == "3000000"
     assert git(laptop, shop, "fsck", "--no-dangling") == ""

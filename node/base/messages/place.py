@@ -24,15 +24,16 @@ Versions = Annotated[tuple[Annotated[str, Size(0, 16)], ...], Count(16)]
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The place of a command. The fields from ``paths`` on are only for a person's command on their own machine.
+    """The place of a command. The fields from ``paths`` on are only for a command on its owner's machine, and an
+    agent's has only ``zone`` and ``tz``.
 
     Attributes:
         environments: Virtual environments that were left out of the tree, and must stay out of the result.
         paths: Absolute paths of the work tree: the real one, and the shell's if that leads through a link.
         zone: Time zone of the requester's system.
         tz: The caller's variable TZ, or empty.
-        is_typed: A person typed the command, so a sandbox gets these two.
-        term: The variable TERM of a typed command, or empty.
+        unused: Stored tasks have it.
+        term: The caller's variable TERM, or empty.
         is_detached: Nobody follows the command, so its output is saved before a later one can overwrite it.
     """
 
@@ -41,7 +42,7 @@ class Place:
     paths: Annotated[tuple[PlacePath, ...], Count(2)] = ()
     zone: Zone = ""
     tz: Zone = ""
-    is_typed: bool = False
+    unused: bool = False
     versions: Versions = ()
     term: Annotated[str, Size(0, 64)] = ""
     is_detached: bool = added_later(False)

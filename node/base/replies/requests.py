@@ -46,7 +46,6 @@ class TaskArgs(_Keywords, total=False):
     warm: bool
     fresh: bool
     keep_dirty: bool
-    own_folder: bool
     env: list[str]
     as_me: bool
     isolated: bool

@@ -135,8 +135,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
 
 def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> int:
     """Write artifacts. The files that need a question come last, so that a no costs no second transfer."""
-    asks = console.may_ask() and not console.yes and console.is_typed()
-    args = {**args, "typed": not console.as_json and console.is_typed()}
+    asks = console.may_ask() and not console.yes
     applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
     code = console.show(applied, _print_artifacts)
     doubts = []
@@ -145,7 +144,7 @@ def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]
     if later := asks and applied.get("newer"):
         doubts.append(f"Written there after this task, so it may be another run's version: {some_paths(later)}.")
     if doubts and console.ask(f"{' '.join(doubts)} {'Take it anyway' if later else 'Replace it'}?"):
-        _print_artifacts(console, _apply_artifacts(console, args, patterns) | {"older": []})
+        _print_artifacts(console, _apply_artifacts(console, {**args, "replace": True}, patterns) | {"older": []})
     return code
 
 
@@ -170,8 +169,7 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
             _note_applied(console, applied["changes"])
         if result.get("artifacts"):
             words += [word for one in patterns for word in ("--artifact", one)]
-            is_typed = not console.as_json and console.is_typed()
-            applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True, "typed": is_typed}, patterns)
+            applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True}, patterns)
             _note_applied(console, applied["artifacts"])
     except NodeError:
         console.note(f"the task is done, but this failed: {shown(shlex.join(words))}")

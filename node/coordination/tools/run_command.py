@@ -40,7 +40,7 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
     await trio.to_thread.run_sync(check_own_denials, tasks.context, agent, folder, command)
     machine = (call.optional_text("on", bytes_max=200) or "").strip() or "any"
     args: replies.TaskArgs = {"node": machine, "argv": ["sh", "-c", command], "cwd": folder, "tree": True}
-    args |= {"compare": True, "in_words": True, "once": True, "own_folder": True}
+    args |= {"compare": True, "in_words": True, "once": True}
     id_, notes, waiting = "", [], trio.CancelScope()
 
     def take(event: Mapping[str, Any]) -> None:

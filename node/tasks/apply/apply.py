@@ -448,8 +448,8 @@ class Results:
             return at >= 0 and not read_file(at, DISMISSED, 1) and self.applied_in(task) is None
 
     def output_waits(self, task: Task) -> bool:
-        """Return whether a typed, detached run has left output of which nobody has fetched or dismissed anything."""
-        is_unseen = task.key.side == REQUESTED and task.is_detached and task.spec.place.is_typed
+        """Return whether a person's detached run has left output of which nobody has fetched or dismissed anything."""
+        is_unseen = task.key.side == REQUESTED and task.is_detached and task.spec.place.paths
         if not (is_unseen and task.left and task.left.tree.largest) or task.left.deleted:
             return False
         with self._context.opened(task) as at:

@@ -260,8 +260,8 @@ def _why_named(task: Task) -> str:
         return task.state
     if task.exit_code is None and task.never_started:
         return "not started"
-    # A script reads the exit codes of its own tasks.
-    return "failed" if task.is_typed else ""
+    # An agent reads the exit codes of its own tasks.
+    return "" if task.agent_depth else "failed"
 
 
 def _advice(task: Task) -> str:

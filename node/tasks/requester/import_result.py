@@ -159,7 +159,7 @@ class _Import:
         refs = {self._ref: head.tip, f"{self._ref}-left": head.unmerged}
         await store.change((f"update {ref} {commit}" for ref, commit in refs.items() if commit), self._back)
         add_alternate(self._back, store.git_dir / "objects")
-        if head.tip and not is_kept:  # Jobs, scripts and agents go on with the commit in the clone.
+        if head.tip and not is_kept:  # Jobs and agents go on with the commit in the clone.
             await store.lend([head.tip])
         if head.unmerged:
             self._notes.append(

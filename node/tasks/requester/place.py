@@ -32,8 +32,13 @@ async def start_rule(context: TaskContext, wanted: int, start: bytes, snapshot: 
     return IN_EMPTY if is_sent or await list_tree(context.isolated_git, sent, snapshot.commit, [folder]) else wanted
 
 
-def own_place(context: TaskContext, spec: TaskSpec, top: Path, shell: Mapping[str, str], is_typed: bool) -> Place:
-    """Add what only a person's own machines learn; ``shell`` has some of the caller's variables. It blocks."""
+def zoned_place(spec: TaskSpec, shell: Mapping[str, str]) -> Place:
+    """Add the time zone; ``shell`` has some of the caller's variables. It blocks."""
+    return replace(spec.place, zone=zone_name(None), tz=zone_name(shell["TZ"]) if "TZ" in shell else "")
+
+
+def own_place(context: TaskContext, spec: TaskSpec, top: Path, shell: Mapping[str, str]) -> Place:
+    """Add all that a person's own machines learn. It blocks, and runs programs from the caller's PATH."""
     typed = Path(os.path.normpath(shell.get("PWD", "/")))
     aliases = [path for path in (typed, *typed.parents) if path.is_absolute() and os.path.realpath(path) == str(top)]
     paths = dict.fromkeys(map(bytes, (top, *aliases[:1])))
@@ -44,12 +49,9 @@ def own_place(context: TaskContext, spec: TaskSpec, top: Path, shell: Mapping[st
         path = ":".join([*(f"{top}/{folder}/{name}/bin" for folder in folders for name in (".venv", "venv")), path])
     languages = used_languages(spec) | installed_languages(spec)
     return replace(
-        spec.place,
+        zoned_place(spec, shell),
         paths=tuple(alias for alias in paths if len(alias) <= PLACE_PATH_BYTES_MAX),
-        zone=zone_name(None),
-        tz=zone_name(shell["TZ"]) if "TZ" in shell else "",
-        is_typed=is_typed,
-        term=escaped_exactly(shell.get("TERM", ""))[:16] if is_typed else "",
+        term=escaped_exactly(shell.get("TERM", ""))[:16],
         versions=find_versions(context.shell, spec, languages, top, {**shell, "PATH": path}),
     )
 

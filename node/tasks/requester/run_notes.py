@@ -367,8 +367,8 @@ def _without_told(task: replies.Task, told: Told) -> replies.Task:
 
 
 def _offer_single_files(task: Task, left: replies.OutputPaths) -> None:
-    """Keep a typed run from offering a whole build that would break the one here."""
-    if task.origin and task.spec.place.is_typed:
+    """Keep a run from offering a whole build that would break the one here."""
+    if task.origin:
         for row in left.get("paths", ()):
             if is_configured_build(Path(os.fsdecode(task.origin), row["path"])):
                 row["pattern"] += "/FILE"

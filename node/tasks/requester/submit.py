@@ -57,7 +57,7 @@ from node.tasks.requester.clone_options import (
 )
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.folder_notes import first_notes
-from node.tasks.requester.place import own_place, start_rule
+from node.tasks.requester.place import own_place, start_rule, zoned_place
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
 from node.tasks.requester.send_pack import copy_all_objects
@@ -368,9 +368,11 @@ class TaskSubmitter:
             spec = dataclasses.replace(spec, place=Place(rule))
         elif request.without_folder != IN_TOP and request.cwd and top in request.cwd.parents:
             raise Usage(f"a task cannot start in a folder whose path has over {FOLDER_BYTES_MAX} bytes")
-        if request.calling_agent or not is_trusted_command(spec) or not context.is_mine(request.node):
+        if not is_trusted_command(spec) or not context.is_mine(request.node):
             return spec
-        place = await trio.to_thread.run_sync(own_place, context, spec, top, request.shell, request.is_typed)
+        if request.calling_agent:
+            return dataclasses.replace(spec, place=await trio.to_thread.run_sync(zoned_place, spec, request.shell))
+        place = await trio.to_thread.run_sync(own_place, context, spec, top, request.shell)
         return dataclasses.replace(spec, place=dataclasses.replace(place, is_detached=request.detach))
 
     async def _with_layout(
@@ -528,6 +530,7 @@ class TaskSubmitter:
         context = self._context
         now_ms = context.now_ms()
         wait_ms = context.times.wait_ms(is_detached=run_request.detach, typed_timeout_s=run_request.timeout_s)
+        is_persons_run = not (spec.agent or spec.terminal or run_request.calling_agent)
         return Task(
             key=key,
             worker=run_request.node,
@@ -536,12 +539,11 @@ class TaskSubmitter:
             created_ms=now_ms,
             until_ms=now_ms + wait_ms,
             is_detached=run_request.detach,
-            is_typed=run_request.is_typed or run_request.takes_builds,
             has_typed_timeout=run_request.timeout_s is not None,
             inode=inode_of(context.folder_of(key)),
             origin=os.fsencode(snapshot.repository.top) if snapshot else b"",
             hops=(Hop(STATES.index("queued"), now_ms),),
-            keeps_result=run_request.is_typed and spec.tree is not None and not is_from_plain_folder(spec),
+            keeps_result=is_persons_run and spec.tree is not None and not is_from_plain_folder(spec),
         )
 
     def _offered_at_once(self, task: Task) -> Task:

@@ -147,7 +147,7 @@ class _Answers:
     is_detached: bool = added_later(False)
     has_typed_timeout: bool = added_later(False)
     any_machine: AnyMachine | None = added_later(None)
-    is_typed: bool = added_later(False)
+    unused: bool = added_later(False)
     tells_end: bool = added_later(False)
 
 
@@ -171,8 +171,7 @@ def put_task(connection: Connection, task: Task) -> list[str]:
         task.is_detached,
         task.has_typed_timeout,
         task.any_machine,
-        task.is_typed,
-        task.tells_end,
+        tells_end=task.tells_end,
     )
     connection.execute(
         f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final, is_terminal) VALUES ({', '.join('?' * 33)})"
@@ -410,7 +409,6 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         has_typed_timeout=decoded.has_typed_timeout,
         keeps_result=decoded.keeps_result,
         any_machine=decoded.any_machine,
-        is_typed=decoded.is_typed,
         tells_end=decoded.tells_end,
         terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
     )

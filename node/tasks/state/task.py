@@ -153,9 +153,8 @@ class Task:
         ignored: The ignored files with which it started in its workspace, or None.
         is_detached: Requester: it waits for its machine for days, and the inbox says if it gives up.
         has_typed_timeout: Requester: ``--timeout`` was given, which also limits that wait.
-        keeps_result: Requester: a person typed this run, so its result waits until they apply or dismiss it.
+        keeps_result: Requester: a person started this run, so its result waits until they apply or dismiss it.
         any_machine: Requester: set if the task is for ``any``.
-        is_typed: Requester: a person typed its command, so no script reads how it ends.
         tells_end: Requester: it has ended detached, in a version whose inbox collects such ends.
     """
 
@@ -193,7 +192,6 @@ class Task:
     is_detached: bool = False
     has_typed_timeout: bool = False
     any_machine: AnyMachine | None = None
-    is_typed: bool = False
     tells_end: bool = False
 
     @property

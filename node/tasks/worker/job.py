@@ -129,7 +129,7 @@ def build_job_spec(
         own["TERM"] = known_term(tty.term)
     elif task.spec.place.term and is_persons_command(context, task):
         own["TERM"] = known_term(task.spec.place.term)
-    if task.spec.place.is_typed and is_persons_command(context, task):
+    if is_persons_command(context, task):
         own.setdefault("PYTHONUNBUFFERED", "1")  # Python holds back what it prints into a pipe, and a kill loses that.
     binds, network = (
         (*task_binds(str(folder)), *sibling_binds(context, task), *project.binds, *granted.binds, *agent_setup.binds),

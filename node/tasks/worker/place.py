@@ -96,7 +96,7 @@ def guard_binds(context: TaskContext, task: Task) -> list[Bind]:
 
 def _takes_zone(context: TaskContext, task: Task) -> bool:
     place = task.spec.place
-    is_wanted = place.is_typed and context.sandbox != "none" and is_persons_command(context, task)
+    is_wanted = context.sandbox != "none" and is_trusted_command(task.spec) and context.is_mine(task.key.requester)
     # Node ignores a rule in TZ. It does so at home too, but there it can read a system's zone that has no name.
     is_readable = bool(place.tz or zone_file(place.zone)) or zone_rule(place.zone) == "UTC0"
     return is_wanted and is_readable and bool(zone_rule(place.tz or place.zone))

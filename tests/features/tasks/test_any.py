@@ -272,14 +272,13 @@ def test_a_task_that_is_refused_for_lack_of_room_moves(pool: Pool, monkeypatch: 
 def test_the_inbox_names_unseen_ends_and_retries_only_what_never_started(pool: Pool, tmp_path: Path) -> None:
     laptop, starts = pool.laptop, tmp_path / "starts"
     failing = ["sh", "-c", f"echo x >> {starts}; exit 1"]
-    scripted = pool.send("tower", "--", *failing)
-    typed = operate(laptop, "run", node="tower", argv=failing, detach=True, typed=True)["task"]
+    failed = pool.send("tower", "--", *failing)
     pool.full.add("mini")
     refused, seen = pool.send("mini", "--", "true"), pool.send("mini", "--", "true")
     pool.item("3 tasks did not finish: 2 refused, 1 failed")
     laptop.run("show", seen)
     item = pool.item("2 tasks did not finish: 1 refused, 1 failed")
-    assert [task[:12] in item["command"] for task in (scripted, typed, refused, seen)] == [False, True, True, False]
+    assert [task[:12] in item["command"] for task in (failed, refused, seen)] == [True, True, False]
     assert item["options"][0] == "ok"
 
     until("tower lists it", lambda: item["id"] in str(pool.tower.ask("inbox")))
@@ -288,7 +287,7 @@ def test_the_inbox_names_unseen_ends_and_retries_only_what_never_started(pool: P
     laptop.run("inbox", "answer", item["id"], "retry")
     assert pool.reaches(refused, "done")["attempt"] == 2
     laptop.run("deny", pool.item("a task for tower did not finish: failed")["id"])
-    assert starts.read_text() == "x\nx\n"
+    assert starts.read_text() == "x\n"
 
     pool.full.add("mini")
     refused = pool.send("mini", "--", "true")
@@ -301,7 +300,7 @@ def test_the_inbox_gives_a_failures_exit_code_and_not_its_notes(pool: Pool, monk
         return f"{NOTE}the versions differ"
 
     monkeypatch.setattr("node.tasks.worker.runner.failure_hint", only_a_note)
-    operate(pool.laptop, "run", node="tower", argv=["sh", "-c", "exit 3"], detach=True, typed=True)
+    operate(pool.laptop, "run", node="tower", argv=["sh", "-c", "exit 3"], detach=True)
     item = pool.item("a task for tower did not finish: failed")
     assert item["command"].splitlines()[0] == "tower: exit code 3"
     pool.laptop.run("deny", item["id"])

@@ -147,7 +147,8 @@ class Steps:
             words = ("run", ",".join(order), "--warm", "--split", "--", "sh", "-c", report)
             parts = self.fleet.laptop.lines(*words, cwd=self.top)[-1]["parts"]
         for part in parts:
-            notes = self.fleet.laptop.run("apply", part["task"]["task"], "--artifact", "reports", cwd=self.top).err
+            words = ("apply", part["task"]["task"], "--artifact", "reports", "--yes")
+            notes = self.fleet.laptop.run(*words, cwd=self.top).err
         for name in ("reports/1.xml", "reports/2.xml"):
             got = (self.top / name).read_text()
             self.judge("reports", got, (self.twin / name).read_text(), notes, f"older than this task.*: {name}\n")
@@ -229,32 +230,29 @@ def test_parts_that_write_one_report_are_warned_and_an_untouched_file_is_not_nam
     assert "started from: reports/;" in fleet.sh(top, script + "other.xml", "--split --parts 2").err
 
 
-def test_only_a_person_is_asked_before_an_older_file_replaces_a_newer(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
+def test_an_older_file_replaces_a_newer_only_after_a_yes(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
     top = fleet.project("asked", {}, IGNORED)
     write(top, {"reports/oldest": "here\n"})
     fleet.sh(top, "mkdir reports; echo there | tee reports/old reports/oldest")
     fleet.sh(top, "echo there | tee reports/own reports/unpacked; touch -t 200001010000 reports/unpacked")
     task = last_task(fleet)
+    write(top, {"reports/old": "here\n"})
+    refusal = fleet.laptop.fault("apply", task, "--artifact", "reports", cwd=top, code=5)
+    assert (refusal["reason"], (top / "reports/own").exists()) == ("needs_yes", False)
     monkeypatch.setattr(Console, "may_ask", lambda _: True)
-    for is_typed, answer, kept in ((True, "\n", ["old"]), (True, "y\n", []), (False, "\n", [])):
+    for options, answer, kept in (((), "\n", ["old"]), ((), "y\n", []), (("--yes",), "\n", [])):
         write(top, {f"reports/{name}": "here\n" for name in ("old", "own", "unpacked")})
-        monkeypatch.setattr(Console, "is_typed", lambda _, is_typed=is_typed: is_typed)
         monkeypatch.setattr(Console, "read_answer", lambda _, question, answer=answer: answer)
-        notes = fleet.laptop.run("apply", task, "--artifact", "reports", cwd=top).err
+        notes = fleet.laptop.run("apply", task, "--artifact", "reports", *options, cwd=top).err
         assert notes.count("older than this task, which did not write it: reports/old, reports/oldest\n") == 1
         assert [file.name for file in (top / "reports").iterdir() if file.read_text() == "here\n"] == kept
 
 
-def test_a_run_from_a_folder_that_is_not_sent_says_where_it_starts(fleet: Fleet):
+def test_a_run_from_a_folder_that_is_not_sent_starts_nowhere_else(fleet: Fleet):
     top = fleet.project("cmake", {"build/Makefile": "test:"}, "/build")
-    for _ in range(2):
-        ran = fleet.sh(top / "build", "ls")
-        assert "src" in ran.out.split()
-        assert "build/ was not sent, so this starts in the project's top folder" in ran.err
-    assert "--with" not in ran.err
-    ran = fleet.sh(top / "build", "ls", "--with .")
-    assert (ran.out, "top folder" in ran.err) == ("Makefile\n", False)
-    assert "top folder" not in fleet.sh(top / "src").err
+    ran = fleet.sh(top / "build", "ls", code=125)
+    assert (ran.out, "has nothing in build/ yet" in ran.err) == ("", True)
+    assert fleet.sh(top / "build", "ls", "--with .").out == "Makefile\n"
 
 
 def test_a_missing_build_behind_a_workspaces_link_is_named(fleet: Fleet):

@@ -1,4 +1,4 @@
-"""The result of a typed ``run`` stays outside the repository until it is applied or dismissed."""
+"""The result of a person's ``run`` stays outside the repository until it is applied or dismissed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import pytest
 from node.base import replies
 from node.base.home.paths import find_home
 from node.cli.client import call
-from node.cli.console import Console
 from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.watched import Watched
 from tests.features.fleet import open_fleet
@@ -29,11 +28,6 @@ def laptop(nodes: list[Node]) -> Node:
     return nodes[0]
 
 
-@pytest.fixture(autouse=True)
-def _typed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Console, "is_typed", lambda _: True)
-
-
 def run(laptop: Node, top: Path, script: str, code: int = 0) -> str:
     said = laptop.run("run", "mini", "--", "sh", "-c", script, cwd=top, code=code).err
     task = str(laptop.ask("task", "list")[0]["task"])
@@ -45,7 +39,7 @@ def objects(laptop: Node, top: Path) -> str:
     return git(laptop, top, "cat-file", "--batch-all-objects", "--batch-check")
 
 
-def test_only_the_result_of_a_script_is_copied_into_the_clone(laptop: Node) -> None:
+def test_the_result_of_a_run_is_not_copied_into_the_clone(laptop: Node) -> None:
     top = repository(laptop, "plain")
     (top / "notes.txt").write_text("private\n")
     before = objects(laptop, top)
@@ -55,15 +49,13 @@ def test_only_the_result_of_a_script_is_copied_into_the_clone(laptop: Node) -> N
     laptop.run("apply", task, cwd=top)
     assert (top / "report.xml").read_text() == "ok\n"
     assert (git(laptop, top, "for-each-ref", "refs/hivemesh"), objects(laptop, top)) == ("", before)
-    scripted = laptop.ask("run", "mini", "--", "touch", "made", cwd=top)
-    assert git(laptop, top, "show", f"{scripted['result']['ref']}:notes.txt").strip() == "private"
 
 
 def test_a_conflict_leaves_the_result_in_its_store(laptop: Node) -> None:
     top = repository(laptop, "conflict")
     task = run(laptop, top, "echo theirs > both")
     (top / "both").write_text("mine\n")
-    assert f"hivemesh diff {task[:12]}" in laptop.fault("apply", task, cwd=top, code=5)["hint"]
+    assert f" diff {task[:12]}" in laptop.fault("apply", task, cwd=top, code=5)["hint"]
     assert stored_refs(laptop.home, top) == [f"refs/hivemesh/{task}"]
 
 
@@ -116,7 +108,9 @@ def test_doctor_names_a_branch_with_a_snapshot_and_a_returned_ref_leaves_the_clo
     top = repository(laptop, "earlier")
     (top / "notes.txt").write_text("private\n")
     ran = laptop.ask("run", "mini", "--yes", "--", "touch", "made", cwd=top)
-    ref, commit = f"refs/hivemesh/{ran['task']}", ran["result"]["ref"]
+    ref = f"refs/hivemesh/{ran['task']}"
+    commit = git(laptop, store_of(laptop.home, top), "rev-parse", ref).strip()
+    git(laptop, top, "fetch", "-q", str(store_of(laptop.home, top)), ref)
     git(laptop, store_of(laptop.home, top), "update-ref", "-d", ref)
     git(laptop, top, "update-ref", ref, commit)
     git(laptop, top, "branch", "leaky", commit)

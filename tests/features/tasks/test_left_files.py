@@ -293,13 +293,12 @@ def test_no_note_names_a_task_that_is_gone(pair: Pair):
 
 
 def test_json_has_the_commands_lines_and_none_of_ours(pair: Pair):
-    (pair.top / "out").mkdir()
     words = ("--json", "run", "mini", "--")
-    ran = pair.laptop.run(*words, "true", cwd=pair.top / "out")
+    ran = pair.laptop.run(*words, "test", "-n", str(pair.top), cwd=pair.top)
     task = json.loads(ran.out)["task"]
-    assert "top folder" in ran.err
-    assert "top folder" not in pair.laptop.run("--json", "logs", task).out
-    ran = pair.laptop.run("-q", *words, "sh", "-c", "echo hivemesh: mine >&2", cwd=pair.top / "out")
+    assert "use a relative path" in ran.err
+    assert "use a relative path" not in pair.laptop.run("--json", "logs", task).out
+    ran = pair.laptop.run("-q", *words, "sh", "-c", "echo hivemesh: mine >&2", cwd=pair.top)
     assert (json.loads(ran.out.splitlines()[0])["data"], ran.err) == ("hivemesh: mine\n", "")
 
 

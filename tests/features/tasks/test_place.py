@@ -190,7 +190,7 @@ def test_the_path_covers_nothing_and_a_setup_cannot_redirect_it(fleet: Fleet, tm
 
 
 @pytest.mark.parametrize("zone", ["Europe/Berlin", ":Asia/Kolkata", "/usr/share/zoneinfo/Asia/Tokyo", "<-03>3", ""])
-def test_a_typed_run_has_the_time_zone_from_home(fleet: Fleet, person: Person, tmp_path: Path, zone: str):
+def test_a_run_has_the_time_zone_from_home(fleet: Fleet, tmp_path: Path, zone: str):
     top = fleet.project(tmp_path.name, {})
     script = "date -d @1700000000 +%R; date -d @1720000000 +%R"
     assert there(fleet, top, script, TZ=zone) == here(top, script, TZ=zone)
@@ -209,15 +209,15 @@ def test_the_zone_of_the_system_travels_without_a_variable(
         assert there(fleet, top, "date +%z", option) == (0, "+0000\n")
 
 
-def test_a_typed_run_has_the_type_of_the_terminal(fleet: Fleet, person: Person):
+def test_a_run_has_the_type_of_the_terminal(fleet: Fleet):
     top = fleet.project("term", {})
     assert there(fleet, top, "echo $TERM", TERM="vt100") == (0, "vt100\n")
     assert there(fleet, top, "echo $TERM", "--isolated", TERM="vt100") == (0, "dumb\n")
 
 
-def test_a_script_keeps_the_workers_zone_and_hears_that_once(fleet: Fleet):
+def test_a_run_without_a_sandbox_keeps_the_workers_zone_and_hears_that_once(fleet: Fleet):
     top = fleet.project("script", {})
-    runs = [fleet.laptop.run("run", "mini", "--", "date", "+%z", cwd=top, TZ="Asia/Tokyo") for _ in range(2)]
+    runs = [fleet.laptop.run("run", "mini", "--as-me", "--", "date", "+%z", cwd=top, TZ="Asia/Tokyo") for _ in range(2)]
     note = "the time zone is UTC on mini, and Asia/Tokyo here\n"
     assert [(ran.out, ran.err) for ran in runs] == [("+0000\n", note), ("+0000\n", "")]
 
@@ -365,6 +365,9 @@ def test_a_failed_install_stops_only_a_command_of_its_language(fleet: Fleet, per
     write(top, {"package.json": "{"})
     assert there(fleet, top, "python3 -V") == here(top, "python3 -V")
     assert there(fleet, top, "npm test") == (125, "")
+    person.agrees_to = ("without the setup",)
+    assert there(fleet, top, "npm -v", "--yes") == (125, "")
+    assert there(fleet, top, "npm -v") == here(top, "npm -v")
 
 
 def test_a_failure_that_names_a_variable_of_the_sandboxs_proxy_is_explained(fleet: Fleet, person: Person):

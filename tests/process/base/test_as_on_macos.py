@@ -89,10 +89,9 @@ def test_make_runs_in_a_path_without_a_space_with_a_short_tmpdir_and_enough_file
     top = fleet.repository("built", {"Makefile": MAKEFILE})
     tree, home, temporary, mode, files_max = fleet.home.run("run", "mini", "--", "make", cwd=top).out.splitlines()
     assert " " not in tree + home + temporary
-    assert (
-        git(fleet.home, top, "diff", "--name-only", "HEAD", fleet.home.ask("tasks")[0]["result"]["ref"])
-        == "build/out\n"
-    )
+    assert [file["path"] for file in fleet.home.ask("diff", fleet.home.ask("tasks")[0]["task"], cwd=top)["files"]] == [
+        "build/out"
+    ]
     assert len(temporary) <= len("/var/folders/zz/zyxvpxvq6csfxvn_n0000000000000/T/")
     assert mode == "700"
     assert int(files_max) > FILES_MAX

@@ -22,6 +22,7 @@ from mesh.base.errors import MeshError
 from node.tasks.requester.request import RunRequest
 from tests.fakes.launched import real_sandbox
 from tests.fakes.machines import Fleet
+from tests.fakes.ref_stores import store_of
 from tests.integration.node.base.git.test_repository import make, sh
 from tests.integration.node.base.git.test_unpack import BLOB, COMMIT, TREE, commit_of, line, object_id, pack_of, take
 
@@ -154,8 +155,9 @@ async def test_nothing_of_a_hostile_repository_runs_on_its_way_there_and_back(tm
     assert os.listdir(private) == ["key"]
     assert over.result is not None, over.detail
     assert (over.result.commits, over.result.files_changed) == (1, 1)
-    objects = sh(shop, "rev-list", "--objects", "--no-object-names", over.result.tip)
-    assert "missing" not in sh(shop, "cat-file", "--batch-check", stdin=objects), (
+    store = store_of(asks.context.folder.parent, shop)
+    objects = sh(store, "rev-list", "--objects", "--no-object-names", over.result.tip)
+    assert "missing" not in sh(store, "cat-file", "--batch-check", stdin=objects), (
         "what comes back is whole, the files of submodules too"
     )
     assert not canary.exists()

@@ -26,11 +26,11 @@ class Desk:
     laptop: Node
     windows: Windows
 
-    def type(self, *words: str, cwd: Path, pipe: str = "") -> Window:
-        """Run a command as from an interactive shell, and wait for its end."""
+    def type(self, *words: str, cwd: Path, pipe: str = "", until: str = "exit=") -> Window:
+        """Run a command as from an interactive shell, and wait for its end or another text."""
         line = f"set -m -o pipefail; cd {cwd}; {shlex.join(self.laptop.words(*words))} {pipe}; exit $?"
         window = self.windows.open(["bash", "-c", line], self.laptop.environ, typed=True)
-        window.wait("exit=")
+        window.wait(until)
         return window
 
     def project(self, name: str, install: str) -> Path:
@@ -49,23 +49,19 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
 
 
 @pytest.mark.parametrize("machines", [("mini",), ("any", "--all")])
-def test_a_typed_run_ends_with_its_reader(desk: Desk, tmp_path: Path, machines: tuple[str, ...]):
+def test_a_run_ends_with_its_reader(desk: Desk, tmp_path: Path, machines: tuple[str, ...]):
     screen = desk.type("run", *machines, "--no-tree", "--", *TICKS, cwd=tmp_path, pipe="| head -1").screen("-J")
     assert "tick\ncancelling the task on mini, because nothing reads its output\nexit=125" in screen
     until("the task is cancelled", lambda: desk.laptop.ask("tasks", "--all")[0]["state"] == "cancelled")
 
 
-def test_a_script_is_told_how_to_stop_the_task_that_continues(desk: Desk):
+def test_a_run_without_a_terminal_ends_with_its_reader(desk: Desk):
     with desk.laptop.begin("-q", "run", "mini", "--no-tree", "--", *TICKS) as process:
         assert process.stdout.readline() == b"tick\n"
         process.stdout.close()
-        said = process.stderr.read().decode()
+        assert process.stderr.read() == b""
     assert process.returncode == 125
-    assert "the task continues on mini" in said
-    task = said.split("task cancel ")[1].strip()
-    assert desk.laptop.ask("task", task)["state"] == "running"
-    desk.laptop.run("task", "cancel", task)
-    desk.laptop.run("wait", task, code=130)
+    until("the task is cancelled", lambda: desk.laptop.ask("tasks", "--all")[0]["state"] == "cancelled")
 
 
 @needs_npm
@@ -89,7 +85,10 @@ def test_a_script_gets_the_output_of_an_install(desk: Desk):
 @needs_npm
 def test_an_install_that_fails_shows_its_output(desk: Desk):
     top = desk.project("bad", "printf 'no %s' compiler; exit 3")
-    screen = desk.type("run", "mini", "--auto-setup", "--", "true", cwd=top).screen("-J", "-S", "-100")
+    window = desk.type("run", "mini", "--auto-setup", "--", "true", cwd=top, until="without the setup?")
+    window.send(b"\r")
+    window.wait("exit=")
+    screen = window.screen("-J", "-S", "-100")
     assert screen.index("no compiler") < screen.index("that install ended with 3") < screen.index("exit=125")
     assert "write a script .hivemesh/setup" in screen
 

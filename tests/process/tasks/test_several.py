@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.process.nodes import Node, git, open_network, repository, until
+from tests.fakes.ref_stores import stored_refs
+from tests.process.nodes import Node, open_network, repository, until
 from tests.process.watch import watching
 
 
@@ -102,8 +102,7 @@ def test_each_save_runs_again_and_earlier_runs_are_deleted_but_for_their_changes
         (top / ".env").write_text("A=1\n")
         assert watch.next("error")["reason"] == "untracked"
     assert [len(os.listdir(node.home / "tasks")) - 2 for node in (laptop, mini)] == folders
-    assert git(laptop, store_of(laptop.home, top), "show", "refs/hivemesh/superseded@{1}:made").strip() == "one"
-    assert len(stored_refs(laptop.home, top)) == 3
+    assert len(stored_refs(laptop.home, top)) == 2
 
 
 def test_a_server_keeps_its_address_and_workspace_and_ends_with_the_command(fleet: list[Node]) -> None:

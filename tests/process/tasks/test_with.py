@@ -14,6 +14,7 @@ import trio
 
 from node.tasks.worker.siblings import is_own_name
 from tests.fakes.launched import real_sandbox
+from tests.fakes.ref_stores import result_git
 from tests.process.nodes import Node, Ran, git, open_network, repository, until
 
 
@@ -66,7 +67,8 @@ def test_ignored_files_arrive_as_they_are_and_stay_out_of_repositories_and_resul
     shown = fleet.laptop.ask("wait", task)
     assert fleet.laptop.run("logs", task).out == at_home(top / "data", script)
     assert fleet.laptop.ask("show", task)["with"] == [".env", "data"]
-    assert git(fleet.laptop, top, "diff", "--name-only", "HEAD", shown["result"]["ref"]).split() == [
+    head = git(fleet.laptop, top, "rev-parse", "HEAD").strip()
+    assert result_git(fleet.laptop.home, top, shown["task"], "diff", "--name-only", head, "RESULT").split() == [
         ".gitignore",
         "data/new.txt",
     ]

@@ -12,8 +12,9 @@ import pytest
 
 from node.base.operations.protocol import STARTS_WITHOUT
 from node.base.system.processes import boot_id
+from tests.fakes.ref_stores import result_git
 from tests.process.matrix import FINAL, ROUND_S, Point, Stage, open_stage
-from tests.process.nodes import git, until
+from tests.process.nodes import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds processes by /proc")
 SCRIPT = "[ a.o -nt a.txt ] || cp a.txt a.o; cat a.o b.txt; ls; echo altered >b.txt; cp a.o made; cp a.o ../../../made"
@@ -54,7 +55,7 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
         lines = stage.output(name).decode().splitlines(keepends=True)
         output = "".join(line for line in lines if not line.startswith(STARTS_WITHOUT))
         assert output == f"{text}sent\na.o\na.txt\nb.txt\n", point
-        assert git(stage.requester, stage.tree, "show", f"{task['result']['ref']}:made").strip() == text.strip()
+        assert result_git(stage.requester.home, stage.tree, task["task"], "show", "RESULT:made") == text.strip()
     else:
         assert (task["state"], point is not None) == ("lost", True), task
         if (stage.worker.home / "made").read_text() == text:

@@ -308,11 +308,21 @@ def start(
             return finish({**task, "hint": None})
         task = ask_until_started(submit, args, console)
     code = finish(task)
+    if operation != replies.RUN_WITH_INPUT and _agrees_to_no_setup(task, console):
+        args.pop("auto_setup", None)
+        args["no_setup"] = True
+        return finish(ask_until_started(submit, args, console))
     if task["state"] == "failed" and operation == replies.RUN and agrees_to_folder(task, args, console):
         return finish(ask_until_started(submit, args, console))
     if task.get("offers_as_me") and agrees_to_as_me(args, console):
         return finish(ask_until_started(submit, args, console))
     return code
+
+
+def _agrees_to_no_setup(task: replies.Task, console: Console) -> bool:
+    """Ask after a failed setup. ``--yes`` is no answer, since tests may pass by skipping what needs the install."""
+    has_failed = task["state"] == "failed" and task.get("reason") == "setup"
+    return has_failed and console.offer("Start it without the setup? Tests that need the setup may be skipped.")
 
 
 def _task_arguments(work: replies.TaskArgs, arguments: argparse.Namespace, console: Console) -> replies.TaskArgs:
@@ -416,7 +426,7 @@ def begin(console: Console, operation: replies.Contract[replies.Task], args: rep
 def _end_or_detach(task: replies.Task, console: Console, args: replies.TaskArgs) -> int:
     if not args["detach"]:
         return end(task, console, tree=args.get("tree"))
-    if args.get("tree") and not task["tree"] and console.is_typed():
+    if args.get("tree") and not task["tree"]:
         console.note(NO_FILES)
     return console.show(task, lambda *_: console.line(shown(task["task"])))
 

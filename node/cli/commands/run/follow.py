@@ -12,7 +12,7 @@ from shlex import quote
 from types import FrameType
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NotRunning, OurFault
-from node.base.operations.protocol import FINAL, NOTE, STARTS_WITHOUT
+from node.base.operations.protocol import FINAL, NOTE
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.commands.run.install_output import InstallOutput
 from node.cli.console import Console, OutputLost, columns_of, counted, dollars, shown, size
@@ -242,8 +242,6 @@ class TaskOutput:
         if self._console.as_json:
             # A script may expect a single document from the run of a silent command.
             own_bytes = max(0, self.notice_end - _offset(event))
-            while not _offset(event) and data.startswith(STARTS_WITHOUT.encode(), own_bytes):  # From version 0.6.0.
-                own_bytes = data.find(b"\n", own_bytes) + 1 or len(data)
             for notice in data[:own_bytes].splitlines():
                 self._console.note(shown(notice.decode(errors="replace")))
             data = data[own_bytes:]
@@ -342,8 +340,8 @@ def _read(
 
 
 def _prompts_in_place(conversation: Conversation, console: Console, stack: ExitStack) -> PromptsInPlace | None:
-    """Let a person who typed this command answer the agent's prompts on its terminal."""
-    if not console.may_ask_person():
+    """Let the person answer the agent's prompts on this terminal."""
+    if not console.may_ask():
         return None
     from node.cli.commands.run.answer_in_place import PromptsInPlace
 
@@ -576,7 +574,7 @@ def _print_result(task: replies.Task, console: Console) -> None:
 
         summary = f"result: {result(found)}{cost}"
         if found.get("files_changed") and not found.get("ref") and not task.get("agent"):
-            # Most of what a typed run writes is a by-product, and not worth three lines.
+            # Most of what a run writes is a by-product, and not worth three lines.
             summary += f"; {commands.pop(0).strip()}, then {commands.pop(0).strip()}"
         console.note(summary)
         if found.get("artifacts") and task.get("artifacts_in"):

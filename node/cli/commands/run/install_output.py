@@ -20,8 +20,7 @@ class InstallOutput:
     """
 
     def __init__(self, console: Console) -> None:
-        self._console = console
-        self._is_hiding: bool | None = None
+        self._is_hiding = LiveLine(console).wanted and not console.verbose
         self._end = 0
         self._held = bytearray()
         self._unfinished = bytearray()
@@ -35,14 +34,11 @@ class InstallOutput:
 
     def extend_to(self, end: int) -> None:
         """Note that the output before an offset is that of installs."""
-        if self._is_hiding is None:
-            console = self._console
-            self._is_hiding = LiveLine(console).wanted and not console.verbose and console.is_typed()
         self._end = end
 
     def take(self, offset: int, data: bytes) -> bytes:
         """Return the part of a piece of output that is shown."""
-        if not self._is_hiding:
+        if not (self._is_hiding and self._end):
             return data
         count = max(0, self._end - offset)
         passed = self._take_lines(data[:count])

@@ -17,7 +17,7 @@ _LOOK_S = 0.05
 
 
 def leave_tasks(console: Console, lost: OutputLost, task_ids: Sequence[str], *, lacks_input: bool = False) -> None:
-    """End the commands of a typed ``run`` as a closed pipe does at home; of other tasks, say that they continue.
+    """End the commands of a ``run`` as a closed pipe does at home; of other tasks, say that they continue.
 
     Args:
         console: The console.
@@ -25,14 +25,13 @@ def leave_tasks(console: Console, lost: OutputLost, task_ids: Sequence[str], *, 
         task_ids: The tasks that this command has started.
         lacks_input: The task would wait for ever for the rest of its input.
     """
-    is_ended_by_pipe = lost.quiet and console.is_typed()
     cancelled = set()
     for task_id in task_ids:
         task = _ask(console, replies.TASK, task_id)
         if task.get("state") in FINAL:
             continue
         # An agent's work is paid for, and does not depend on who reads about it.
-        should_cancel = lacks_input or (is_ended_by_pipe and not task.get("agent"))
+        should_cancel = lacks_input or (lost.quiet and not task.get("agent"))
         if should_cancel and _ask(console, replies.CANCEL, task_id):
             cancelled.add(task_id)
     deadline_s = time.monotonic() + END_WAIT_S

@@ -17,6 +17,7 @@ from node.tasks.requester.request import RunRequest
 from node.tasks.requester.resume import _prepare_tree
 from node.tasks.requester.send_pack import copy_all_objects, write_pack
 from node.tasks.state.task import Task
+from tests.fakes.ref_stores import store_of
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_unpack import COMMIT, GIT, TREE, Chunks, line, object_id, pack_of
 from tests.integration.node.tasks.requester.test_import_result import Pair, commit_on, pair
@@ -51,7 +52,9 @@ async def run(p: Pair, wanted: History, workspace: str = "") -> tuple[Task, str]
 
 def seen(p: Pair, task: Task) -> set[str]:
     assert (task.state, task.result is not None) == ("done", True), task.detail
-    return set(git(p.shop, "show", f"{task.result.tip}:seen").split()) - {"the-work-tree-as-it-was-sent"}
+    return set(git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{task.result.tip}:seen").split()) - {
+        "the-work-tree-as-it-was-sent"
+    }
 
 
 async def test_a_history_is_left_out_only_while_it_is_too_large(tmp_path: Path):

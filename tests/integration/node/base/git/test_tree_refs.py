@@ -6,7 +6,7 @@ from pathlib import Path
 
 from node.base.git.tree_refs import find_tree_refs, stored_tree_refs
 from node.tasks.requester.resume import _prepare_tree
-from tests.fakes.ref_stores import stored_refs
+from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import find, make, own_git
 from tests.integration.node.tasks.requester.test_import_result import pair
@@ -37,8 +37,16 @@ async def test_a_task_finds_tags_the_base_branch_and_the_users_identity(tmp_path
         assert (over.exit_code, over.result is not None) == (0, True), over.detail
         described = git(clone, "describe")
         assert described.startswith("v1.2.0-1-g")
-        assert git(clone, "show", f"{over.result.tip}:out.txt").split() == [described, "light", "v1.2.0", base]
-        assert git(clone, "log", "-1", "--format=%an <%ae>", f"{over.result.tip}^") == 'Ana "A" Ü <ana@example.org>'
+        assert git(store_of(p.asks.context.folder.parent, clone), "show", f"{over.result.tip}:out.txt").split() == [
+            described,
+            "light",
+            "v1.2.0",
+            base,
+        ]
+        assert (
+            git(store_of(p.asks.context.folder.parent, clone), "log", "-1", "--format=%an <%ae>", f"{over.result.tip}^")
+            == 'Ana "A" Ü <ana@example.org>'
+        )
         assert over.result.commits == 2
         assert "left" not in " ".join(stored_refs(p.asks.context.folder.parent, clone))
 
@@ -48,7 +56,7 @@ async def test_a_broken_tag_costs_only_the_tags(tmp_path: Path):
         write(p.shop / ".git" / "refs" / "tags", {"broken": "1" * 40 + "\n"})
         over = await p.run("git log -1 --format=%s > out.txt")
         assert over.result is not None, over.detail
-        assert git(p.shop, "show", f"{over.result.tip}:out.txt") == "one"
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:out.txt") == "one"
 
 
 async def test_the_next_turn_of_a_conversation_has_them_too(tmp_path: Path):

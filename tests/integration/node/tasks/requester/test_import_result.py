@@ -86,20 +86,21 @@ async def test_commits_and_uncommitted_changes_are_returned_on_top_of_the_sent_t
             1,
         )
         assert over.result.ref == f"refs/hivemesh/{over.text_id}"
-        assert git(p.shop, "log", "--format=%s", over.result.tip).splitlines() == [
+        assert git(
+            store_of(p.asks.context.folder.parent, p.shop), "log", "--format=%s", over.result.tip
+        ).splitlines() == [
             "what the run left uncommitted",
             "a commit of the run",
             "the work tree as it was sent",
             "one",
         ]
-        assert git(p.shop, "ls-tree", "-r", "--name-only", over.result.tip).splitlines() == [
-            ".gitignore",
-            "a.txt",
-            "c.txt",
-            "left over",
-            "new.txt",
-        ]
-        assert git(p.shop, "show", f"{over.result.tip}:a.txt") == "one\nTWO\nthree\nfour"
+        assert git(
+            store_of(p.asks.context.folder.parent, p.shop), "ls-tree", "-r", "--name-only", over.result.tip
+        ).splitlines() == [".gitignore", "a.txt", "c.txt", "left over", "new.txt"]
+        assert (
+            git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:a.txt")
+            == "one\nTWO\nthree\nfour"
+        )
         assert p.state() == before
         assert git(p.shop, "fsck", "--strict", "--no-dangling") == ""
         await until(lambda: p.works.task(over.text_id).fetched_ms > 0)
@@ -150,7 +151,16 @@ async def test_a_single_stash_or_branch_is_the_result_if_there_is_no_other_chang
         over = await p.run(script)
         assert over.result is not None
         assert over.detail == "the task left its changes in a stash or on another branch"
-        assert git(p.shop, "diff", "--name-only", str(over.spec.tree), over.result.tip).split() == changed.split()
+        assert (
+            git(
+                store_of(p.asks.context.folder.parent, p.shop),
+                "diff",
+                "--name-only",
+                str(over.spec.tree),
+                over.result.tip,
+            ).split()
+            == changed.split()
+        )
         assert (over.result.commits, over.result.uncommitted) == commits
         assert stored_refs(p.asks.context.folder.parent, p.shop) == [over.result.ref]
 
@@ -206,7 +216,7 @@ async def test_a_result_is_kept_while_its_repository_is_missing(tmp_path: Path):
         gone.rename(p.shop)
         brought = await import_result(p.asks.context, over)
         assert brought.result is not None
-        assert git(p.shop, "show", f"{brought.result.tip}:x") == "x"
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{brought.result.tip}:x") == "x"
 
 
 async def test_a_file_restored_to_an_earlier_version_is_returned(tmp_path: Path):
@@ -219,7 +229,9 @@ async def test_a_file_restored_to_an_earlier_version_is_returned(tmp_path: Path)
         git(store, "repack", "-a", "-d", "-q", "-b")
         over = await p.run("printf 'one\\ntwo\\nthree\\n' > a.txt")
         assert over.result is not None, over.detail
-        assert git(p.shop, "show", f"{over.result.tip}:a.txt") == "one\ntwo\nthree"
+        assert (
+            git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:a.txt") == "one\ntwo\nthree"
+        )
 
 
 async def test_a_small_result_with_huge_content_does_not_fill_the_disk(tmp_path: Path):
@@ -322,7 +334,7 @@ async def test_files_left_by_a_task_are_never_run_outside_its_sandbox(tmp_path: 
         assert over.state == "done"
         assert "a repository of its own: " in over.detail
         assert over.result is not None
-        assert git(p.shop, "show", f"{over.result.tip}:new.txt") == "new"
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:new.txt") == "new"
         again = await p.run("cat a.txt; echo next > next.txt")
         assert again.result is not None
         assert again.result.files_changed == 1

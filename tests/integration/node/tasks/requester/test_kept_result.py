@@ -18,7 +18,7 @@ from tests.integration.node.tasks.requester.test_import_result import Pair, pair
 
 
 async def typed(p: Pair, script: str) -> Task:
-    request = RunRequest(p.mini.node, ["sh", "-ec", script], cwd=p.shop, yes=True, is_typed=True)
+    request = RunRequest(p.mini.node, ["sh", "-ec", script], cwd=p.shop, yes=True)
     return await p.asks.wait_final((await p.asks.start(request)).task.key)
 
 

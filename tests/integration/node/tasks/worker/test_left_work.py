@@ -249,7 +249,7 @@ async def test_the_saved_result_of_a_typed_run_needs_no_snapshot(tmp_path: Path,
         monkeypatch.setattr("node.tasks.worker.standalone.HISTORY_BYTES_MAX", 0)
     async with pair(tmp_path) as p:
         write(p.shop, {"a.txt": (sent := "".join(f"{number}\n" for number in range(999)))})
-        request = RunRequest(p.mini.node, ["sh", "-c", "echo result >>a.txt"], cwd=p.shop, is_typed=True)
+        request = RunRequest(p.mini.node, ["sh", "-c", "echo result >>a.txt"], cwd=p.shop)
         over = await p.asks.wait_final((await p.asks.start(request)).task.key)
         if history == "rewritten":
             git(p.shop, "commit", "--amend", "-qm", "other")

@@ -9,6 +9,7 @@ import pytest
 
 from node.tasks.worker import spare_tree
 from tests.fakes.overlays import until
+from tests.fakes.ref_stores import store_of
 from tests.fakes.trees import git, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
 
@@ -83,4 +84,4 @@ async def test_a_change_that_keeps_size_and_time_of_a_new_spares_file_comes_back
         await spare(p)
         over = await p.run("cp -p b.txt $HOME/b; echo B > b.txt; touch -r $HOME/b b.txt")
         assert over.result is not None
-        assert git(p.shop, "show", f"{over.result.tip}:b.txt") == "B"
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:b.txt") == "B"

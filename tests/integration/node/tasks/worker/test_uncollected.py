@@ -17,6 +17,7 @@ from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker import collect_script
 from node.tasks.worker.uncollected import sweep_uncollected
 from tests.fakes.machines import Fleet
+from tests.fakes.ref_stores import store_of
 from tests.fakes.set_aside import undo
 from tests.fakes.trees import git, make_repository
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
@@ -46,10 +47,10 @@ async def test_a_task_that_meets_a_limit_brings_its_commits_and_changes(
             over = await Pair(laptop, mini, asks, works, shop).run(COMMIT + script)
             assert (over.state, over.reason) == ("failed", reason)
             assert over.result is not None, over.detail
-            assert (git(shop, "show", f"{over.result.tip}^:a.txt"), git(shop, "show", f"{over.result.tip}:a.txt")) == (
-                "two",
-                "three",
-            )
+            assert (
+                git(store_of(asks.context.folder.parent, shop), "show", f"{over.result.tip}^:a.txt"),
+                git(store_of(asks.context.folder.parent, shop), "show", f"{over.result.tip}:a.txt"),
+            ) == ("two", "three")
 
 
 def worked(p: Pair, task: Task) -> Path:
@@ -63,7 +64,7 @@ async def test_files_that_are_left_out_are_named_and_stay_while_a_process_works_
             "echo '*.rc working-tree-encoding=UTF-16LE' > .gitattributes; printf abc > x.rc; echo fixed > a.txt"
         )
         assert over.result is not None
-        assert git(p.shop, "show", f"{over.result.tip}:a.txt") == "fixed"
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:a.txt") == "fixed"
         folder = worked(p, over)
         assert over.detail.startswith(
             "left out of the result, because too large, unreadable, with the agent's login "
@@ -119,5 +120,5 @@ async def test_a_file_name_with_a_backslash_is_sent_and_returned(tmp_path: Path)
         (p.shop / name).write_text("x\n")
         over = await p.run("echo more | tee -a dev-disk*; echo y > 'a\\b'")
         assert over.result is not None, over.detail
-        assert git(p.shop, "show", f"{over.result.tip}:{name}") == "x\nmore"
-        assert git(p.shop, "show", f"{over.result.tip}:a\\b") == "y"
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:{name}") == "x\nmore"
+        assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:a\\b") == "y"

@@ -20,6 +20,7 @@ from node.base.git.command import Git
 from node.tasks.state.artifact_patterns import from_top
 from node.tasks.worker.workspace.tree import SECOND_NS, KeptTree
 from node.tasks.worker.workspace_parts import UnusableWorkspace
+from tests.fakes.ref_stores import store_of
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
@@ -129,7 +130,15 @@ async def test_edits_in_the_instant_before_a_run_arrive_and_those_of_the_run_ret
             assert output == "".join((folder / one).read_text() for one in names), task.detail
             assert task.is_warm == (number > 1)
             assert task.result is not None
-            assert git(folder, "show", f"{task.result.tip}:{name}", f"{task.result.tip}:{name}.new") == "yz"
+            assert (
+                git(
+                    store_of(two.asks.context.folder.parent, folder),
+                    "show",
+                    f"{task.result.tip}:{name}",
+                    f"{task.result.tip}:{name}.new",
+                )
+                == "yz"
+            )
 
 
 class Runs:

@@ -16,14 +16,13 @@ FAILURE = b"hivemesh: that install ended with 1\n"
 @pytest.fixture
 def installs(monkeypatch: pytest.MonkeyPatch) -> InstallOutput:
     monkeypatch.setattr(Console, "on_terminal", True)
-    monkeypatch.setattr(Console, "is_typed", lambda _: True)
-    return InstallOutput(Console("home", {}))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys.stderr, "isatty", lambda: True)
+        return InstallOutput(Console("home", {}))
 
 
 def shown_of(installs: InstallOutput, of_installs: bytes, of_command: bytes, piece_bytes: int) -> bytes:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sys.stderr, "isatty", lambda: True)
-        installs.extend_to(len(of_installs))
+    installs.extend_to(len(of_installs))
     whole = of_installs + of_command
     return b"".join(installs.take(at, whole[at : at + piece_bytes]) for at in range(0, len(whole), piece_bytes))
 
