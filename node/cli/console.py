@@ -311,7 +311,7 @@ class Console:
 
     def is_typed(self) -> bool:
         """Return True if a person typed this command, and False if a script runs it, which no new question may stop."""
-        from node.cli.typed import is_typed
+        from node.cli.commands.say.typed import is_typed
 
         if self._is_typed is None:
             self._is_typed = is_typed()
@@ -348,7 +348,7 @@ class Console:
     def ask_word(self, question: str, *others: str, default: bool = False) -> str:
         """Return ``yes``, ``no`` or one of some other words, of which the first letter is enough.
 
-        After any other answer a person is asked again; for a script it means no.
+        After any other answer, the question is asked again.
         """
         words = ("yes", "no", *others)
         while True:
@@ -357,7 +357,7 @@ class Console:
             for word in words:
                 if typed in (word, word[0]):
                     return word
-            if not typed or not self.is_typed():
+            if not typed:
                 return "yes" if default and line.isspace() else "no"
             question = f"Please type {' or '.join(word[0] for word in words)}:"
 

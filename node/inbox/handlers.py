@@ -46,7 +46,6 @@ from node.inbox.items.open_items import OpenItems
 from node.inbox.items.upkeep import item_without_hook
 from node.inbox.remote import ask_hooks, fetch_whole
 from node.inbox.shared_cause import SharedCauses, covered_by, is_of_limit, may_allow
-from node.inbox.sources.questions import chosen
 from node.sessions.publishing.session_records import remote_bodies_untrusted
 
 LOOK_S = 5.0
@@ -381,13 +380,6 @@ class InboxHandlers:
                 hint=f"hivemesh inbox answer {item.text_id[:12]} NUMBER",
             )
         allow, words, picks = self._read_answer(call, item, word, reason)
-        # An item with an agent is that agent's own question, whose options can be any words.
-        if call.flag("by_script") and more and not more.agent and chosen(more.options, allow, words)[0] == "tolerate":
-            raise Refused(
-                "only a person can tolerate failing tests",
-                reason="needs_terminal",
-                hint="type this command in a terminal, or answer in the TUI or the dashboard",
-            )
         mode, modes = call.optional_text("mode", bytes_max=16) or "", more.modes if more else ()
         if mode and not (allow and mode in modes):
             hint = f"the possible modes: {', '.join(modes)}" if modes else "leave it out; Codex takes none"

@@ -59,14 +59,14 @@ def test_copies_of_0_4_0_keep_their_term_while_new_ones_and_caches_go(tmp_path: 
 
         mini.program, mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH
         set_clock(mini, 3 * 86_400)
-        mini.ask("config", "set", "disk.bytes_max", "5MB")
+        mini.ask("config", "set", "disk.bytes_max", "5MB", "--yes")
         mini.up("--runs", "mine")
         until("it says so", lambda: any("more than its budget" in line for line in mini.ask("status")["warnings"]))
         until("the caches are gone", lambda: not list(mini.home.glob("repos/*/*.[wg]*")))
         # The copy is made after the tree has left its place, and must be older than the next step of the clock.
         until("their output is saved", lambda: len(mini.ask("undo", "--all")) > len(before))
         set_clock(mini, 5 * 86_400)
-        mini.ask("config", "set", "disk.bytes_max", "4MB")
+        mini.ask("config", "set", "disk.bytes_max", "4MB", "--yes")
         [new] = until("the copy that this version made goes", lambda: list_deleted(f"{mini.home}/undo"))
         assert (new.files, new.id in before, len(mini.ask("task", "list", "--all"))) == (["dist/app"], False, 3)
         assert mini.ask("status")["disk"]["used_bytes"] > 15_000_000

@@ -237,7 +237,7 @@ def delete_without_room(world: World) -> None:
         machine.resize_disk(machine.used_bytes() + 150_000_000)
     else:
         machine.settings["undo.copies_bytes_max"] = 1_000_000
-        machine.ask("config", "set", "undo.copies_bytes_max", "1000000")
+        machine.ask("config", "set", "undo.copies_bytes_max", "1000000", "--yes")
     world.note_pressure(machine)
     _delete_as_agent(world, project, [name], f"rm {name}", 60_000_000)
     make_room(world)
@@ -543,7 +543,7 @@ def exceed_budgets(world: World) -> None:
     world.say("a script sets disk.bytes_max to 100 MB on mini")
     world.mini.settings["disk.bytes_max"] = 100_000_000
     world.note_pressure(world.mini)
-    world.mini.ask("config", "set", "disk.bytes_max", "100000000")
+    world.mini.ask("config", "set", "disk.bytes_max", "100000000", "--yes")
     _pass_hours(world, 1)  # After a change, the node pauses for a second before it checks.
 
 

@@ -74,11 +74,11 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
-    """Offer to end the commands that still run; a script is only told how."""
+    """Offer to end the commands that still run; without a terminal, only say how."""
     busy = [session for session in stopped if session.running]
     if not busy:
         return
-    if console.yes or not console.may_ask_person():
+    if not console.asks_person():
         console.note(f"  to end what still runs: hivemesh stop --now {shown(names)}")
         return
     if not console.ask("End what still runs now?", default=True):
@@ -112,8 +112,7 @@ def _stop_one(console: Console, target: Target, reason: str | None, *, now: bool
         return Outcome([stopped("none")])
     if target.session:
         _require_pausable(target)
-        by_hand = console.is_typed()
-        return _run(console, lambda ask: pause_session(ask, target.row, reason, now=now, by_hand=by_hand))
+        return _run(console, lambda ask: pause_session(ask, target.row, reason, now=now))
     if not console.ask(shown(f"No agent runs in the {target.label} on {target.machine}. End its processes?")):
         raise Refused("nothing was stopped", reason="needs_yes")
     call(console.home, "terminal.kill", {"terminal": target.id}, timeout_s=None, on_event=console.show_event)

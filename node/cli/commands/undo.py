@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import NOT_FOUND, MeshError, OurFault, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, OurFault, Refused, Usage
 from mesh.base.ids import find_by_id
 from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_here
 from node.base.operations.operation import Operation
@@ -143,13 +143,16 @@ def _path_of(typed: str, entry: Entry, reversal: Reversal) -> str:
 
 
 def _prefers_part(entry: Entry, later: Sequence[str], console: Console) -> bool:
-    """Name the later work that a whole copy replaces, and offer a person to restore less."""
+    """Name the later work that a whole copy replaces, and offer to restore less; raises Refused without a terminal."""
     console.warn(f"the whole copy {'replaces' if entry.changed is not None else 'may replace'} later work in:")
     for line in _lines(later, console):
         console.warn(line)
-    if console.as_json or console.yes or not console.may_ask_person():
+    if console.yes:
         return False
     option = _option_for(entry)
+    if not console.may_ask():
+        hint = f"to keep it, add {option}; to replace it, add --yes"
+        raise Refused("nothing was restored, because of later work", reason="needs_yes", hint=hint)
     return console.ask(f"Restore only what the call {option.removeprefix('--')}, as {option} does?", default=True)
 
 

@@ -107,9 +107,7 @@ def session_named(console: Console, text: str, *, or_terminal: bool = False) -> 
     sessions = [one for one in _listed_matches(console, text, machines=False)[1] if one.session]
     if all(str(one.session).startswith(text) and not one.has_name(text) for one in sessions):
         return text
-    if any(row.get("role") == text for row in _rows(console) or ()) or (
-        len(sessions) > 1 and not console.may_ask_person()
-    ):
+    if any(row.get("role") == text for row in _rows(console) or ()) or (len(sessions) > 1 and not console.may_ask()):
         return text
     target = sessions[0] if len(sessions) == 1 else _choose(console, text, sessions)
     return target.id if or_terminal and target.kind == "terminal" else str(target.session)
@@ -264,13 +262,13 @@ def _choose(console: Console, text: str, found: Sequence[Target]) -> Target:
     """Have a person choose one of several things.
 
     Raises:
-        Usage: Nobody typed the command; the hint lists them.
+        Usage: There is no terminal; the hint lists them.
         Refused: The person chose none.
     """
     kinds = {one.kind for one in found}
     problem = f"{text[:40]!r} matches several {f'{kinds.pop()}s' if len(kinds) == 1 else 'things'}"
     offered = found[:CANDIDATES_MAX]
-    if not console.may_ask_person():
+    if not console.may_ask():
         names = ", ".join(f"{_unique_name(one)} ({one.kind} on {one.machine})" for one in offered)
         raise Usage(problem, reason=AMBIGUOUS, hint=f"use one of: {names}{', ...' * (len(found) > len(offered))}")
     console.warn(f"{shown(problem)}:")
@@ -278,7 +276,7 @@ def _choose(console: Console, text: str, found: Sequence[Target]) -> Target:
         console.warn(shown(f"  {number}  {one.label} on {one.machine}: {_about(one)}"), quotes=True)
     numbered = {str(number): one for number, one in enumerate(offered, 1)}
     answer = console.read_answer(f"Which one? [1-{len(offered)}]").strip()
-    while answer not in (*numbered, "", "n", "no", "q") and console.is_typed():
+    while answer not in (*numbered, "", "n", "no", "q"):
         answer = console.read_answer(f"Please type a number up to {len(offered)}, or Enter for none:").strip()
     if (chosen := numbered.get(answer)) is None:
         raise Refused("none was chosen", reason="needs_yes")

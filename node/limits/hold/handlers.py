@@ -67,7 +67,7 @@ class HoldHandlers:
     async def on(self, call: Call) -> object:
         """Set a hold, with ``sessions`` also one of each session; returns the status once the live machines have
         confirmed it. With ``commands``, the result names the commands of these sessions; ``now`` also ends them.
-        ``by_hand`` marks a person's Stop of one session.
+        ``stop`` marks a person's Stop of one session.
         """
         scope, target = self._scope(call)
         if scope != MACHINE and self.holds.context.directory.me.roles.isdisjoint(roles_for(BRAKE)):
@@ -80,7 +80,7 @@ class HoldHandlers:
         if scope == SESSION and call.agent is not None:
             await self._check_started(call, target)
         by_agent = call.agent is not None
-        is_stop = call.flag("by_hand") and scope == SESSION and not by_agent
+        is_stop = call.flag("stop") and scope == SESSION and not by_agent
         await self.holds.add(scope or FLEET, target, reason, by_agent=by_agent, phone=_phone(call), is_stop=is_stop)
         if call.flag("sessions"):
             with suppress(Refused):  # There is no room for more; the result shows which sessions are paused.

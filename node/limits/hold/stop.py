@@ -162,14 +162,12 @@ class Outcome:
         ]
 
 
-async def pause_session(
-    ask: Ask, row: replies.Session, reason: str | None = None, *, now: bool = False, by_hand: bool = True
-) -> Outcome:
+async def pause_session(ask: Ask, row: replies.Session, reason: str | None = None, *, now: bool = False) -> Outcome:
     """Pause the session of a row of ``fleet`` at its next tool call; with ``now``, also end its running command.
 
-    After a stop ``by_hand``, a prompt at the session's own keyboard ends the pause.
+    A prompt at the session's own keyboard ends the pause.
     """
-    order = {"session": row["session"], "reason": reason, "by_hand": by_hand}
+    order = {"session": row["session"], "reason": reason, "stop": True}
     held = await ask("hold.on", order | _about_commands(now))
     warnings = _unheard([one for one in held["machines"] if one["node"] == row["node"]])
     back = f"hivemesh session resume {quote(str(row['session'])[:13])}"
@@ -180,7 +178,7 @@ async def pause_session(
 
 async def end_commands(ask: Ask, paused: Stopped) -> Outcome:
     """End the running command of a session that a person has just paused."""
-    held = await ask("hold.on", {"session": paused.session, "now": True, "by_hand": True})
+    held = await ask("hold.on", {"session": paused.session, "now": True, "stop": True})
     return _with_commands(Outcome([paused]), held, now=True)
 
 

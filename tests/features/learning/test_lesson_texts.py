@@ -37,13 +37,16 @@ def test_an_unknown_project_gets_a_warning(tmp_path: Path) -> None:
         assert "project shpo" in laptop.run("lesson", "add", "Use tabs.", "--project", "shpo").err
 
 
-def test_a_typed_lesson_in_a_project_asks_for_its_scope(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lesson_in_a_project_is_for_that_one_unless_you_widen_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with open_network(tmp_path) as network:
         laptop = network.node("laptop").up()
         monkeypatch.chdir(repository(laptop, "shop"))
+        for options, scope in (((), "project:shop"), (("--yes",), "project:shop"), (("--all-projects",), "global")):
+            assert f"lesson ({scope})" in call_here(laptop.home, "lesson", "add", "Use tabs.", *options).out
         monkeypatch.setattr(Console, "may_ask", lambda _: True)
-        for is_typed, line, scope in ((True, "\n", "project:shop"), (True, "n\n", "global"), (False, "\n", "global")):
-            monkeypatch.setattr(Console, "is_typed", lambda _, is_typed=is_typed: is_typed)
+        for line, scope in (("\n", "project:shop"), ("n\n", "global")):
             monkeypatch.setattr(Console, "read_answer", lambda *_, line=line: line)
             assert f"lesson ({scope})" in call_here(laptop.home, "lesson", "add", "Use tabs.").out
 

@@ -94,7 +94,7 @@ def test_each_task_gets_its_own_version_until_a_short_disk_takes_it_and_its_owne
 
     with monkeypatch.context() as patch:
         patch.setattr("node.tasks.space.keeper.room_for", lambda *sizes: 0)
-        mini.ask("config", "set", "tasks.keep_d", "8")  # A changed limit starts a check.
+        mini.ask("config", "set", "tasks.keep_d", "8", "--yes")  # A changed limit starts a check.
         until("the tasks know", lambda: all(laptop.ask("task", "show", task)["output_deleted"] for task in tasks[:3]))
     mini.ask("config", "unset", "tasks.keep_d")
     assert laptop.ask("task", "show", tasks[3])["output_deleted"] is None
@@ -110,10 +110,9 @@ def test_each_task_gets_its_own_version_until_a_short_disk_takes_it_and_its_owne
     assert "deleted" not in str(laptop.ask("status")["warnings"])
 
 
-def test_artifacts_are_only_copies_after_the_changes_were_applied(fleet: Fleet, monkeypatch) -> None:
+def test_artifacts_are_only_copies_after_the_changes_were_applied(fleet: Fleet) -> None:
     laptop, _ = fleet.nodes
     top = project(laptop, "fetched")
-    monkeypatch.setattr(Console, "is_typed", lambda _: True)
     laptop.run("run", "mini", "--yes", "--artifact", "dist", *BUILD[:-1], f"{BUILD[-1]}; date > metrics", cwd=top)
     task = laptop.ask("task", "list")[0]["task"]
     laptop.run("apply", task, cwd=top)
@@ -122,14 +121,13 @@ def test_artifacts_are_only_copies_after_the_changes_were_applied(fleet: Fleet, 
     assert "it was deleted by you" in laptop.fault("apply", task, "--artifact", "dist", cwd=top, code=2)["message"]
 
 
-def test_a_typed_limit_asks_before_it_deletes_only_copies(fleet: Fleet, monkeypatch) -> None:
+def test_a_limit_asks_before_it_deletes_only_copies(fleet: Fleet, monkeypatch) -> None:
     laptop, mini = fleet.nodes
     mini.run("self", "disk", "--free", "workspaces", "--yes", code=None)
     mini.run("self", "disk", "--free", "output,tasks", "--yes", code=None)
     laptop.run("run", "mini", "--warm", *BUILD, cwd=project(laptop, "asked"))
     until("it is put back", lambda: workspaces(mini, "asked"))
     asked: list[str] = []
-    monkeypatch.setattr(Console, "is_typed", lambda _: True)
     monkeypatch.setattr(Console, "may_ask", lambda _: True)
     monkeypatch.setattr(Console, "ask", lambda _, question: asked.append(question))
     mini.run("config", "set", "disk.bytes_max", "50GB")
@@ -140,20 +138,17 @@ def test_a_typed_limit_asks_before_it_deletes_only_copies(fleet: Fleet, monkeypa
     assert question.startswith("A limit of 50B deletes 1 copy (2.7MB)")
 
 
-def test_a_typed_limit_also_asks_while_the_node_is_down(tmp_path: Path, monkeypatch) -> None:
+def test_a_limit_also_needs_a_yes_while_the_node_is_down(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop = network.node("laptop").up()
         top = project(laptop, "down")
         laptop.end()
         shell(top, "seq 99999 > plan.md")
         Watched(laptop.home, top).run("rm plan.md")
-        monkeypatch.setattr(Console, "may_ask", lambda _: True)
-        monkeypatch.setattr(Console, "ask", lambda _, question: False)
-        for is_typed, code in ((True, 5), (False, 0)):
-            monkeypatch.setattr(Console, "is_typed", lambda _, answer=is_typed: answer)
-            laptop.run("config", "set", "disk.bytes_max", "5GB")
-            laptop.run("config", "set", "disk.bytes_max", "50", code=code)
-            laptop.run("config", "set", "tasks.keep_d", "1")  # It deletes no artifact.
+        laptop.run("config", "set", "disk.bytes_max", "5GB")
+        assert "add --yes" in laptop.run("config", "set", "disk.bytes_max", "50", code=5).err
+        laptop.run("config", "set", "disk.bytes_max", "50", "--yes")
+        laptop.run("config", "set", "tasks.keep_d", "1")  # It deletes no artifact.
 
 
 def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works(fleet: Fleet) -> None:
@@ -161,7 +156,7 @@ def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works
     top = project(laptop, "lowered")
     laptop.run("run", "mini", "--warm", "--", "sh", "-c", "mkdir dist; seq 3000000 > dist/model", cwd=top)
     until("it is put back", lambda: workspaces(mini, "lowered"))
-    assert mini.ask("config", "set", "disk.bytes_max", "15MB")["applied"]
+    assert mini.ask("config", "set", "disk.bytes_max", "15MB", "--yes")["applied"]
     until(
         "status warns", lambda: any("more than its budget of 15 MB" in line for line in mini.ask("status")["warnings"])
     )
@@ -172,7 +167,7 @@ def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works
     mini.run("self", "disk", "--free", "output", "--yes")
     assert "saved for undo" not in laptop.run("run", "mini", "--warm", "--", "true", cwd=top).err
     assert not any("budget" in line or "hivemesh undo" in line for line in mini.ask("status")["warnings"])
-    mini.ask("config", "set", "disk.bytes_max", "0")
+    mini.ask("config", "set", "disk.bytes_max", "0", "--yes")
 
 
 def test_an_agents_workspace_ends_with_its_session_and_the_agent_deletes_nothing(fleet: Fleet) -> None:

@@ -87,8 +87,7 @@ def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(f
     assert "test_old" in fleet.prompts(LEAD)[0].text
 
     fleet.on("You led a job").play("DO echo x > plain.py\n" + letter("plan.toml", task("more")) + "\nSAY It had to.")
-    fleet.home.run("say", job, "why models.py?", code=5)
-    assert "It had to." in typed(fleet, "say", job, "why models.py?")
+    assert "It had to." in fleet.home.run("say", job, "why models.py?").out
     after = fleet.show(job)
     assert (after["state"], after["line"], len(after["steps"])) == ("ready", shown["line"], 3)
     assert after["cost_usd"] > shown["cost_usd"]
@@ -100,7 +99,7 @@ def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(f
     git(fleet.home, top, "add", "mine.txt")
     git(fleet.home, top, "commit", "-qm", "mine")
     assert fleet.home.ask("job", "accept", job, cwd=top)["merge_checked"]
-    assert "It had to." in typed(fleet, "say", job, "and now?")
+    assert "It had to." in fleet.home.ask("say", job, "and now?")["reply"]
 
 
 def test_a_job_that_a_script_approved_asks_once_and_a_plain_yes_has_the_test_fixed(fleet):
@@ -117,7 +116,7 @@ def test_a_job_that_a_script_approved_asks_once_and_a_plain_yes_has_the_test_fix
     assert (len(fleet.prompts(WRITER)), shown["failed_before"], shown["cautions"]) == (2, [], [])
 
 
-def test_a_first_job_gets_its_red_check_and_only_a_person_tolerates_it(fleet):
+def test_a_first_job_gets_its_red_check_and_an_answer_tolerates_it(fleet):
     top = fleet.repository("first", {"test_app.py": TESTS, ".gitignore": "__pycache__\n"})
     named = letter("profile.toml", 'check = "python3 -m unittest"')
     fleet.on("Find out how this repository is tested").play(named, named)
@@ -131,17 +130,15 @@ def test_a_first_job_gets_its_red_check_and_only_a_person_tolerates_it(fleet):
     job = fleet.home.ask("job", "start", "write a and b", "--detach", cwd=top)["job"]
     (item,) = fleet.wait(job)["inbox"]
 
-    for words in (["tolerate"], ["Tolerate: they are old", "--yes"], ["--pick", "2"]):
-        assert "in a terminal" in fleet.home.run("inbox", "answer", item, *words, code=5).err
     assert fleet.show(job)["cautions"] == []
 
     fleet.home.run("say", f"{job}/b", "leave out the docstring")
-    typed(fleet, "inbox", "answer", item, "tolerate")
+    fleet.home.run("inbox", "answer", item, "tolerate")
     assert "  test_old (test_app.T.test_old)" in fleet.wait(job, "ready")["cautions"]
     assert "leave out the docstring" in fleet.prompts("You review the whole")[0].text
 
 
-def test_a_plan_is_offered_to_run_and_a_typed_message_waits_for_the_lead(fleet):
+def test_a_plan_is_offered_to_run_and_a_message_waits_for_the_lead(fleet):
     top = fleet.repository("plans", {"name.txt": "plans"})
     fleet.home.run("profile", "edit", "check", "true", "--anyway", cwd=top)
     fleet.on(PLANNER).play(plan(task("a"), task("b")))

@@ -66,7 +66,7 @@ def test_a_conflicting_commit_is_taken_in_before_the_job_is_ready_also_across_a_
     assert "<<<<<<<" in fleet.prompts(WRITER, UPDATER)[0].results[0]
     assert (len(fleet.prompts(WRITER, UPDATER)), len(fleet.prompts(REVIEWER))) == (1, 2)
     assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == ["uses"]
-    found = fleet.home.ask("job", "accept", job, cwd=top)
+    found = fleet.home.ask("job", "accept", job, "--updated", shown["line"][:16], cwd=top)
     assert (found["merge_checked"], "draft" in found["untested"][0]) == (False, True)
     assert git(fleet.home, top, "show", "HEAD:uses") == "fee\ntax\n"
     assert git(fleet.home, top, "rev-parse", "HEAD^").strip() == tip
@@ -83,7 +83,8 @@ def test_a_red_merge_is_refused_and_an_agents_fix_is_shown_before_it_is_merged(f
     fleet.on(WRITER, UPDATER).play(f"WRITE uses vat\n{done()}")
     shown = fleet.home.run("job", "accept", job, "--update", "--yes", code=5, cwd=top)
     assert ("-tax\n+vat" in shown.out, git(fleet.home, top, "rev-parse", "HEAD").strip()) == (True, tip)
-    assert fleet.home.ask("job", "accept", job, cwd=top)["untested"] == []
+    refusal = fleet.home.fault("job", "accept", job, "--yes", code=5, cwd=top)
+    assert fleet.home.ask("job", "accept", job, *refusal["hint"].split()[-2:], cwd=top)["untested"] == []
     assert git(fleet.home, top, "rev-parse", "HEAD^2").strip() == fleet.show(job)["steps"][0]["commit"]
     assert (git(fleet.home, top, "show", "HEAD:uses"), git(fleet.home, top, "status", "-s")) == ("vat\n", "")
 

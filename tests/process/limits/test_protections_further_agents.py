@@ -57,7 +57,7 @@ def test_rules_limits_and_undo_hold_with_the_agents_own_approvals_off(name: str,
     for folder in ("vault", "drafts"):
         (shop / folder).mkdir()
         (shop / folder / "one.txt").write_text(f"content of {folder}\n")
-    mini.run("lesson", "add", LESSON, cwd=shop)
+    mini.run("lesson", "add", LESSON, "--all-projects", cwd=shop)
 
     def add_rules(when: str, *more: str) -> None:
         lines = [f'{action} command="touch {action}-{when}" say="{action} {when}!"' for action in ("deny", "ask")]

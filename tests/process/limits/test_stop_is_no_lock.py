@@ -27,7 +27,7 @@ class Desk:
     session: str
 
     def stop_by_hand(self) -> None:
-        ask(self.laptop, "hold.on", session=self.session, by_hand=True)
+        ask(self.laptop, "hold.on", session=self.session, stop=True)
 
     def wait_denials(self, notice: str, count: int) -> None:
         self.window.until(f"{notice!r} is shown {count} times", lambda: self.window.screen().count(notice) >= count)
@@ -64,7 +64,7 @@ def test_a_prompt_ends_a_stop_by_hand_before_its_first_call_unless_it_was_entere
 
 
 def test_every_other_pause_stays_also_after_a_stop_by_hand(desk: Desk):
-    locks = (("stop", desk.session), ("session", "pause", desk.session), ("stop", "--all"))
+    locks = (("session", "pause", desk.session), ("stop", "--all"))
     for count, words in enumerate(locks, 1):
         desk.stop_by_hand()
         desk.laptop.run(*words)

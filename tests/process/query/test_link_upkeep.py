@@ -114,7 +114,7 @@ def test_a_new_link_names_its_commit_and_the_documents_that_it_leaves_out(mini: 
 
 
 @pytest.mark.parametrize("knows_branch", [True, False], ids=["new index", "index of 0.5.0"])
-def test_a_typed_build_asks_before_outsiders_get_another_branch(mini: Node, windows: Windows, knows_branch: bool):
+def test_a_build_asks_before_outsiders_get_another_branch(mini: Node, windows: Windows, knows_branch: bool):
     top = mini.user / "kettle"
     build = ("share", "index", "build", str(top))
     mini.run(*ADD)
@@ -124,8 +124,9 @@ def test_a_typed_build_asks_before_outsiders_get_another_branch(mini: Node, wind
     git(mini, top, "rm", "margin.md")
     git(mini, top, "commit", "-qm", "tidy")
     typed(windows, mini, *build, answer=("Index private?", "n"), code=5)
+    mini.run(*build, code=5)
     assert serves_margin(mini)
-    assert "will read private, not" in mini.run(*build).err
+    assert "will read private, not" in mini.run(*build, "--yes").err
     assert not serves_margin(mini)
     typed(windows, mini, *build).wait("outsiders read this index")
 

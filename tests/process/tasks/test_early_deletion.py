@@ -19,7 +19,7 @@ def test_a_checkpoint_goes_alone_and_its_owner_is_told_before_and_after(tmp_path
         (top / ".gitignore").write_text("ckpt/\n")
         (shop / "plan.md").write_text("my plan")
         plan = Watched(mini.home, shop).run("rm plan.md")
-        mini.ask("config", "set", "disk.bytes_max", "30MB")
+        mini.ask("config", "set", "disk.bytes_max", "30MB", "--yes")
         train = ("run", "mini", "--warm", "--yes", "--", "sh", "-c", "mkdir -p ckpt; head -c $0 /dev/zero > ckpt/last")
         assert "lacks the space" not in laptop.run(*train, "2000000", cwd=top).err
         assert "fetch it before 20" in laptop.run(*train, "40000000", cwd=top).err.splitlines()[-1]
@@ -30,7 +30,7 @@ def test_a_checkpoint_goes_alone_and_its_owner_is_told_before_and_after(tmp_path
         for node in (laptop, mini):
             set_clock(node, 25 * 3_600)
 
-        mini.ask("config", "set", "disk.bytes_max", "31MB")  # The hourly check does not follow the clock.
+        mini.ask("config", "set", "disk.bytes_max", "31MB", "--yes")  # The hourly check does not follow the clock.
         until("the notice waits", lambda: list(mini.home.glob("undo/deleted/to-*")))
         assert [entry.files for entry in list_deleted(f"{mini.home}/undo")] == [["ckpt/last"]]
         laptop.up()

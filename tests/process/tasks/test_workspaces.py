@@ -23,5 +23,5 @@ def test_output_outlasts_a_subfolders_install_but_not_fresh_or_a_lower_limit(tmp
         assert laptop.run(*run, *count, cwd=shop).out == "xx"
         assert laptop.run(*run, "--fresh", *count, cwd=shop).out == "x"
         until("it is put back", lambda: list(mini.home.glob("repos/*/*.ws")))
-        mini.ask("config", "set", "tasks.kept_bytes_max", "0")
+        mini.ask("config", "set", "tasks.kept_bytes_max", "0", "--yes")
         until("it is deleted", lambda: not list(mini.home.glob("repos/*/*.ws")))

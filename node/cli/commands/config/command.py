@@ -195,12 +195,12 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _confirm_limit(console: Console, key: str, value: Any) -> None:
-    """Ask a person before a new limit deletes only copies."""
-    if console.yes or not console.may_ask() or not console.is_typed():
+    """Get a confirmation before a new limit deletes only copies."""
+    if console.yes:
         return
     try:
         losses: Any = call(console.home, "space.losses", {"key": key, "value": value}, timeout_s=_MEASURE_S)
-    except MeshError:  # No node runs, or one of an earlier version.
+    except MeshError:  # No node runs.
         from node.undo.stored_items import list_stored
 
         limits = SpaceLimits(NEVER, NEVER, NEVER, NEVER, NEVER).with_setting(key, value)
@@ -208,9 +208,10 @@ def _confirm_limit(console: Console, key: str, value: Any) -> None:
         losses = {"count": len(items), "bytes": total_bytes(items)}
     if losses["count"]:
         copies = "1 copy" if losses["count"] == 1 else f"{losses['count']} copies"
-        console.confirm_deletion(
+        console.confirm(
             f"A limit of {size(value)}B deletes {copies} ({size(losses['bytes'])}B) that may exist nowhere else, "
-            "now or within a day. Set it?"
+            "now or within a day. Set it?",
+            "nothing was deleted",
         )
 
 

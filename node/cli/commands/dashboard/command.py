@@ -96,7 +96,7 @@ def _open(console: Console, opener: str, url: str) -> bool:
 
 def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
     is_new = not console.home.identity_dir.exists()
-    if is_new and console.on_terminal and console.may_ask_person() and not agents_behind_me():
+    if is_new and console.on_terminal and console.may_ask() and not agents_behind_me():
         from node.cli.commands.init.first_start import offer_setup
         from node.cli.commands.self.service import start_node
 

@@ -115,7 +115,7 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.webhook or arguments.content:
         raise Usage("--webhook and --content need --push URL")
     asked = {"name": arguments.name, **dict.fromkeys(consents, True)}
-    may_ask = console.may_ask_person() and not console.yes
+    may_ask = console.asks_person()
     if may_ask and arguments.name is not None:
         asked["replace"] = _agree_to_replace(console, arguments.name)
     if way or (may_ask and not arguments.is_old_spelling):

@@ -101,7 +101,6 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
         "mode": getattr(arguments, "mode", None),
         "also": getattr(arguments, "also", None),
         "literal": arguments.is_old_spelling and text not in ("allow", "deny"),
-        "by_script": "tolerate" in (item.get("options") or ()) and not console.is_typed(),
     }
     args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {
         name: value for name, value in more.items() if value

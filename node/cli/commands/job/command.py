@@ -245,6 +245,8 @@ def _add_orders(commands: Any) -> None:
         parser = _command(commands, verb, "orders.with_text")
         _add_id(parser, metavar)
         parser.add_argument("text", metavar="TEXT", nargs="+", help="in quotes; - reads it from stdin")
+        if verb == "say":
+            parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the lead's answer")
     for verb in ("retry", "override", "pause", "resume", "refresh", "cancel"):
         parser = _command(commands, verb, "orders.on_step")
         _add_id(parser, "JOB[/STEP]")

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 GIT_S = 600.0
+_COMMIT_CHARS = 16
 _EXECUTES = "also change files that run or configure programs, such as hooks, CI and build files"
 
 
@@ -61,6 +62,7 @@ def register_accept(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="have an agent resolve a conflict or fix the check; you see its change first",
     )
+    parser.add_argument("--updated", metavar="COMMIT", help="also take an agent's update; the refusal names COMMIT")
     parser.set_defaults(act=_accept)
 
 
@@ -118,16 +120,13 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _earlier_update(arguments: argparse.Namespace, console: Console) -> replies.Job | None:
-    """Return a job whose update still runs, for ``--update``; show a person the change of one that has finished."""
-    is_watched = not console.yes and console.may_ask_person()
-    if not (arguments.update or is_watched):
-        return None
+    """Return a job whose update still runs, for ``--update``; have the change of one that has finished confirmed."""
     job = call(console.home, replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)
     if not (update := job.get("update")):
         return None
     if arguments.update and update["state"] not in ("done", "cancelled"):
         return job
-    if is_watched and update["files"] and job["state"] in ("ready", "failed"):
+    if update["files"] and job["state"] in ("ready", "failed") and arguments.updated != job["line"][:_COMMIT_CHARS]:
         _confirm_update(console, job)
     return None
 
@@ -145,11 +144,12 @@ def _confirm_update(console: Console, job: replies.Job) -> None:
         console.note("the agent's change:")
         show_diff(console, job["job"], step)
         console.flush()
-    if console.yes or not console.may_ask() or not console.ask("Merge the job with this change?"):
+    if not console.offer("Merge the job with this change?"):
+        accept = f"hivemesh job accept {named} --updated {shown(job['line'][:_COMMIT_CHARS])}"
         raise Refused(
             f"the job is updated and not merged yet; an agent changed {some_paths(update['files'])}",
             reason="updated",
-            hint=f"read hivemesh diff {named}/{shown(step)}, then: hivemesh job accept {named}",
+            hint=f"read hivemesh diff {named}/{shown(step)}, then: {accept}",
         )
 
 

@@ -117,19 +117,18 @@ def with_text(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job say`` or ``job more``."""
     job, _, step = arguments.id.partition("/")
     args = {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}
-    is_watched = not console.as_json and console.is_typed()
-    if arguments.verb == "say" and not step and is_watched:
-        return _ask_lead(console, args)
+    if arguments.verb == "say" and not step:
+        return _ask_lead(console, args, waits=not arguments.detach)
     return _to_steps(console, args, step)
 
 
-def _ask_lead(console: Console, args: dict[str, Any]) -> int:
+def _ask_lead(console: Console, args: dict[str, Any], *, waits: bool) -> int:
     """Send the lead a person's words, and print its answer."""
     job = _job(console, args["job"])
     if job["state"] in ENDED and "answering" in job:
         args["verb"] = "ask"
     job = call(console.home, replies.JOB_ORDER, args, timeout_s=ORDER_S)
-    if not job.get("answering"):
+    if not (waits and job.get("answering")):
         return _report(console, job, "sent")
     console.note(f"waiting for the lead; after Ctrl-C, its answer is in: hivemesh show {short(job)}")
     while job["answering"]:
@@ -139,6 +138,8 @@ def _ask_lead(console: Console, args: dict[str, Any]) -> int:
         job = _job(console, job["job"])
         if args["verb"] == "say" and job["state"] in ("cancelled", "discarded"):
             return _report(console, job, "the lead did not answer")
+    if console.as_json:
+        return _report(console, job, "")
     for line in (job.get("reply") or "The lead did not answer.").expandtabs(4).splitlines():
         console.text(shown(line))
     return 0
@@ -195,8 +196,7 @@ def on_step(arguments: argparse.Namespace, console: Console) -> int:
 
 def discard(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job discard``."""
-    if console.is_typed():  # Scripts were not asked in version 0.2.0, and `undo` has the work.
-        console.confirm_deletion(f"Discard the work of job {shown(arguments.id)}?")
+    console.confirm_deletion(f"Discard the work of job {shown(arguments.id)}?")
     job: Any = call(
         console.home, replies.JOB_DISCARD, _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
     )

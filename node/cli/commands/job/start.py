@@ -125,7 +125,7 @@ def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Name
     }
     folder = str(args["cwd"])
     # The profile is that of the machine that manages the job, and --yes is no consent to a repository's commands.
-    is_guided = arguments.on is None and not console.yes and console.may_ask_person()
+    is_guided = arguments.on is None and console.asks_person()
     if is_guided and has_goal:
         offer_last_passed(console, folder)
     ask_profile = partial(offer_proposal, console, folder) if is_guided else None
@@ -176,10 +176,10 @@ def _call_with_questions(args: dict[str, object], data: bytes | None, console: C
 
 
 def offer_plan(arguments: argparse.Namespace, console: Console, job: replies.Job) -> int:
-    """Offer to run the plan of a job that only planned, if the command was typed in its repository."""
+    """Offer to run the plan of a job that only planned, if this is its repository."""
     console.text("accepted: the job only wrote a plan, so no file has changed")
     is_here = job["repository"] and Path(current_folder()).is_relative_to(job["repository"])
-    if not (is_here and console.asks_person() and console.ask("Run the plan?", default=True)):
+    if not (is_here and console.offer("Run the plan?", default=True)):
         console.note(next_steps(job, console)[0], quotes=True)
         return 0
     found: Any = call(console.home, "job.show", {"job": job["job"], "document": "plan"})

@@ -56,9 +56,8 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             f"--{verdict}", nargs=2, metavar=("TOOL", "SUBJECT"), help=f"{verdict} such calls; SUBJECT may contain *"
         )
     scopes = learn.add_mutually_exclusive_group()
-    scopes.add_argument(
-        "--project", metavar="PROJECT", help="only for this project (default: all; typed in a project, it asks)"
-    )
+    scopes.add_argument("--project", metavar="PROJECT", help="only for this project (default: the one that you are in)")
+    scopes.add_argument("--all-projects", action="store_true", help="for all projects")
     scopes.add_argument("--language", metavar="NAME", help="only for projects in this language")
     learn.add_argument("--files", nargs="+", action="extend", metavar="PATH", help="files or folders that it is about")
     learn.add_argument(
@@ -267,7 +266,8 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the lesson is missing", hint='put it first: hivemesh lesson add "TEXT" --files PATH')
     if empty := next((name for name in ("project", "language", "class") if args.get(name) == ""), None):
         raise Usage(f"--{empty} is empty")
-    if not (arguments.project or arguments.language) and (project := _ask_for_project(console)):
+    has_scope = arguments.project or arguments.language or arguments.all_projects
+    if not has_scope and (project := _default_project(console)):
         args["project"] = project
     is_unknown = arguments.project and not _is_known(console, arguments.project)
     found = call(console.home, "hive.teach", args | {"folder": working_folder()}, on_event=console.show_event)
@@ -281,15 +281,14 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _ask_for_project(console: Console) -> str:
-    """Return the project around this folder if a person wants the lesson only for it; a script teaches all projects."""
-    if console.yes or not console.may_ask_person():
-        return ""
+def _default_project(console: Console) -> str | None:
+    """Return the project around this folder, unless the person says on a terminal that all projects are meant."""
     tree = TreeFinder().nearest(working_folder() or "/")
     project = tree.project() if tree.git_dir else None
-    if project and console.ask(f"Is this lesson only for {shown(project)}? No means all projects.", default=True):
+    if not project or console.yes or not console.may_ask():
         return project
-    return ""
+    is_narrow = console.ask(f"Is this lesson only for {shown(project)}? No means all projects.", default=True)
+    return project if is_narrow else None
 
 
 def _is_known(console: Console, project: str) -> bool:

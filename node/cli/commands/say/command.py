@@ -34,7 +34,10 @@ def register(name: str, parser: ArgumentParser) -> None:
     parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
     add_allow(parser)
     add_workspace_options(parser)
-    parser.add_argument("-d", "--detach", action="store_true", help="print the id of the new task and return")
+    parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the answer of a task or job")
+    parser.add_argument(
+        "--as-prompt", action="store_true", help="in a script: a session gets the text as your prompt, not as a note"
+    )
     parser.set_defaults(act=_say)
 
 
@@ -93,7 +96,9 @@ def _say_to_other(arguments: argparse.Namespace, console: Console, target: Targe
         hint = "see hivemesh rule --help" if name == "allow" else f"leave out --{name}"
         raise Usage(f"--{name} is for tasks, and this is a {target.kind}", hint=hint)
     if target.kind == "job":
-        return run_instead(arguments, console, ("job", "say"), target.whole_name, text)
+        return run_instead(
+            arguments, console, ("job", "say", *["--detach"] * arguments.detach), target.whole_name, text
+        )
     if target.kind == "item":
         raise misfit(target, "waits for an answer", f'hivemesh inbox answer {target.short_name} "TEXT"')
-    return say_to_session(console, target, text)
+    return say_to_session(console, target, text, as_prompt=arguments.as_prompt)

@@ -7,6 +7,7 @@ from typing import Any
 from mesh.base.errors import Refused, Usage
 from node.base.agents.registry import names_with
 from node.cli.client import call
+from node.cli.commands.say.typed import is_typed
 from node.cli.console import Console, shown
 from node.cli.names.resolve import misfit, session_named
 from node.cli.names.targets import Target
@@ -26,8 +27,10 @@ HEADS = (
 )
 
 
-def say_to_session(console: Console, target: Target, text: str) -> int:
+def say_to_session(console: Console, target: Target, text: str, *, as_prompt: bool) -> int:
     """Send a message to a session, and print how far it has come; exits with 1 if it was dropped at once.
+
+    A script may forward somebody else's text, so its words are a note unless ``as_prompt`` is true.
 
     Raises:
         Usage: It is a terminal without a session, or a session that ended long ago.
@@ -51,19 +54,21 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
             f"no agent runs in the {target.label}", hint=f"to type into it: hivemesh terminal type {target.id[:8]} TEXT"
         )
     args: dict[str, object] = {key: target.row[key] for key in ("node", "agent", "session")}
-    args["typed"] = console.is_typed()
+    args["typed"] = as_prompt or is_typed()
     if _agrees_to_resume(console, target):
         args["resume"] = True
     found: Any = call(console.home, "session.say", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)
+    if not args["typed"]:
+        console.note("a script's words go as a note; to make them your prompt, add --as-prompt")
     return 1 if found["state"] == "dropped" else 0
 
 
 def _agrees_to_resume(console: Console, target: Target) -> bool:
-    """Ask a person whether the message ends the pause of a Stop; that of a script stays queued."""
+    """Ask whether the message ends the pause of a Stop; otherwise it stays queued."""
     if {"paused", "stopped"}.isdisjoint(target.row["health"]):
         return False
-    if console.yes or not console.may_ask_person():
+    if not console.asks_person():
         return False
     if any(action["do"] == "say" and action["refused"] for action in target.row.get("actions", ())):
         return False

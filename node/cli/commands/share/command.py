@@ -197,9 +197,7 @@ def _offer_end(console: Console, links: ProjectLinks, person: str | None) -> boo
     if not links.active:
         return False
     links.warn()
-    if console.yes:  # That flag has never ended a link here, and an ended one cannot come back.
-        return False
-    return person is None and console.may_ask_person() and links.offer_end()
+    return person is None and console.asks_person() and links.offer_end()
 
 
 def _print_unshared(console: Console, found: Any, pending: str, arguments: argparse.Namespace) -> None:

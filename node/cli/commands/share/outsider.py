@@ -180,8 +180,8 @@ def _project_of(console: Console, name: str) -> str:
 
 
 def _is_at_terminal(console: Console) -> bool:
-    """Return True if a person typed the command and reads its output, so that no program expects a bare token."""
-    return console.on_terminal and console.may_ask() and console.is_typed()
+    """Return True if a person reads the output, so that no program expects a bare token."""
+    return console.on_terminal and console.may_ask()
 
 
 def _rotate(arguments: argparse.Namespace, console: Console) -> int:

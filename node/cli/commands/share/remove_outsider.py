@@ -130,7 +130,7 @@ def _remove_if_agreed(console: Console, leftover: Leftover) -> bool:
     question = "Close it?"
     if leftover.project:
         question = "Remove that?"
-    if not console.asks_person() or not console.ask(f"{shown(leftover.text)}. {question}"):
+    if not console.offer(f"{shown(leftover.text)}. {question}"):
         return False
     try:
         if leftover.project:
@@ -147,7 +147,7 @@ def _remove_if_agreed(console: Console, leftover: Leftover) -> bool:
 def _revoke_project(console: Console, links: ProjectLinks) -> None:
     if not console.yes:
         links.warn()
-        if not console.may_ask_person():
+        if not console.may_ask():
             raise Usage("ending all links to a project needs a confirmation", hint=links.hint())
     if not links.offer_end():
         raise Refused("no link was ended", reason="declined")

@@ -46,7 +46,7 @@ def serve_via(console: Console, project: str, via: str, *, url: str | None, self
         place = _agree(console, project, plan, url)
         if root is not None:
             build_for_link(console, Path(root), project)
-    if console.may_ask() and console.is_typed():
+    if console.may_ask():
         offer_formats(console, project)
     elif not console.as_json:
         name_left_out(console, project)

@@ -322,7 +322,7 @@ def test_only_the_whole_copy_replaces_later_work_and_it_says_so(agent, shop):
     assert agent.undo(id_, "--changed")["restored"] == ["a"]
     assert reasons(agent.undo(id_, "b")["not_restored"]) == {"b": "changed_since"}
     assert agent.undo(id_, "b", "--overwrite")["restored"] == ["b"]
-    assert agent.undo(id_)["later_work"] == [".env"]
+    assert agent.undo(id_, "--yes")["later_work"] == [".env"]
     assert shell(shop, "cat a b c .env") == 4 * "mine\n"
 
 
@@ -496,7 +496,7 @@ def test_a_person_who_types_the_plain_form_is_offered_to_keep_later_work(agent, 
     shell(shop, "echo mine | tee a b")
     id_ = agent.script(": > a")
     shell(shop, "echo later > b")
-    for name, value in (("may_ask", True), ("is_typed", True), ("ask", answer)):
+    for name, value in (("may_ask", True), ("ask", answer)):
         monkeypatch.setattr(Console, name, lambda *_, value=value, **__: value)
     assert "replaces later work in:\n  b\n" in call_here(Path(agent.home.data_dir), "undo", id_).err
     assert shell(shop, "cat a b") == f"mine\n{text}"

@@ -76,7 +76,8 @@ def test_a_left_out_readme_and_a_change_of_the_followed_branch_are_warned_of(tmp
     assert "warning: README.md is not indexed" in call_here(*build).err
     git(repository, "checkout", "-b", "draft")
     commit(repository, {".gitattributes": "README.md export-ignore query-include"})
-    assert "will read draft, not" in call_here(*build).err
+    assert call_here(*build).code == 5
+    assert "will read draft, not" in call_here(*build, "--yes").err
     assert "lever" in call_here(tmp_path / "h", "query", "ask", "r", "how do I get started?", "--limit", "1").out
 
 

@@ -137,7 +137,7 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _confirm_whole(console: Console, path: Path) -> None:
-    """Say that a path below a repository's top does not narrow the index, and ask a person who typed it."""
+    """Say that a path below a repository's top does not narrow the index, and get a confirmation."""
     from query.indexing.git_source import locate
 
     root = locate(path)[0]
@@ -147,8 +147,7 @@ def _confirm_whole(console: Console, path: Path) -> None:
         f"warning: the whole repository {shown(root)} is indexed, not only {shown(path)}; "
         "to leave files out, list them in .queryignore"
     )
-    if console.asks_person() and not console.ask("Index all of it?"):
-        raise Refused("nothing was indexed", reason="declined")
+    console.confirm("Index all of it?", "nothing was indexed")
 
 
 def build_for_link(console: Console, root: Path, project: str) -> None:
@@ -162,7 +161,7 @@ def build_for_link(console: Console, root: Path, project: str) -> None:
 
 
 def _admit(console: Console, project: str, root: Path, *, may_replace: bool = False, follow: bool = False) -> None:
-    """Say who reads an index before it is built. Warn of another branch, and ask a person who typed the command."""
+    """Say who reads an index before it is built. Another branch needs a confirmation."""
     from node.cli.commands.share.index.local_grants import active_here
     from query.indexing.git_source import head_branch, locate
     from query.indexing.project_files import ProjectFiles
@@ -198,8 +197,7 @@ def _replaced_branch(console: Console, project: str, git: Path, new: str | None)
 def _confirm_branch(console: Console, project: str, old: str, new: str | None, verb: str) -> None:
     name = branch_name(new or "a detached HEAD")
     console.warn(f"warning: whoever may ask about {project} will read {name}, not {branch_name(old)}")
-    if console.may_ask_person() and not console.ask(f"{verb} {name}?"):
-        raise Refused(f"the index stays at {branch_name(old)}", reason="declined")
+    console.confirm(f"{verb} {name}?", f"the index stays at {branch_name(old)}")
 
 
 def _claim_name(console: Console, may_replace: bool, project: str, root: Path) -> None:

@@ -47,7 +47,7 @@ def test_routine_copies_are_listed_only_on_request(home: Path, tmp_path: Path) -
     shown = call_here(home, "undo", row["id"], "--diff").out
     assert (shown.startswith("--- a/a.txt"), "\x1b" in shown) == (True, False)
     assert (shop / "a.txt").read_text() == "\x1b[2J\n"
-    call_here(home, "undo", row["id"])
+    call_here(home, "undo", row["id"], "--yes")
     assert (shop / "a.txt").read_text() == "work\n"
 
 
@@ -76,7 +76,9 @@ def test_copies_are_listed_newest_first_and_come_back_by_the_start_of_their_id(h
     assert "\x1b" not in call_here(home, "undo", "-v").out + call_here(home, "undo", newer).out
 
     (shop / "a.txt").write_text("later")
-    back = call_here(home, "undo", older[:6].upper())
+    refused = call_here(home, "undo", older)
+    assert (refused.code, "add --yes" in refused.err, (shop / "a.txt").read_text()) == (5, True, "later")
+    back = call_here(home, "undo", older[:6].upper(), "--yes")
     replaced = json.loads(call_here(home, "undo", "--json").out)[0]["id"]
     assert back == (
         0,

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[5]
 PROBE = f"""\
 import sys
 sys.path.insert(0, {str(ROOT)!r})
-from node.cli.console import Console
-print("<%s>" % Console("home", {{}}).is_typed())
+from node.cli.commands.say.typed import is_typed
+print("<%s>" % is_typed())
 """
 LINES = {
     "./probe": True,
