@@ -8,7 +8,7 @@ import io
 import json
 import os
 
-from mesh.base.errors import AMBIGUOUS, BAD_NAME, NOT_FOUND, MeshError, NotRunning, OurFault, Refused
+from mesh.base.errors import MeshError, NotRunning, OurFault, Refused
 from node.base.home.paths import control_address
 from node.base.operations.protocol import ANSWER_LINE_BYTES_MAX, DATA_BYTES_MAX, VERSION, peer_of
 
@@ -269,23 +269,8 @@ def answered(found: Mapping[str, object]) -> NodeError:
         kind=str(found.get("kind", "failed")),
         hint=str(found.get("hint", "")),
         exit_code=exit_code if isinstance(exit_code, int) and 0 < exit_code < 256 else 1,
-        reason=str(found.get("reason") or _reason_of_older_node(found)),
+        reason=str(found.get("reason") or ""),
     )
-
-
-def _reason_of_older_node(error: Mapping[str, object]) -> str:
-    """Derive a reason from the wording of versions up to 0.3.0, which gave one only to refusals."""
-    import re
-
-    for kind, wording, reason in (
-        ("usage", "matches several (tasks|jobs)", AMBIGUOUS),
-        ("usage", "(^|: |has )no (task|session) ", NOT_FOUND),
-        ("usage", "is no role$|is not the id of a session|^--resume needs at least", BAD_NAME),
-        ("unreachable", "^no machine that answered has the job ", NOT_FOUND),
-    ):
-        if error.get("kind") == kind and re.search(wording, str(error.get("message"))):
-            return reason
-    return ""
 
 
 def _cannot_connect(address: str, error: OSError) -> OurFault:

@@ -14,7 +14,7 @@ from node.cli.client import NodeError, call
 from node.cli.commands import FIRST_WORDS, WITH_OPERAND, command_parser, may_be_operand, parse_line
 from node.cli.console import Console, OutputLost
 from node.cli.error_report import report_error
-from node.cli.outdated_node import refuse_dropped_options
+from node.cli.node_version import UNCHECKED, refuse_other_version
 from node.cli.parser import HELP_OPTIONS, GlobalOptions, masked
 
 TYPE_CHECKING = False
@@ -135,7 +135,8 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
         if explain_line(typed, console):
             return 0
         raise
-    refuse_dropped_options(console.home, found.subparser, given.head)
+    if not f"{found.subparser.prog} ".startswith(tuple(f"hivemesh {name} " for name in UNCHECKED)):
+        refuse_other_version(console.home)
     try:
         return int(found.act(found, console))
     except (Usage, NodeError) as error:

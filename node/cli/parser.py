@@ -137,12 +137,6 @@ class ArgumentParser(argparse.ArgumentParser):
             if one.help != argparse.SUPPRESS and one.dest != "help" and not isinstance(one, argparse._SubParsersAction)
         ]
 
-    def given_options(self, words: Sequence[str]) -> dict[str, Sequence[str]]:
-        """Find this parser's options in a line that it has parsed, each with all its names."""
-        names = {name: action.option_strings for action in self._actions for name in action.option_strings}
-        typed = (word.partition("=")[0] for word in words)
-        return {word: names[word] for word in typed if word in names}
-
     def subcommands(self) -> dict[str, ArgumentParser]:
         """Return the parsers of the sub-commands, by name."""
         return next((dict(one.choices) for one in self._actions if isinstance(one, argparse._SubParsersAction)), {})

@@ -165,6 +165,8 @@ def test_what_the_released_version_printed_is_still_there(opened: Opened) -> Non
     meant += r"|/tasks\.keep/(value|default): \[.*'target'\] is \[.*'target', '\.tox'\]"
     # It named a result by a ref of the clone.
     meant += r"|/ref: 'refs/hivemesh/\w+' is '[0-9a-f]{40}'"
+    # It limited a person's own runs, and had a model read jobs, by default.
+    meant += r"|/tasks\.(timeout_s|cpu_s)/(value|default): \d+ is 0|/hive\.distil/(value|default): True is False"
     assert [one for one in changed if not re.search(meant, one)] == []
 
 
@@ -239,6 +241,7 @@ def test_the_cached_setup_runs_once_more_and_is_then_used(opened: Opened) -> Non
     """The old entry does not say from which sources it was made, so it could hold old code."""
     home, runs = opened.home, opened.home.network.folder / "setups"
     before = runs.read_text()
+    home.mini.program, home.mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH
     until("they are linked", partial(home.mini.up().sees, home.laptop))
     for _ in range(2):
         ran = home.mini.run("run", "laptop", "--", "cat", "node_modules/lib", ".env.test", cwd=home.far_shop)

@@ -150,6 +150,9 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         laptop.ask("query", "index", str(shop), "--project", "shop")
         token = laptop.ask("access", "grant", "shop", "--label", "carol", "--expires", "1h")["token"]
         said = lasting(laptop)
+        for result in filter(None, (task["result"] for task in said["tasks"].values())):
+            if result["ref"]:  # The ref leaves the clone, and its commit stays.
+                result["ref"] = git(laptop, shop, "rev-parse", result["ref"]).strip()
         laptop.end()
         formats = {path.name: read_schema_version(path) for path in laptop.home.glob("*.db")}
         laptop.program = PROGRAM

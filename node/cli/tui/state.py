@@ -15,7 +15,7 @@ from node.base.operations.unheard import absent_labels, machine_label, unheard_n
 from node.base.replies import Name, Reply
 from node.cli.client import NodeError, call
 from node.cli.names.targets import last_attempts
-from node.cli.outdated_node import too_old
+from node.cli.node_version import refuse_other_version
 from node.cli.tui.client import RETRY_S, NodeClient
 
 POLL_S = 3.0
@@ -130,11 +130,10 @@ def read_state(home: Home) -> FleetState:
 
     Raises:
         NotRunning: No node runs on this home.
-        Refused: The node is of a version without terminals.
+        Refused: The node is of another version.
     """
+    refuse_other_version(home)
     status = call(home, replies.STATUS, _STATUS_ARGS)
-    if status["node"].get("version") == "0.1.0":
-        raise too_old("0.1.0", "the TUI")
     state = FleetState(
         dict(status["node"]),
         call(home, replies.FLEET, {"all": True, "own": True}),

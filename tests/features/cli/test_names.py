@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from node.cli.client import NodeError, answered
+from node.cli.client import NodeError
 from tests.fakes.windows import open_window
 from tests.features.fleet import open_fleet
 from tests.features.jobs.test_job_service import item_of, start, starts, step, waits_for
@@ -271,22 +271,7 @@ def test_the_commands_of_one_kind_take_what_fits_and_say_what_anything_else_is(f
         ("terminal.new", {"resume": "z"}, "bad_name"),
     ],
 )
-def test_the_node_gives_the_reason_for_an_unknown_name(fleet: Fleet, monkeypatch, operation, args, reason) -> None:
-    monkeypatch.setattr("node.cli.client._reason_of_older_node", lambda _: "")
+def test_the_node_gives_the_reason_for_an_unknown_name(fleet: Fleet, operation, args, reason) -> None:
     with pytest.raises(NodeError) as failed:
         operate(fleet.nodes[0], operation, **args)
     assert (failed.value.kind, failed.value.reason) == ("usage", reason)
-
-
-@pytest.mark.parametrize(
-    ("message", "reason"),
-    [
-        ("no task 'a' on this machine", "not_found"),
-        ("on mini: no session has an id that starts with 'a'", "not_found"),
-        ("'a' matches several jobs: ab, ac", "ambiguous"),
-        ("'a b' is no role", "bad_name"),
-        ("the prompt is empty", ""),
-    ],
-)
-def test_the_reason_of_an_older_node_is_read_from_its_message(message: str, reason: str) -> None:
-    assert answered({"kind": "usage", "message": message, "exit": 2}).reason == reason

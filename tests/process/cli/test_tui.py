@@ -280,7 +280,7 @@ def test_an_older_node_is_named_and_the_fewer_fields_of_an_agent_are_shown(tmp_p
         with open_window(desk, words) as window:
             if case == "older node":
                 window.ends(5)
-                assert "too old for the TUI" in " ".join(window.text().split())
+                assert "0.1.0 is still running" in " ".join(window.text().split())
                 return
             window.shows("wait", "? help")
             window.keys("/", "e", "Enter", *["j"] * 30)

@@ -17,7 +17,7 @@ from node.base.agents.registry import get_agent, names_with, plugin_of
 from node.base.config.settings import Settings
 from node.base.operations.checks import Check
 from node.base.system.files import read_plain
-from node.cli.outdated_node import version_numbers
+from node.cli.node_version import version_numbers
 
 VERSION_S = 20.0
 """Longest wait for an agent's ``--version``; then it counts as broken."""

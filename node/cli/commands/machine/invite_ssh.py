@@ -49,7 +49,7 @@ from node.cli.commands.machine.server_address import resolve, to_advertise
 from node.cli.commands.self.service import LINGER, judge, start_node
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import labelled
-from node.cli.outdated_node import version_numbers
+from node.cli.node_version import version_numbers
 from node.cli.shared.right_questions import ask_about_new, ask_speakers, inherited_by
 from node.cli.table import machine
 from node.machines.diagnosis import is_private

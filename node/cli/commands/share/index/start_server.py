@@ -13,7 +13,6 @@ from node.base import replies
 from node.base.config.settings import Settings, load_settings
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.outdated_node import older_version
 from node.machines.certificates.wording import describe_order, is_public_host
 from node.machines.query_server.dead_links import WILDCARDS, lost_address
 from node.machines.query_server.places import free_port, ordered_file
@@ -147,8 +146,8 @@ def _choose_certificate(console: Console, place: Place, settings: Settings, *, s
     without = "" if settings.query_certificate == ordered else None
     if self_signed or not settings.query_tls or settings.query_key or not is_public_host(place.host):
         return without
-    # --yes has never contacted an authority here, and a node of 0.7.0 cannot.
-    if not console.asks_person() or older_version(console.home):
+    # --yes has never contacted an authority here.
+    if not console.asks_person():
         return None if settings.query_host == place.host else without
     plan = call(console.home, replies.QUERY_SERVER, timeout_s=None)
     order = partial(call, console.home, replies.QUERY_SERVER, {"order": place.host}, timeout_s=None)
