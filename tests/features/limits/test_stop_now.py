@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -18,6 +19,7 @@ import trio
 from mesh.base.errors import MeshError
 from node.base.operations.caller import ProcessKey
 from node.base.system.processes import parents, start_time
+from node.cli.commands.say import session as say_session
 from node.limits.hold.stop import stop_all
 from node.sessions.processes import family
 from node.sessions.processes.family import ProcessFamily
@@ -207,6 +209,21 @@ def test_without_the_right_it_pauses_and_says_so(fleet: Fleet, folder: Path) -> 
         assert b"ended: sh loop.sh build" in window.shown
     assert not is_alive(folder, "build")
     assert is_paused(session)
+    end(mini, session)
+
+
+def test_a_scripts_words_are_a_note_unless_it_asks_for_a_prompt(
+    fleet: Fleet, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    laptop, mini = fleet.nodes
+    session = fleet.session(mini, folder)
+    until("laptop lists it", lambda: session.id in str(operate(laptop, "fleet")))
+    call = Mock(wraps=say_session.call)
+    monkeypatch.setattr(say_session, "call", call)
+    monkeypatch.setattr(say_session, "is_typed", lambda: False)
+    for options, is_prompt in (((), False), (("--as-prompt",), True)):
+        notes = laptop.run("say", session.id, "hello", *options).err
+        assert (call.call_args.args[2]["typed"], "add --as-prompt" in notes) == (is_prompt, not is_prompt)
     end(mini, session)
 
 

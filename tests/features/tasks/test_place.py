@@ -194,6 +194,7 @@ def test_a_run_has_the_time_zone_from_home(fleet: Fleet, tmp_path: Path, zone: s
     top = fleet.project(tmp_path.name, {})
     script = "date -d @1700000000 +%R; date -d @1720000000 +%R"
     assert there(fleet, top, script, TZ=zone) == here(top, script, TZ=zone)
+    assert there(fleet, top, script, TZ=zone, CLAUDECODE="1") == here(top, script, TZ=zone)
     ran = fleet.laptop.run("run", "mini", "--", "TZ=EST5", "date", "+%z", cwd=top, TZ=zone)
     assert (ran.out, ran.err) == ("-0500\n", "")
 

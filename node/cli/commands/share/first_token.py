@@ -1,4 +1,4 @@
-"""Preparation of a typed ``share add --outsider``: the questions, the index and the server that the link needs."""
+"""What ``share add --outsider`` offers on a terminal: the index and the server that the link needs."""
 
 from __future__ import annotations
 

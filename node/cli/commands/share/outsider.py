@@ -138,7 +138,8 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         if project is None or arguments.parent is not None or arguments.no_index:
             raise Usage("--via takes neither --parent nor --no-index", hint="leave out --via, or that option")
         return _grant_via(arguments, console, project, given)
-    if _is_at_terminal(console) and lock_holder(console.home) is not None:
+    # Only an answer opens a port or builds an index, which the command does not name.
+    if _is_at_terminal(console) and not console.yes and lock_holder(console.home) is not None:
         from node.cli.commands.share.first_token import offer_updates, prepare
         from node.cli.commands.share.optional_formats import offer_formats
 
