@@ -19,21 +19,18 @@ from mesh.base.errors import Refused
 from mesh.base.known_secrets import TEMPLATE_ENDINGS
 from mesh.base.printable import escaped_exactly, first_few, truncate
 from node.base.agents.catalog import task_part
-from node.base.git.command import GitFailed
-from node.base.git.repository import Repository
 from node.base.git.snapshot import Snapshot
 from node.base.messages.agents import LACKING_BYTES_MAX
 from node.base.messages.extra_files import EXTRA_PATHS_MAX
 from node.base.messages.tasks import TaskSpec
 from node.tasks.requester.agent_config import ConfigSource, collect_config
-from node.tasks.requester.clone_answer import all_declined, build_answers, store_build_answer
-from node.tasks.requester.clone_question import folder_for, search_folder, takes_folder, tracked_lister
+from node.tasks.requester.clone_answer import build_answers, store_build_answer
+from node.tasks.requester.clone_question import folder_for, search_folder, takes_folder
 from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.folder_notes import is_among, reason_of
 from node.tasks.requester.ignored_here import list_files
 from node.tasks.requester.request import Builds, RunRequest, folder_in
-from node.tasks.requester.secret_values import find_values, values_of
-from node.tasks.requester.whole_folder import Part, find_withheld, is_build_folder, why_not_tools
+from node.tasks.requester.whole_folder import is_build_folder, why_not_tools
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.context import TaskContext
 
@@ -83,7 +80,7 @@ async def _add_agreed(
     of_builds = [part for part in parts if part.root in builds.lacking]
     whole = await folder_for(context, request.node, of_builds, request.artifacts, start)
     builds.lacking |= {root: reason_of(root, whole.left_out) for root in builds.lacking.keys() & whole.left_out.keys()}
-    builds.lacking |= await _find_inlined(context, repository, parts, whole.parts)
+    builds.lacking |= {part.root: part.cause for part in of_builds if part.cause}
     offered = [part for part in whole.parts if not builds.lacking[part.root]]
     denied = await _denied_source(context, request, snapshot, names, start) if offered else ""
     yes = _DESPITE_DENIAL if denied else _YES
@@ -139,38 +136,6 @@ def _question(patterns: Sequence[str], denied: str) -> Refused:
     if denied:
         return Refused(f"{text}, and they may contain the denied {escaped_exactly(denied)}", reason="denied_builds")
     return Refused(text, reason="builds")
-
-
-async def _find_inlined(
-    context: TaskContext, repository: Repository, parts: list[Part], builds: Sequence[Part]
-) -> dict[str, str]:
-    """Return the reason for each build that has a secret value of a withheld file."""
-    top, declined = str(repository.top), all_declined(context.store, repository)
-    # The words of a withheld build are those of its sources, which the other builds share.
-    others = [part for part in parts if not part.is_generated]
-    withheld = await run_sync(find_withheld, repository.top, others, declined, tracked_lister(context, repository))
-    values = await run_sync(values_of, top, withheld.files)
-    if values is None:
-        return {part.root: "too many secret values to search it for" for part in builds}
-    searched = frozenset(values)
-    reasons = {}
-    for part in builds:
-        for value in await run_sync(find_values, top, part.files, searched):
-            if value in values and await _is_in_tracked_file(context, repository, value):
-                del values[value]
-            if value in values:
-                reasons[part.root] = f"contains a value from {escaped_exactly(values[value])}"
-                break
-    return reasons
-
-
-async def _is_in_tracked_file(context: TaskContext, repository: Repository, value: bytes) -> bool:
-    """Check for a value that the agent gets anyway, such as the password in ``.env.example``."""
-    try:
-        await context.own_git.run(["grep", "-q", "-F", "-f", "-"], cwd=repository.top, feed=value + b"\n")
-    except GitFailed:
-        return False
-    return True
 
 
 async def _denied_source(

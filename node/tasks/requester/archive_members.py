@@ -1,4 +1,4 @@
-"""Lists the members of a zip or tar archive, or names the one file in a compressed stream, without unpacking it."""
+"""Unpacks zip and tar archives and compressed streams in memory, also those inside another."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ import os
 import struct
 import sys
 import zlib
+from collections.abc import Iterator
 from importlib import import_module
+from typing import IO
 
-MEMBERS_MAX = 100_000
-"""Members of one archive; one with more counts as unreadable."""
-UNPACKED_BYTES_MAX = 1 << 30
-"""The same for the size of a compressed tar archive, which must be decompressed to be listed."""
-_HEADER_BYTES_MAX = 1 << 16
+MEMBERS_MAX = 200_000
+"""Files in one archive and in those that it contains; one with more counts as unreadable."""
+UNPACKED_BYTES_MAX = 400_000_000
+"""The same for their size."""
 _STREAMS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma"}
 """The module for each kind of compression. Some builds of Python lack one."""
 _ZIP = b"PK\x03\x04"
@@ -40,56 +41,49 @@ def is_archive(content: bytes) -> bool:
     return content.startswith((_ZIP, *_STREAMS, *_OTHER_FORMATS)) or content.startswith(_TAR_MARK, _TAR_MARK_AT)
 
 
-def list_members_untrusted(name: str, content: bytes) -> dict[str, int] | None:
-    """Return the size of each file in an archive, by its path; None if the archive cannot be read."""
+def unpack_untrusted(name: str, content: bytes) -> list[tuple[str, bytes]] | None:
+    """List a file and all files in it, each with a path that begins with ``name``; None if some cannot be read."""
+    files = [(name, content)]
+    if not is_archive(content):
+        return files
     import tarfile
     import zipfile
 
     # Zipfile has imported lzma, if this Python has it.
     of_lzma = getattr(sys.modules.get("lzma"), "LZMAError", OSError)
+    left_bytes = UNPACKED_BYTES_MAX
     try:
-        return _list_members(name, content)
+        for path, packed in files:  # It grows.
+            for inner, stream in _open_members(path, packed):
+                unpacked = stream.read(left_bytes + 1)
+                left_bytes -= len(unpacked) + len(path)
+                if left_bytes < 0 or len(files) > MEMBERS_MAX:
+                    return None
+                files.append((f"{path}/{inner}", unpacked))
     except (*_DAMAGE, of_lzma, tarfile.TarError, zipfile.BadZipFile):
         return None
+    return files
 
 
-def _list_members(name: str, content: bytes) -> dict[str, int] | None:
+def _open_members(path: str, content: bytes) -> Iterator[tuple[str, IO[bytes]]]:
     import tarfile
     import zipfile
 
-    stream: io.BufferedIOBase = io.BytesIO(content)
-    if content.startswith(_ZIP):
-        return {member.filename: member.file_size for member in zipfile.ZipFile(stream).infolist()}
+    stream = io.BytesIO(content)
     if content.startswith(_OTHER_FORMATS):
-        return None
+        raise ValueError("an unknown format")
+    if content.startswith(_ZIP):
+        archive = zipfile.ZipFile(stream)
+        for entry in archive.infolist():
+            if entry.compress_type > zipfile.ZIP_DEFLATED:
+                raise ValueError("zipfile sets no limit to what it unpacks of these")
+            yield entry.filename, archive.open(entry)
+    elif content.startswith(_TAR_MARK, _TAR_MARK_AT):
+        tar = tarfile.TarFile(fileobj=stream)
+        for member in tar:
+            if member.size < 0:
+                raise ValueError("a loop")
+            yield member.name, (member.isfile() and tar.extractfile(member)) or io.BytesIO()
     for start, module in _STREAMS.items():
         if content.startswith(start):
-            stream = import_module(module).open(stream)
-    if not stream.read(tarfile.BLOCKSIZE).startswith(_TAR_MARK, _TAR_MARK_AT):
-        return {os.path.splitext(name)[0]: 0}
-    stream.seek(0)
-    members = {}
-    for number, member in enumerate(tarfile.TarFile(fileobj=_Bounded(stream))):  # type: ignore[arg-type]
-        if number == MEMBERS_MAX:
-            return None
-        if member.isfile():
-            members[member.name] = member.size
-    return members
-
-
-class _Bounded:
-    """Keeps tarfile from believing the sizes in an archive."""
-
-    def __init__(self, stream: io.BufferedIOBase) -> None:
-        self._stream = stream
-        self.tell = stream.tell
-
-    def read(self, size: int) -> bytes:
-        if not 0 <= size <= _HEADER_BYTES_MAX or self.tell() > UNPACKED_BYTES_MAX:
-            raise ValueError("a header is too large")
-        return self._stream.read(size)
-
-    def seek(self, offset: int) -> int:
-        if not self.tell() - 1 <= offset <= UNPACKED_BYTES_MAX:
-            raise ValueError("the archive is too large, or has a loop")
-        return self._stream.seek(offset)
+            yield os.path.splitext(os.path.basename(path))[0], import_module(module).open(stream)

@@ -5,9 +5,8 @@ from __future__ import annotations
 import os
 import sys
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
-from functools import cache
 from pathlib import Path, PurePath
 
 import trio
@@ -36,24 +35,24 @@ from node.tasks.requester.clone_answer import (
     unasked,
     usable_paths,
 )
-from node.tasks.requester.extra_files import checked_names, git_for
+from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.folder_notes import first_sent
-from node.tasks.requester.ignored_here import OfferedPath, artifact_test, list_files, list_ignored, settings_first
+from node.tasks.requester.ignored_here import OfferedPath, artifact_test, list_ignored, settings_first
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.requester.placement import answer_s, request_capacity
 from node.tasks.requester.sent_list import fold_paths
+from node.tasks.requester.tracked_files import tracked_lister
 from node.tasks.requester.whole_folder import (
     DECLINED,
     FOLDER_BYTES_MAX,
-    SECRET,
     Part,
     WholeFolder,
     choose_parts,
     find_clashing,
     find_parts,
 )
-from node.tasks.requester.withheld_copies import TrackedFiles
+from node.tasks.requester.withheld_copies import SECRET
 from node.tasks.state.context import TaskContext
 
 OFFERS_MAX = 12
@@ -61,8 +60,6 @@ OFFERS_MAX = 12
 AGREED_MAX = 24
 """Paths of a clone beyond which none is offered, which leaves room for those of ``--with``."""
 _SETTINGS_BYTES_MAX = 256 << 10
-_tracked: dict[tuple[Path, int], TrackedFiles] = {}
-"""The last list of tracked files, by its work tree and the ctime of the index."""
 
 
 def takes_folder(member: Member | None) -> bool:
@@ -80,28 +77,6 @@ async def search_folder(
         return []
     declined = all_declined(context.store, repository)
     return await run_sync(find_parts, repository.top, ignored, sent, declined, tracked_lister(context, repository))
-
-
-def tracked_lister(context: TaskContext, repository: Repository) -> Callable[[], TrackedFiles]:
-    """Return the function by which a thread lists the tracked files. Git is asked only if the index has changed."""
-
-    @cache
-    def list_tracked() -> TrackedFiles:
-        index_ns = 0
-        with suppress(OSError):  # A new repository has no index.
-            index_ns = (repository.git_dir / "index").stat().st_ctime_ns
-        key = repository.top, index_ns
-        if (tracked := _tracked.get(key)) is None:
-            git = git_for(context, repository)
-            entries = []
-            with suppress(MeshError):  # As with a damaged submodule. Then more is withheld, and nothing more is sent.
-                entries = trio.from_thread.run(list_files, git, repository.top, "--stage", "--recurse-submodules")
-            tracked = TrackedFiles(str(repository.top), entries)
-            _tracked.clear()
-            _tracked[key] = tracked
-        return tracked
-
-    return list_tracked
 
 
 async def folder_for(

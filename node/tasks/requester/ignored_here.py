@@ -24,7 +24,7 @@ _SUBMODULE = "160000 "
 _SETTINGS = re.compile(
     r"(\b|_)(env|envrc|settings|conf|config|local|secrets?|lock|db|sqlite3?)(\b|_)|^\.\w+rc$", re.IGNORECASE
 )
-_SETTINGS_FORMATS = (".cfg", ".ini", ".toml", ".yml", ".yaml", ".json", ".properties", ".mk", ".tfvars")
+SETTINGS_FORMATS = (".cfg", ".ini", ".toml", ".yml", ".yaml", ".json", ".properties", ".mk", ".tfvars")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ def looks_like_settings(path: str) -> bool:
 
 def settings_first(path: str) -> tuple[bool, bool, int, str]:
     """Return the key that sorts paths by how likely they change a result."""
-    return not looks_like_settings(path), not path.endswith(_SETTINGS_FORMATS), path.removesuffix("/").count("/"), path
+    return not looks_like_settings(path), not path.endswith(SETTINGS_FORMATS), path.removesuffix("/").count("/"), path
 
 
 def artifact_test(unsent: Files, patterns: Sequence[str], start: bytes) -> Callable[[str], bool]:

@@ -1,53 +1,89 @@
-"""Finds the values of withheld files in a build, since bundlers copy those of ``.env`` into their output."""
+"""Takes the values out of withheld files, and searches for them: bundlers copy those of ``.env`` into their output."""
 
 from __future__ import annotations
 
 import os
-import stat
-from collections.abc import Mapping
+import re
+from collections import defaultdict
+from collections.abc import Iterable
 
 from mesh.base.secret_scan.find import Confidence, find_secrets
 from node.base.system.files import read_plain
+from node.tasks.requester.ignored_here import SETTINGS_FORMATS
 from node.tasks.requester.ignored_secrets import SETTINGS_BYTES_MAX, is_log
-from node.tasks.requester.withheld_copies import read_once
 
-VALUES_MAX = 500
-"""Values that are searched for; with more, any build may contain one."""
-_VALUE_BYTES_MIN = 6
-
-
-def values_of(top: str, withheld: Mapping[str, os.stat_result]) -> dict[bytes, str] | None:
-    """Return the secret values of some files, each with its file; None if there are too many. It blocks."""
-    values: dict[bytes, str] = {}
-    for path, state in sorted(withheld.items()):
-        # Another large file holds data, which no bundler takes for settings.
-        if (state.st_size <= SETTINGS_BYTES_MAX or ".env" in path) and not is_log(path):
-            for value in read_once(_read_values, f"{top}/{path}", state):
-                values.setdefault(value, path)
-        if len(values) > VALUES_MAX:
-            return None
-    return values
+LONG_BYTES = 12
+"""Length from which any value counts."""
+SECRET_BYTES = 6
+"""Length from which one counts that stands in a place for secrets."""
+FORMAT_BYTES_MAX = 1 << 20
+"""Size up to which a file in a format for settings has values. A larger one holds data."""
+_COMPARED_MAX = 500
+"""Values for which one file is read from end to end."""
+_VALUES = (
+    re.compile(rb"""(?m)^[ \t]*+(?:export |- )?[\w.-]++[ \t]*+[=:][ \t]*+([^\s"'`#].*?)(?: #|$)"""),
+    re.compile(rb"""[=:][ \t]*+(?:"([^"\n]++)"|'([^'\n]++)'|`([^`\n]++)`)"""),
+    re.compile(rb"""(?<![\w-])(?=[\w-]*?\d)(?=[\w-]*?[a-zA-Z])([\w-]{12,}+)(?!["']? ?[=:])"""),
+)
+"""What a line assigns, a quoted text after a key, and a word of letters and digits that is no key."""
 
 
-def _read_values(place: str, size_bytes: int) -> list[bytes]:
-    content = read_plain(place, size_bytes) or b""
+def has_values(path: str, size_bytes: int, *, is_generated: bool) -> bool:
+    """Check for a file from which a build may take settings. The words of a build are those of its sources."""
+    if ".env" in os.path.basename(path):
+        return True
+    if path.endswith(SETTINGS_FORMATS):
+        return size_bytes <= FORMAT_BYTES_MAX
+    return size_bytes <= SETTINGS_BYTES_MAX and not (is_generated or is_log(path))
+
+
+def read_values(place: str, size_bytes: int) -> set[bytes]:
+    """Return the values of a text file, or of a link's target. It blocks."""
+    content = read_plain(place, size_bytes, follow=True) or b""
+    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
+        content = content.decode("utf-16", "replace").encode()
     if b"\0" in content:
-        return []
-    secrets = find_secrets(content.decode("latin-1"), Confidence.POSSIBLE, is_settings=True)
-    # A URL's password is also found by itself, and a user's name alone, such as postgres, is in many builds.
-    values = [content[slice(*secret.value)] for secret in secrets if secret.kind != "login"]
-    return [value for value in values if len(value) >= _VALUE_BYTES_MIN]
+        return set()
+    content = content.removeprefix(b"\xef\xbb\xbf")
+    matches = (match for pattern in _VALUES for match in pattern.finditer(content))
+    texts = {match[match.lastindex or 0].strip() for match in matches}
+    values = {text for text in texts if len(text) >= LONG_BYTES}
+    for secret in find_secrets(content.decode("latin-1"), Confidence.POSSIBLE, is_settings=True):
+        # A URL's password is also found by itself, and a user's name alone, such as postgres, is in many builds.
+        if secret.kind != "login":
+            values.update(content[slice(*secret.value)].splitlines())
+    return {value for value in values if len(value) >= SECRET_BYTES and not value.startswith(b"-----")}
 
 
-def find_values(top: str, files: Mapping[str, os.stat_result], values: frozenset[bytes]) -> set[bytes]:
-    """Return those of some values that occur in some files. It blocks."""
-    found: set[bytes] = set()
-    for path, state in files.items():
-        if values and stat.S_ISREG(state.st_mode):
-            found.update(read_once(_search, f"{top}/{path}", state, values))
-    return found
+class ValueIndex:
+    """Finds values in a time that hardly grows with their number.
+
+    Wherever a long value stands, one of four neighbouring pieces of it, of eight bytes each, begins at a multiple of
+    four. So only the values with a piece at such a place need a search.
+    """
+
+    def __init__(self, values: Iterable[bytes]) -> None:
+        self._short = set()
+        self._by_piece = defaultdict[int, list[bytes]](list)
+        for value in values:
+            if len(value) < LONG_BYTES:
+                self._short.add(value)
+                continue
+            middle = (len(value) - LONG_BYTES) // 2
+            for at in range(middle, middle + 4):
+                self._by_piece[_pieces(value, at)[0]].append(value)
+
+    def find(self, content: bytes) -> set[bytes] | None:
+        """Return the values in some content; None if too many come close."""
+        likely = set(self._short)
+        for start in (0, 4) if self._by_piece else ():
+            for piece in self._by_piece.keys() & _pieces(content, start):
+                likely.update(self._by_piece[piece])
+        if len(likely) > _COMPARED_MAX:
+            return None
+        return {value for value in likely if value in content}
 
 
-def _search(place: str, size_bytes: int, values: frozenset[bytes]) -> list[bytes]:
-    content = read_plain(place, size_bytes) or b""
-    return [value for value in values if value in content]
+def _pieces(content: bytes, start: int) -> memoryview:
+    rest = memoryview(content)[start:]
+    return rest[: len(rest) // 8 * 8].cast("Q")

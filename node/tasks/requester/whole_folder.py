@@ -12,12 +12,15 @@ from pathlib import Path
 from typing import NamedTuple
 from unicodedata import normalize
 
+from mesh.base.crypto import digest
+from mesh.base.printable import escaped_exactly
 from node.base.git.tree_check import BadTree, case_clashes, check_path, is_git_name
 from node.base.messages.extra_files import EMPTY_MARK, MACHINE_BOUND, stored_path
 from node.base.system.files import read_plain
-from node.tasks.requester.archive_members import is_archive, list_members_untrusted
+from node.tasks.requester.archive_members import is_archive
 from node.tasks.requester.ignored_secrets import DATABASE_MARKS, has_private_content, has_private_name, is_trace
-from node.tasks.requester.withheld_copies import Member, TrackedFiles, WithheldFiles, describe_members, read_once
+from node.tasks.requester.tracked_files import TrackedFiles, read_once
+from node.tasks.requester.withheld_copies import COPY, NAMESAKE, SECRET, UNSEARCHED, VALUE, Finding, WithheldFiles
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.ignored_files import EDITORS_FOLDERS, OF_EDITOR
 from node.tasks.state.left_output import folders_of, parents
@@ -29,11 +32,10 @@ FOLDER_FILES_MAX = 20_000
 """Number of these files, with the same effect."""
 
 INSTALLED, BOUND, NESTED, LARGE = "installed or cached", "absolute paths", "another repository", "too large"
-FOREIGN, SECRET, UNREADABLE, PARTIAL = "for another system", "may be private", "unreadable", "rest of that build"
-COPY, DECLINED, CLASH = "copy of a withheld file", "as you chose", "names differ only by case"
-UNSEARCHED = "too many withheld files to compare with"
+FOREIGN, UNREADABLE, PARTIAL = "for another system", "unreadable", "rest of that build"
+DECLINED, CLASH = "as you chose", "names differ only by case"
 """Reasons for which a path is left out."""
-WITHHELD = (SECRET, COPY, DECLINED, UNREADABLE, PARTIAL, CLASH, UNSEARCHED)
+WITHHELD = (SECRET, COPY, NAMESAKE, VALUE, DECLINED, UNREADABLE, PARTIAL, CLASH, UNSEARCHED)
 """Those of them for which the worker has nothing in the path's place."""
 _PLAIN, _NATIVE = "", "native"
 _NATIVE_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"!<arch>")
@@ -58,7 +60,7 @@ class _Verdict(NamedTuple):
     kind: str | None
     is_by_name: bool = False
     is_generated: bool = False
-    members: tuple[Member, ...] = ()
+    is_archive: bool = False
 
 
 @dataclass(slots=True)
@@ -69,19 +71,23 @@ class Part:
         files: The files and empty folders in it that could be sent.
         left_out: The reason for each other path in it.
         native: Those of the files that are machine code.
-        archives: The members of those that are archives.
+        archives: Those that are archives.
         is_generated: It is a folder that a tool has written, and of no use in part.
         why_not: The reason for which none of it is sent, if any.
+        marks: If it is a build that stays here for what it has of withheld files, a digest of each such thing.
+        cause: Then also a sentence about one of them.
     """
 
     root: str
     files: dict[str, os.stat_result] = field(default_factory=dict)
     left_out: dict[str, str] = field(default_factory=dict)
     native: list[str] = field(default_factory=list)
-    archives: dict[str, tuple[Member, ...]] = field(default_factory=dict)
+    archives: set[str] = field(default_factory=set)
     is_generated: bool = False
     size_bytes: int = 0
     why_not: str = ""
+    marks: set[bytes] = field(default_factory=set)
+    cause: str = ""
 
     @property
     def is_build(self) -> bool:
@@ -123,6 +129,8 @@ def find_parts(
     sent: Collection[str],
     declined: Collection[str],
     tracked: Callable[[], TrackedFiles],
+    allowed: Collection[bytes] = (),
+    key: bytes = b"",
 ) -> list[Part]:
     """Search the paths that git lists as ignored. It blocks.
 
@@ -132,6 +140,8 @@ def find_parts(
         sent: Paths that are sent by their names, and so are not searched.
         declined: Paths that the person keeps here.
         tracked: Lists the tracked files, which few searches need.
+        allowed: The marks with which a build may go all the same.
+        key: Keeps a stored mark from telling a password.
     """
     reasons = dict.fromkeys(declined, DECLINED) | dict.fromkeys(sent, "")
     around = cache(partial(_find_around, str(top), reasons))
@@ -140,34 +150,33 @@ def find_parts(
         # Git lists a folder that has only ignored files, and those files too.
         if not (parts and parts[-1].root.endswith("/") and root.startswith(parts[-1].root)):
             parts.append(around(os.path.dirname(root.removesuffix("/"))) or _search(str(top), root, reasons, tracked))
-    withheld = find_withheld(top, parts, set(declined).difference(sent), tracked)
+    private = [path for part in parts for path, why in part.left_out.items() if why == SECRET]
+    generated = tuple(part.root for part in parts if part.is_generated)
+    withheld = WithheldFiles(str(top), [*private, *set(declined).difference(sent)], generated, tracked)
+    files = {path: state for part in parts for path, state in part.files.items()}
+    found = withheld.search(files, {path for part in parts for path in part.archives})
     for part in parts:
-        _withhold_copies(part, withheld)
+        _withhold(part, {path: found[path] for path in part.files if path in found}, allowed, key)
     return [part for part in parts if part.files or part.left_out or part.why_not]
 
 
-def find_withheld(
-    top: Path, parts: list[Part], declined: Collection[str], tracked: Callable[[], TrackedFiles]
-) -> WithheldFiles:
-    """Collect the private files of some parts, and the declined ones. It blocks."""
-    private = [path for part in parts for path, why in part.left_out.items() if why == SECRET]
-    return WithheldFiles(str(top), [*private, *declined], tracked)
-
-
-def _withhold_copies(part: Part, withheld: WithheldFiles) -> None:
-    """Take the copies of withheld files out of a part, and then keep all of it here if it is of no use without."""
-    if part.files and not withheld.is_complete:
-        part.why_not = UNSEARCHED
-        return
-    for path, state in list(part.files.items()):
-        if withheld.has_copy(path, state):
-            part.left_out[path] = COPY
-        elif path in part.archives and withheld.is_in_archive(path, state, part.archives[path]):
-            part.left_out[path] = SECRET
-        else:
-            continue
-        del part.files[path]
-    if part.files and part.is_generated and any(why in WITHHELD for why in part.left_out.values()):
+def _withhold(part: Part, found: Mapping[str, list[Finding]], allowed: Collection[bytes], key: bytes) -> None:
+    """Take what the search has found out of a part, and then keep all of it here if it is of no use without."""
+    may_go = (part.is_build or part.is_generated) and not any(why in WITHHELD for why in part.left_out.values())
+    for path, findings in found.items():
+        for why, source, secret in findings:
+            mark = digest(os.fsencode(part.root), secret, size=16, key=key)
+            if secret and mark in allowed:
+                continue
+            may_go = may_go and bool(secret)
+            part.marks.add(mark)
+            part.files.pop(path, None)
+            part.left_out.setdefault(path, why)
+            cause = why.replace("a withheld file", escaped_exactly(source))
+            part.cause = part.cause or f"{escaped_exactly(path)}: {cause}"
+    if not may_go:  # No yes would send it.
+        part.marks.clear()
+    if (part.files or part.cause) and part.is_generated and any(why in WITHHELD for why in part.left_out.values()):
         part.why_not = PARTIAL
     if part.files:
         part.size_bytes = sum(state.st_size for state in part.files.values() if stat.S_ISREG(state.st_mode))
@@ -291,14 +300,17 @@ def _why_not_folder(top: str, part: Part, path: str, names: list[str]) -> str:
 
 
 def _add_files(top: str, part: Part, found: dict[str, os.stat_result], tracked: Callable[[], TrackedFiles]) -> None:
-    in_build = is_build_output(part.root)
+    in_build = is_build_output(part.root) or part.is_generated
     for path, state in found.items():
         verdict = read_once(_judge, f"{top}/{path}", state, path, state.st_mode, in_build)
         kind = verdict.kind
         part.is_generated |= verdict.is_generated and path != part.root
         # A build copies resources, such as the migrations or the key of a test.
         may_be_copy = kind == SECRET and (in_build or not verdict.is_by_name)
-        if may_be_copy and tracked().has_copy(path, state, by_any_name=not verdict.is_by_name):
+        if kind == SECRET and stat.S_ISLNK(state.st_mode):
+            if os.path.relpath(os.path.realpath(f"{top}/{path}"), os.path.realpath(top)) in tracked():
+                kind = _PLAIN
+        elif may_be_copy and tracked().has_copy(path, state, by_any_name=not verdict.is_by_name):
             kind = _PLAIN
         if kind in (_PLAIN, _NATIVE):
             part.files[path] = state
@@ -306,8 +318,8 @@ def _add_files(top: str, part: Part, found: dict[str, os.stat_result], tracked: 
             part.left_out[path] = kind
         if kind == _NATIVE:
             part.native.append(path)
-        if verdict.members:
-            part.archives[path] = verdict.members
+        if verdict.is_archive:
+            part.archives.add(path)
     for folder in {path.rpartition("/")[0] for path in part.files}:
         part.files.pop(folder, None)
 
@@ -323,21 +335,23 @@ def _judge(place: str, size_bytes: int, path: str, mode: int, in_build: bool) ->
         return _Verdict(_PLAIN)
     if not (stat.S_ISREG(mode) or stat.S_ISLNK(mode)) or name == EMPTY_MARK or OF_EDITOR.fullmatch(name):
         return _Verdict(None)
-    if stat.S_ISLNK(mode):
-        return _Verdict(INSTALLED if name in (*TOOL_FOLDERS, *MACHINE_BOUND, "venv") else _PLAIN)
+    if stat.S_ISLNK(mode) and name in (*TOOL_FOLDERS, *MACHINE_BOUND, "venv"):
+        return _Verdict(INSTALLED)
     is_built = is_build_output(path)
     above = () if is_built else parents(path)
-    if has_private_name(path, is_folder=False) or any(has_private_name(one, is_folder=True) for one in above):
+    is_folder = stat.S_ISLNK(mode) and os.path.isdir(place)
+    if has_private_name(path, is_folder=is_folder) or any(has_private_name(one, is_folder=True) for one in above):
         return _Verdict(SECRET, is_by_name=True)
+    if stat.S_ISLNK(mode):
+        return _Verdict(_PLAIN)
     content = read_plain(place, size_bytes)
     if content is None:
         return _Verdict(UNREADABLE)
     is_built = is_built or "vendor" in path.split("/")
     if has_private_content(name, content, is_built=is_built):
         return _Verdict(SECRET, is_generated=_GENERATED_MARK.search(content, 0, 1024) is not None)
-    members = list_members_untrusted(name, content) if is_archive(content) else {}
-    if not (is_built or in_build) and (members is None or is_trace(name, content)):
+    if not (is_built or in_build) and (is_archive(content) or is_trace(name, content)):
         return _Verdict(SECRET)
     if content.startswith(_NATIVE_STARTS) and not name.endswith(".class"):
         return _Verdict(_NATIVE)
-    return _Verdict(_PLAIN, members=describe_members(name, members or {}))
+    return _Verdict(_PLAIN, is_archive=is_archive(content))

@@ -1,6 +1,6 @@
-"""Compares ignored files with the tracked ones, which are sent anyway, and with those that stay at home.
+"""Searches ignored files for the content, the names and the values of those that stay at home.
 
-No answer is stored, so a file is judged again when the others change. Only what was read from a file is remembered.
+No result is stored, so a file is judged again when the others change. Only what was read from a file is remembered.
 All of it blocks.
 """
 
@@ -8,146 +8,173 @@ from __future__ import annotations
 
 import os
 import stat
-import time
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import cached_property, lru_cache
-from typing import Any, TypeVar
+from functools import lru_cache, partial
+from typing import NamedTuple
 
-from node.base.git.bare import object_id
 from node.base.system.files import read_plain
+from node.tasks.requester.archive_members import unpack_untrusted
 from node.tasks.requester.ignored_secrets import has_private_name
-from node.tasks.state.ignored_files import SETTLED_NS
+from node.tasks.requester.secret_values import FORMAT_BYTES_MAX, ValueIndex, has_values, read_values
+from node.tasks.requester.tracked_files import VERDICTS_MAX, TrackedFiles, blob_id, read_blob_id, read_once, version_of
 from node.tasks.state.left_output import parents
 from node.undo.build_output import TOOL_FOLDERS
 
-VERDICTS_MAX = 50_000
 ENTRIES_MAX = 100_000
 """Withheld files and folders that are listed; with more, any ignored file may be a copy of one."""
-_PACKAGES = (".jar", ".war", ".aar", ".apk", ".whl", ".nupkg")
+VALUES_MAX = 50_000
+"""The same for their values."""
+COPY, NAMESAKE, VALUE = "copy of a withheld file", "named like a withheld file", "has a value of a withheld file"
+SECRET, UNSEARCHED = "may be private", "not compared with the withheld files"
+"""Reasons for which the search keeps a file here."""
+_PACKAGES = (".jar/", ".war/", ".aar/", ".apk/", ".whl/", ".nupkg/")
 """Archives with libraries, whose certificates and schemas are nobody's secret."""
 _LIBRARIES = {"node_modules", "site-packages", "vendor"}
-_Result = TypeVar("_Result")
-
-Member = tuple[str, int, bool]
-"""The name and size of a file in an archive, and whether its path is a private one."""
 
 
-def read_once(read: Callable[..., _Result], place: str, state: os.stat_result, *more: Hashable) -> _Result:
-    """Return ``read(place, size, *more)``, and call it only once for each version of a file."""
-    if state.st_ctime_ns >= time.time_ns() - SETTLED_NS:
-        return read(place, state.st_size, *more)
-    version = state.st_mode, state.st_ino, state.st_mtime_ns, state.st_ctime_ns
-    return _remembered(version, read, place, state.st_size, *more)  # type: ignore[no-any-return]
+class Finding(NamedTuple):
+    """A reason to keep a file here.
+
+    Attributes:
+        source: The withheld file, if it is about one.
+        secret: What the file would give away: a value, or the id of some content.
+    """
+
+    why: str
+    source: str = ""
+    secret: bytes = b""
 
 
-@lru_cache(VERDICTS_MAX)
-def _remembered(version: Hashable, read: Callable[..., Any], *arguments: Hashable) -> Any:
-    return read(*arguments)
+class _Member(NamedTuple):
+    name: str
+    size_bytes: int
+    content_id: str
+    is_private: bool
 
 
-def _blob_id(place: str, size_bytes: int) -> str:
-    """Return git's id of a file; empty for one that says nothing, such as ``{}``."""
-    content = read_plain(place, size_bytes) or b""
-    if not content.strip(b"{}[] \t\r\n"):
-        return ""
-    return object_id("blob", content, sha256=False)
+class _Scan(NamedTuple):
+    values: frozenset[bytes]
+    members: frozenset[_Member]
 
 
-class TrackedFiles:
-    """The files in git's index, from the entries that ``ls-files --stage`` prints."""
-
-    def __init__(self, top: str, entries: Iterable[str]) -> None:
-        self._top = top
-        self._ids = set()
-        self.by_name: dict[str, list[str]] = {}
-        for entry in entries:
-            head, _, path = entry.partition("\t")
-            self._ids.add(head.split()[1])
-            self.by_name.setdefault(path.rpartition("/")[2], []).append(path)
-
-    def has_copy(self, path: str, state: os.stat_result, *, by_any_name: bool) -> bool:
-        """Check for a tracked file with the same content. The index lacks edits, so a namesake on disk counts too."""
-        namesakes = self.by_name.get(os.path.basename(path), [])
-        if not (namesakes or by_any_name):
-            return False
-        blob_id = read_once(_blob_id, f"{self._top}/{path}", state)
-        if by_any_name and blob_id in self._ids:
-            return True
-        for namesake in namesakes:
-            with suppress(OSError):
-                other = os.lstat(place := f"{self._top}/{namesake}")
-                if other.st_size == state.st_size and read_once(_blob_id, place, other) == blob_id:
-                    return True
-        return False
+_NOTHING = _Scan(frozenset(), frozenset())
 
 
 class WithheldFiles:
-    """The files that stay at home, given their paths and those of such folders. Only one of the same size is read.
+    """The files that stay at home, given their paths and those of such folders. A link stands for its target.
 
-    Attributes:
-        is_complete: False if there are too many to list.
+    Args:
+        top: Top of the work tree.
+        paths: Those paths.
+        generated: The folders that tools have written, with a final slash.
+        tracked: Lists the tracked files, which few searches need.
     """
 
-    def __init__(self, top: str, paths: Iterable[str], tracked: Callable[[], TrackedFiles]) -> None:
+    def __init__(
+        self, top: str, paths: Iterable[str], generated: tuple[str, ...], tracked: Callable[[], TrackedFiles]
+    ) -> None:
         self._top = top
         self._tracked = tracked
-        self._named = {path.removesuffix("/") for path in paths}
-        self.files: dict[str, os.stat_result] = {}
-        self.is_complete = self._add(list(self._named))
+        self._files: dict[str, os.stat_result] = {}
         self._by_size = defaultdict[int, list[str]](list)
-        for path, state in self.files.items():
-            self._by_size[state.st_size].append(path)
+        self._by_name = defaultdict[str, list[str]](list)
+        self._values: dict[bytes, str] = {}
+        self._is_complete = self._add(sorted({path.removesuffix("/") for path in paths}), generated)
 
-    def _add(self, waiting: list[str]) -> bool:
-        for path in waiting:
-            if len(waiting) > ENTRIES_MAX:
-                return False
+    def _add(self, waiting: list[str], generated: tuple[str, ...]) -> bool:
+        seen = set()
+        for path in waiting:  # It grows.
             with suppress(OSError):
-                state = os.lstat(f"{self._top}/{path}")
+                state = os.stat(place := f"{self._top}/{path}")
                 if stat.S_ISREG(state.st_mode) and state.st_size:
-                    self.files[path] = state
+                    self._files[path] = state
+                    self._by_size[state.st_size].append(path)
+                    self._by_name[os.path.basename(path)].append(path)
+                    if has_values(path, state.st_size, is_generated=path.startswith(generated)):
+                        self._values |= dict.fromkeys(read_once(read_values, place, state), path)
                 # An agent's folder may have another work tree, with the same builds.
-                if stat.S_ISDIR(state.st_mode) and ".git" not in (names := os.listdir(f"{self._top}/{path}")):
-                    waiting += [f"{path}/{name}" for name in names if name not in TOOL_FOLDERS]
+                elif stat.S_ISDIR(state.st_mode) and not os.path.isfile(f"{place}/.git"):
+                    names = set() if (state.st_dev, state.st_ino) in seen else set(os.listdir(place))
+                    seen.add((state.st_dev, state.st_ino))
+                    waiting += [f"{path}/{name}" for name in sorted(names - TOOL_FOLDERS - {".git"})]
+            if len(waiting) > ENTRIES_MAX or len(self._values) > VALUES_MAX:
+                return False
         return True
 
-    def has_copy(self, path: str, state: os.stat_result) -> bool:
-        """Check whether a file has the content of one of them, and not that of a tracked file."""
-        if state.st_size not in self._by_size or not stat.S_ISREG(state.st_mode):
-            return False
-        blob_id = read_once(_blob_id, f"{self._top}/{path}", state)
-        others = (read_once(_blob_id, f"{self._top}/{one}", self.files[one]) for one in self._by_size[state.st_size])
-        return bool(blob_id) and blob_id in others and not self._tracked().has_copy(path, state, by_any_name=True)
+    def search(self, files: Mapping[str, os.stat_result], archives: set[str]) -> dict[str, list[Finding]]:
+        """Return what some files have of the withheld ones, and no tracked file has."""
+        if not self._is_complete:
+            return {path: [Finding(UNSEARCHED)] for path in files}
+        scan = _scanner(frozenset(self._values))
+        found = {}
+        for path, state in files.items():
+            if not (stat.S_ISREG(state.st_mode) and state.st_size):
+                continue
+            place, scanned = f"{self._top}/{path}", _NOTHING
+            if self._values or path in archives:
+                scanned = scan(place, state.st_size, version_of(state))
+            findings = list(self._compare(path, state, scanned))
+            if findings and not self._tracked().has_copy(path, state, by_any_name=True):
+                found[path] = findings
+        # Git is asked once for all values.
+        values = {finding.secret for findings in found.values() for finding in findings if finding.why == VALUE}
+        public = values - self._tracked().lacking(values) if values else set()
+        found = {path: [one for one in findings if one.secret not in public] for path, findings in found.items()}
+        return {path: findings for path, findings in found.items() if findings}
 
-    @cached_property
-    def _sizes_by_name(self) -> dict[str, set[int]]:
-        sizes: dict[str, set[int]] = {}
-        for path in self._named & self.files.keys():
-            sizes.setdefault(os.path.basename(path), set()).add(self.files[path].st_size)
-        return sizes
+    def _compare(self, path: str, state: os.stat_result, scanned: _Scan | None) -> Iterator[Finding]:
+        own_id = read_once(read_blob_id, f"{self._top}/{path}", state) if state.st_size in self._by_size else ""
+        members = [_Member(path.rpartition("/")[2], state.st_size, own_id, False), *(scanned or _NOTHING).members]
+        for name, size_bytes, content_id, is_private in members:
+            for source in self._by_size.get(size_bytes, ()):
+                is_same = content_id and content_id == self._id_of(source, size_bytes)
+                if is_same and content_id not in self._tracked().ids:
+                    yield Finding(COPY, source, content_id.encode())
+                    break
+            if (is_private or name in self._by_name) and name not in self._tracked().by_name:
+                for source in self._by_name.get(name, ())[:1]:
+                    yield Finding(NAMESAKE, source, self._id_of(source, FORMAT_BYTES_MAX).encode())
+                if is_private:
+                    yield Finding(SECRET)
+        if scanned is not None:
+            yield from (Finding(VALUE, self._values[value], value) for value in sorted(scanned.values))
+        elif self._files:
+            yield Finding(UNSEARCHED, secret=b"\n".join([b"", *sorted(self._values)]))
 
-    def is_in_archive(self, path: str, state: os.stat_result, members: Iterable[Member]) -> bool:
-        """Judge an archive by the result of :func:`describe_members`. The name of a tracked file is no private one."""
-        for name, size_bytes, is_private in members:
-            sizes = self._sizes_by_name.get(name, set())
-            if size_bytes in sizes or ((is_private or sizes) and name not in self._tracked().by_name):
-                return not self._tracked().has_copy(path, state, by_any_name=True)
-        return False
+    def _id_of(self, source: str, bytes_max: int) -> str:
+        state = self._files[source]
+        if state.st_size > bytes_max:
+            return read_blob_id(f"{self._top}/{source}", bytes_max)
+        return read_once(read_blob_id, f"{self._top}/{source}", state)
 
 
-def describe_members(archive: str, members: dict[str, int]) -> tuple[Member, ...]:
-    """Describe the files of an archive, but for compiled classes and bundled libraries."""
-    described = set()
-    for path, size_bytes in members.items():
-        name = os.path.basename(path)
-        if not name or name.endswith(".class") or not _LIBRARIES.isdisjoint(path.split("/")):
-            continue
-        is_private = has_private_name(path, is_folder=False)
-        if archive.endswith(_PACKAGES):
-            is_private = is_private and name.startswith(".env")
-        elif any(has_private_name(folder, is_folder=True) for folder in parents(path)):
-            is_private = True
-        described.add((name, size_bytes, is_private))
-    return tuple(described)
+@lru_cache(4)
+def _scanner(values: frozenset[bytes]) -> Callable[[str, int, Hashable], _Scan | None]:
+    """Return the search for some values, which reads each version of a file once."""
+    return lru_cache(VERDICTS_MAX)(partial(_scan, ValueIndex(values)))
+
+
+def _scan(index: ValueIndex, place: str, size_bytes: int, version: Hashable) -> _Scan | None:
+    content = read_plain(place, size_bytes)
+    files = None if content is None else unpack_untrusted(os.path.basename(place), content)
+    if files is None:
+        return None
+    values = index.find(b"\0".join([content for _, content in files]))
+    if values is None:
+        return None
+    members = frozenset(_describe(*member) for member in files[1:] if member[1] and not member[0].endswith(".class"))
+    return _Scan(frozenset(values), members) if values or members else _NOTHING
+
+
+def _describe(path: str, content: bytes) -> _Member:
+    """Describe a file in an archive. The names in bundled libraries do not count."""
+    name = os.path.basename(path) if _LIBRARIES.isdisjoint(path.split("/")) else ""
+    inner = path.partition("/")[2]
+    is_private = has_private_name(inner, is_folder=False)
+    if any(ending in path for ending in _PACKAGES):
+        is_private = is_private and name.startswith(".env")
+    elif any(has_private_name(folder, is_folder=True) for folder in parents(inner)):
+        is_private = True
+    return _Member(name, len(content), blob_id(content), is_private and bool(name))

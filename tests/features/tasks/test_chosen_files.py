@@ -162,7 +162,7 @@ def test_a_typed_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lack
     assert ("in packages/**/dist/." in question, question.endswith("[Y/n]")) == (True, True)
     assert files == list(builds)
     assert "were not sent: packages/f/dist/. A failure may come from that" in prompt
-    assert "packages/f/dist/ (contains a value from .env)" in notes
+    assert "packages/f/dist/ (packages/f/dist/a.js: has a value of .env)" in notes
 
     write(top, {"out/new.js": "new"})
     person.answers = ["n\n"]

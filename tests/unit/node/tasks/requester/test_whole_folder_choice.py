@@ -4,27 +4,21 @@ from __future__ import annotations
 
 import gzip
 import io
+import random
 import subprocess
 import tarfile
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 import pytest
 
-from node.tasks.requester import whole_folder, withheld_copies
-from node.tasks.requester.archive_members import list_members_untrusted
+from node.tasks.requester import archive_members, secret_values, tracked_files, whole_folder, withheld_copies
+from node.tasks.requester.archive_members import unpack_untrusted
 from node.tasks.requester.sent_list import fold_paths
-from node.tasks.requester.whole_folder import (
-    COPY,
-    DECLINED,
-    SECRET,
-    WholeFolder,
-    choose_parts,
-    find_clashing,
-    find_parts,
-)
-from node.tasks.requester.withheld_copies import TrackedFiles
+from node.tasks.requester.tracked_files import TrackedFiles
+from node.tasks.requester.whole_folder import DECLINED, Part, WholeFolder, choose_parts, find_clashing, find_parts
+from node.tasks.requester.withheld_copies import COPY, NAMESAKE, SECRET, UNSEARCHED, VALUE
 
 PASSWORD = b"db.password=Walrus7Tusk\n"
 
@@ -46,9 +40,20 @@ def project(top: Path, tracked: Mapping[str, bytes], ignored: Mapping[str, bytes
     put(top, ignored)
 
 
-def choose(top: Path, sent: tuple[str, ...] = (), declined: tuple[str, ...] = ()) -> WholeFolder:
+def search(
+    top: Path, sent: tuple[str, ...] = (), declined: tuple[str, ...] = (), allowed: Collection[bytes] = ()
+) -> list[Part]:
+    def run_git(words: list[str], feed: bytes) -> bytes:
+        return subprocess.run(["git", *words], cwd=top, input=feed, capture_output=True, check=False).stdout
+
     ignored = git(top, "ls-files", "--others", "--exclude-standard", "--ignored", "--directory")
-    parts = find_parts(top, ignored, sent, declined, lambda: TrackedFiles(str(top), git(top, "ls-files", "--stage")))
+    return find_parts(top, ignored, sent, declined, lambda: TrackedFiles(str(top), run_git), allowed)
+
+
+def choose(
+    top: Path, sent: tuple[str, ...] = (), declined: tuple[str, ...] = (), allowed: Collection[bytes] = ()
+) -> WholeFolder:
+    parts = search(top, sent, declined, allowed)
     return choose_parts(parts, is_same_system=True, is_rebuilt=lambda path: False, clashing=find_clashing(parts))
 
 
@@ -81,15 +86,15 @@ def test_a_copy_keeps_its_build_here_until_the_original_is_sent(tmp_path: Path):
 def test_a_file_is_judged_again_when_a_withheld_one_changes_and_else_is_not_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(withheld_copies, "SETTLED_NS", -(10**12))
-    project(tmp_path, {}, {"secrets/a": b"one", "notes": b"two", "a.zip": zipped({"a.txt": b""})})
-    assert set(choose(tmp_path).files) == {"notes", "a.zip"}
+    monkeypatch.setattr(tracked_files, "SETTLED_NS", -(10**12))
+    project(tmp_path, {}, {"secrets/a": b"one", "notes": b"two", "dist/a.zip": zipped({"a.txt": b""})})
+    assert set(choose(tmp_path).files) == {"notes", "dist/a.zip"}
     (tmp_path / "secrets/a").unlink()
     put(tmp_path, {"secrets/b": b"two"})
     assert choose(tmp_path).left_out["notes"] == COPY
-    for module in (whole_folder, withheld_copies):
+    for module in (whole_folder, withheld_copies, tracked_files, secret_values):
         monkeypatch.delattr(module, "read_plain")
-    assert set(choose(tmp_path).files) == {"a.zip"}
+    assert set(choose(tmp_path).files) == {"dist/a.zip"}
 
 
 def test_a_copy_from_a_large_withheld_folder_stays_and_past_the_limit_everything_does(
@@ -100,7 +105,7 @@ def test_a_copy_from_a_large_withheld_folder_stays_and_past_the_limit_everything
     assert set(choose(tmp_path).files) == {"other"}
     monkeypatch.setattr(withheld_copies, "ENTRIES_MAX", 1_000)
     whole = choose(tmp_path)
-    assert (whole.files, whole.left_out["other"]) == ({}, whole_folder.UNSEARCHED)
+    assert (whole.files, whole.left_out["other"]) == ({}, UNSEARCHED)
 
 
 def test_empty_files_and_copies_of_tracked_ones_are_not_private(tmp_path: Path):
@@ -121,6 +126,8 @@ def test_archives_logs_and_core_dumps_are_private_but_an_ordinary_build_is_not(t
         "old.tar.gz": tarred({"home/.ssh/id_rsa": b"1"}),
         "lib.jar": zipped({"BOOT-INF/classes/local.yml": b"filtered"}),
         "local.yml.gz": gzip.compress(PASSWORD),
+        "rows.csv.gz": gzip.compress(b"1,2"),
+        "fixtures.zip": zipped({"a/rows.csv": b"1"}),
         "cut.zip": zipped({"a": b"1"})[:30],
         "data.7z": b"7z\xbc\xaf\x27\x1c\0",
         "server.log.1": b"GET /",
@@ -128,11 +135,9 @@ def test_archives_logs_and_core_dumps_are_private_but_an_ordinary_build_is_not(t
     }
     plain = {
         "target/app.jar": zipped(library),
-        "target/broken.jar": b"PK\x03\x04",
         "target/build.log": b"ok",
         "dist/app.tar.gz": tarred({"app/schema.sql": b"tracked"}),
-        "rows.csv.gz": gzip.compress(b"1,2"),
-        "fixtures.zip": zipped({"a/rows.csv": b"1"}),
+        "dist/a.js.gz": gzip.compress(b"a"),
         "app": b"\x7fELF" + bytes(12) + b"\x02\0",
     }
     project(tmp_path, {"config.yml": b"tracked", "schema.sql": b"", "src/a": b""}, private | plain)
@@ -140,11 +145,75 @@ def test_archives_logs_and_core_dumps_are_private_but_an_ordinary_build_is_not(t
     assert (set(whole.files), whole.left_out) == (set(plain), dict.fromkeys(private, SECRET))
 
 
-def test_an_archive_with_a_huge_header_is_unreadable():
+def test_an_archive_with_a_huge_header_or_content_is_unreadable(monkeypatch: pytest.MonkeyPatch):
     header = tarfile.TarInfo("a")
     header.type, header.size = tarfile.GNUTYPE_LONGNAME, 1 << 32
-    assert list_members_untrusted("a.tgz", gzip.compress(header.tobuf() + bytes(4096))) is None
-    assert list_members_untrusted("a.tgz", tarred({"a": b"12", "b/c": b""})) == {"a": 2, "b/c": 0}
+    assert unpack_untrusted("a.tgz", gzip.compress(header.tobuf() + bytes(4096))) is None
+    assert ("a.tgz/a/b/c", b"12") in unpack_untrusted("a.tgz", tarred({"b/c": b"12"}))
+    monkeypatch.setattr(archive_members, "UNPACKED_BYTES_MAX", 1_000)
+    assert unpack_untrusted("a.zip", zipped({"a": bytes(600), "b": bytes(600)})) is None
+
+
+@pytest.mark.parametrize(
+    ("path", "content", "why"),
+    [
+        ("dist/a.js", b"fetch('https://shop.internal/v2')", VALUE),
+        ("dist/a.js", b"xxWalrus7Tuskxx", VALUE),
+        ("dist/a.js", b"case='AB12-3456-7890'", VALUE),
+        ("dist/a.js", b"host='db.behind.the.link'", VALUE),
+        ("dist/a.js", b"mode='production', docs='https://docs.example.org'", None),
+        ("data/notes", b"see https://shop.internal/v2", VALUE),
+        ("data/march.csv", b"an older one", NAMESAKE),
+        ("data/README.md", b"another", None),
+        ("target/classes/local.properties", b"pin=1", NAMESAKE),
+        ("target/a.war", zipped({"lib/b.jar": zipped({"B.class": b"\0Walrus7Tusk" * 9})}), VALUE),
+        ("target/a.jar", zipped({"renamed": b"ana,9"}), COPY),
+        ("dist/a.tgz", tarred({"x/march.csv": b"an older one"}), NAMESAKE),
+        ("dist/a.tgz", tarred({"x/id_rsa": b"1"}), SECRET),
+        ("dist/a.7z", b"7z\xbc\xaf\x27\x1c\0", UNSEARCHED),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_the_content_a_name_or_a_value_of_a_withheld_file_keeps_another_here(
+    tmp_path: Path, path: str, content: bytes, why: str | None
+):
+    env = b'NODE_ENV=production\r\nexport SHOP="https://shop.internal/v2" # a\r\nDOCS=https://docs.example.org\r\n'
+    patients = {"patients/march.csv": b"ana,9", "patients/a.csv": b"bo,AB12-3456-7890", "patients/README.md": b"a"}
+    put(tmp_path, {"shared": b"HOST=db.behind.the.link # a", "top/src/local.properties": PASSWORD})
+    top = tmp_path / "top"
+    project(top, {"README.md": b"https://docs.example.org", "src/a": b""}, patients | {".env": env, path: content})
+    git(top, "rm", "-q", "--cached", "src/local.properties")
+    (top / ".env.local").symlink_to("../shared")
+    whole = choose(top, declined=("patients",))
+    assert (whole.left_out.get(path), path in whole.files) == (why, why is None)
+
+
+def test_a_yes_to_a_build_covers_the_values_that_it_had(tmp_path: Path):
+    env = b"SHOP=https://shop.internal\nBANK=https://bank.internal\n"
+    project(tmp_path, {}, {".env": env, "dist/a.js": b"https://shop.internal", "notes": b"https://shop.internal"})
+    [build] = [part for part in search(tmp_path) if part.marks]
+    assert (build.root, build.cause) == ("dist/", "dist/a.js: has a value of .env")
+    put(tmp_path, {"dist/b.js": b"again https://shop.internal", "out/c.js": b"also https://shop.internal"})
+    assert set(choose(tmp_path, allowed=build.marks).files) == {"dist/a.js", "dist/b.js"}
+    put(tmp_path, {"dist/b.js": b"https://bank.internal"})
+    assert choose(tmp_path, allowed=build.marks).files == {}
+
+
+def test_a_link_with_a_private_name_goes_only_if_its_target_is_tracked(tmp_path: Path):
+    project(tmp_path, {"defaults": b"A=1"}, {"mine": b"A=2"})
+    (tmp_path / ".env").symlink_to("defaults")
+    (tmp_path / ".env.local").symlink_to("mine")
+    whole = choose(tmp_path)
+    assert (set(whole.files), whole.left_out) == ({".env"}, {".env.local": SECRET, "mine": COPY})
+
+
+def test_the_index_finds_what_a_plain_search_finds():
+    chance = random.Random(1)
+    for _ in range(300):
+        content = bytes(chance.choices(b"ab", k=chance.randrange(60)))
+        values = {content[at : at + chance.randrange(6, 20)] for at in range(0, len(content), 3)}
+        values |= {bytes(chance.choices(b"ab", k=12)) for _ in range(20)}
+        assert secret_values.ValueIndex(values).find(content) == {value for value in values if value in content}
 
 
 @pytest.mark.parametrize(
