@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     _Result = TypeVar("_Result")
 
 _AUTO = (
-    "Let this clone's agents run commands, hooks and MCP servers without prompts from now on, on machines that have a "
-    "sandbox (--auto)? Your rules still hold."
+    ". Let this clone's agents run commands, hooks and MCP servers without prompts and with the internet from now on, "
+    "on machines that have a sandbox (--auto)? Your rules still hold."
 )
 _AS_ME = (
     "Commands of this clone can run as ssh would (--as-me): with your home and services there, and no sandbox. "
@@ -62,8 +62,8 @@ def add_auto_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--auto",
         action="store_true",
-        help="in the sandbox, run commands without prompts, and use your permissions and the project's hooks and MCP "
-        "servers",
+        help="in the sandbox, run commands without prompts and with the internet, and use your permissions and the "
+        "project's hooks and MCP servers",
     )
 
 
@@ -125,7 +125,7 @@ def ask_until_started(start: Callable[[], _Result], args: replies.TaskArgs, cons
                     args.setdefault("builds_no", []).append(refusal.message)
                 continue
             if refusal.reason == "auto" and args.pop("may_offer", False):
-                args["auto_answer"] = console.ask(_AUTO)
+                args["auto_answer"] = console.ask(shown(refusal.message) + _AUTO)
                 continue
             agreed, question = TREE_QUESTIONS.get(str(refusal.reason), ("", ""))
             if not agreed or agreed in args or not may_ask or refusal.message == declined:

@@ -246,6 +246,8 @@ def _decide_run(
         verdict = Ask(verdict.caps)
     if spec.access.isolated:
         verdict = dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, sandbox=True))
+    if spec.access.offline and verdict.caps.network_of(settings.network) == "host":
+        verdict = dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, network="on"))
     if not requester.mine:
         # Another user's task cannot reach this machine's ports and its local network, unless the line sets
         # network=host.

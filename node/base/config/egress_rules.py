@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from mesh.base.errors import Refused
@@ -20,6 +21,8 @@ CREDENTIAL_HOST = "models.hivemesh"
 """Host name by which a task reaches the credential proxy."""
 REFUSED_MARK = "refused "
 """Start of a line in a task's file ``trouble`` that names a host which the proxy refused."""
+OFFLINE_MARK = "offline "
+"""The same for a host that was refused because the task has no internet."""
 UPSTREAM_MARK = "upstream "
 """Start of a line in that file with a failure of the machine's own proxy."""
 _AUTHORITY = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([A-Za-z0-9_.-]{1,253}))(?::([0-9]{1,5}))?")
@@ -68,6 +71,10 @@ class Destination:
         port.
         """
         return self.host in allowed or f"{self.host}:{self.port}" in allowed or f"[{self.host}]:{self.port}" in allowed
+
+    def is_within(self, domains: Iterable[str]) -> bool:
+        """Check whether it is a web server of one of some domains."""
+        return self.port in (80, 443) and any(f".{self.host}".endswith(f".{domain}") for domain in domains)
 
 
 def read_head_untrusted(data: bytes) -> Destination:
@@ -122,6 +129,15 @@ def is_public(address: str) -> bool:
     if inner is not None:
         return not any(inner in closed for closed in _CLOSED_V4)
     return found in _OPEN_V6 and found not in _TEREDO
+
+
+def is_in_subnets(address: str, own: Iterable[tuple[str, int]]) -> bool:
+    """Check whether an address is in the subnet of one of some addresses, each with the length of its prefix."""
+    found = ipaddress.ip_address(address)
+    if isinstance(found, ipaddress.IPv6Address):
+        found = found.ipv4_mapped or found.sixtofour or found
+    # DHCPv6 gives an address with all 128 bits, and its neighbours share the first 64.
+    return any(found in ipaddress.ip_network((host, min(bits, 64)), strict=False) for host, bits in own)
 
 
 def is_metadata(address: str) -> bool:

@@ -253,13 +253,13 @@ SETTINGS: tuple[Setting, ...] = (
         choices=("on", "off", "host"),
         stops=True,
         details="`HTTP_PROXY`, `HTTPS_PROXY` and `ALL_PROXY` name the proxy. Programs that ignore them, such as ssh, "
-        "have no network.",
+        "have no network. With `host`, agents have the internet even without `--auto`.",
     ),
     Setting(
         "tasks.network_allow",
         "places",
         [],
-        "Private addresses that tasks may reach through the sandbox's proxy: HOST or HOST:PORT.",
+        "Hosts that every task may reach through the sandbox's proxy, also private ones: HOST or HOST:PORT.",
         details="Example: `mirror.lan,10.0.0.5:8080`.",
     ),
     Setting(

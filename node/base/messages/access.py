@@ -25,7 +25,7 @@ class Access:
         optional_ports: Ports from a clone's stored answer. The task runs without those that it cannot have at once.
         auto: Its agent runs commands without prompts, and has its permissions and the project's hooks and servers.
         optional_auto: The same from a clone's stored answer. Without a sandbox the task runs without it.
-        offline: It reaches only its model and the package sources, whatever else it has. So it needs a sandbox.
+        offline: Its sandbox reaches only its model and the package sources, whatever else it has.
     """
 
     as_me: bool = False

@@ -38,7 +38,7 @@ _OF_TASK = {
     r"of job [a-z2-7]{12} in": "of a job in",
     r"in a sandbox \((bwrap|sandbox-exec), ": "in a sandbox (",
     r"(?<=[)\d]), with --auto(?=,|$)": (
-        ", without prompts, with the sender's permissions and the project's hooks and MCP servers"
+        ", without prompts, with the internet, the sender's permissions and the project's hooks and MCP servers"
     ),
 }
 """The ids and options in the description of a task, and the words that stand for them."""

@@ -32,6 +32,8 @@ from node.jobs.profile.record import Version, checked_json
 from node.jobs.profile.remote import ask_for_copies
 from node.jobs.profile.store import ProfileStore
 from node.jobs.rights import may_give_commands
+from node.jobs.state.actions import Cancel, RunAgent, RunCommand
+from node.jobs.state.events import Event
 from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
 from node.tasks.feature import TASKS
@@ -74,7 +76,7 @@ class _Surroundings:
         return repository
 
     @asynccontextmanager
-    async def open_prover(self, name: str, repository: Repository) -> AsyncIterator[Prover]:
+    async def open_prover(self, name: str, repository: Repository, by_agent: bool = False) -> AsyncIterator[Prover]:
         found = await self.work.machines(repository.top, widely=True)
         # A machine that asks a person first is troubled only if there is no other.
         if not (machines := [one for one in found if not one.asks] or found[:1]):
@@ -97,13 +99,21 @@ class _Surroundings:
             f"prove the profile of {repository.project}",
             is_snapshot=has_branch,
             base=commit,
+            is_auto=not by_agent,  # A person's own commands have the internet, as in a run.
         )
+
+        async def perform(action: RunAgent | RunCommand | Cancel, setup: str) -> Event:
+            nonlocal site
+            if isinstance(action, RunAgent):  # The commands that follow are its proposals.
+                site = replace(site, is_auto=False)
+            return await self.work.perform(action, replace(site, setup=setup))
+
         try:
             yield Prover(
                 site.job,
                 commit,
                 machines,
-                lambda action, setup: self.work.perform(action, replace(site, setup=setup)),
+                perform,
                 await self.work.installs(repository.top, commit),
                 bool(await setup_in(self.context.own_git, repository.git_dir, commit)),
             )

@@ -66,7 +66,9 @@ class Surroundings(Protocol):
     async def find(self, cwd: Path) -> Repository:
         """Find the repository of a folder, or raise ``Refused``."""
 
-    def open_prover(self, name: str, repository: Repository) -> AbstractAsyncContextManager[Prover]:
+    def open_prover(
+        self, name: str, repository: Repository, by_agent: bool = False
+    ) -> AbstractAsyncContextManager[Prover]:
         """Record the work tree and find the machines, or raise ``Refused``."""
 
     async def copy(self, repository_id: bytes) -> tuple[Version, bool] | None:
@@ -574,7 +576,7 @@ class Profiles:
                 live.tell(text)
 
         try:
-            async with self._around.open_prover("profile-detect", repository) as prover:
+            async with self._around.open_prover("profile-detect", repository, by_agent) as prover:
                 folders = [one.folder for one in prover.installs]
                 files = await trio.to_thread.run_sync(read_files, repository.top, folders)
                 candidates = await trio.to_thread.run_sync(find_candidates_untrusted, files)

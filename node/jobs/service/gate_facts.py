@@ -8,7 +8,7 @@ from node.jobs.lead.documents import Facts
 from node.jobs.work.ports import Machine
 
 _NETWORKS = {
-    "on": "public addresses, through a proxy",
+    "on": "package sources; with --auto, the internet",
     "off": "none",
     "host": "all that the machine reaches",
     "": "as tasks.network says there",

@@ -29,10 +29,11 @@ def _is_auto(context: TaskContext, site: JobSite, repository: Repository) -> boo
 async def with_step_config(context: TaskContext, site: JobSite, repository: Repository, task: Task) -> Task:
     """Store the configuration for the new task of a step, whose note then names what its agent lacks."""
     spec, step = task.spec, task.spec.step
+    # A check runs what the writers wrote, so it has the internet only if they do.
+    if step and not step.read_only and _is_auto(context, site, repository):
+        task = replace(task, spec=replace(spec, access=Access(optional_auto=True)))
     if spec.agent is None or step is None:
         return task
-    if not step.read_only and _is_auto(context, site, repository):
-        task = replace(task, spec=replace(spec, access=Access(optional_auto=True)))
     task, lines = await with_agent_config(context, task, repository, site.first_commit or str(spec.tree))
     lines = tuple(f"for {title_of(spec.agent.agent)}, {line}" for line in lines)
     note = truncate("; ".join(filter(None, (step.note, *lines))), 400)

@@ -97,6 +97,7 @@ class AgentSetup:
         secrets: Strings that are masked in the output.
         credentials: Encoded configuration of the credential proxy; empty if the task does not use it.
         notes: Lines for the user before the command's output.
+        domains: Those of its model.
     """
 
     argv: tuple[bytes, ...]
@@ -106,6 +107,7 @@ class AgentSetup:
     secrets: tuple[bytes, ...] = ()
     credentials: bytes = b""
     notes: tuple[str, ...] = ()
+    domains: tuple[str, ...] = ()
 
 
 def find_program(name: str, own: Mapping[str, str]) -> AgentProgram | None:
@@ -559,6 +561,7 @@ def build_agent_setup(program: AgentProgram, launch: Launch, gate: TaskGate, *, 
         stdin=launch.spec.prompt.encode(),
         env={**part.environment("/tmp" if own_tmp else launch.environ["TMPDIR"]), **login.env, **command.environ},
         binds=(*(Bind(path) for path in program.needs), *gate.binds),
+        domains=part.model_domains(login),
     )
 
 

@@ -14,15 +14,17 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from mesh.base.errors import Refused, Unreachable
 from node.base.config.egress_rules import (
     CREDENTIAL_HOST,
     HEAD_BYTES_MAX,
+    OFFLINE_MARK,
     REFUSED_MARK,
     UPSTREAM_MARK,
     Destination,
+    is_in_subnets,
     is_metadata,
     is_public,
     read_head_untrusted,
@@ -55,8 +57,9 @@ def run_egress_proxy(
     allowed: Sequence[str],
     closed_ports: Sequence[int],
     credentials: bytes = b"",
-    forwarded: Mapping[int, int] | None = None,
     upstream: Mapping[str, str] = {},
+    domains: Sequence[str] = (),
+    forwarded: Mapping[int, int] = {},
 ) -> None:
     """Run the egress proxy of one sandbox until killed.
 
@@ -66,8 +69,9 @@ def run_egress_proxy(
         closed_ports: Ports of this machine's node, to which no connection is made at any address.
         credentials: Service that the task uses with a key of this machine, from
             ``credential_proxy.encode_credentials``; or empty.
-        forwarded: Port of this machine's loopback, by the descriptor of the sandbox's socket that leads to it.
         upstream: This machine's variables for its proxy and its root certificates.
+        domains: The only public domains to which connections are allowed; empty for all.
+        forwarded: Port of this machine's loopback, by the descriptor of the sandbox's socket that leads to it.
     """
     credential_proxy = None
     if credentials:
@@ -77,14 +81,14 @@ def run_egress_proxy(
         credential_proxy = CredentialProxy(credentials, partial(_tunnel_to_service, upstream))
     slots = threading.BoundedSemaphore(CONNECTIONS_MAX)
     names, closed = frozenset(one.lower() for one in allowed), frozenset(closed_ports)
-    for fd, port in (forwarded or {}).items():
+    for fd, port in forwarded.items():
         threading.Thread(target=_forward, args=(socket.socket(fileno=fd), port), daemon=True).start()
     listener = socket.socket(fileno=listening)
     while True:
         slots.acquire()
         peer, _ = listener.accept()
         threading.Thread(
-            target=_serve, args=(peer, names, closed, slots, credential_proxy, upstream), daemon=True
+            target=_serve, args=(peer, names, closed, slots, credential_proxy, upstream, domains), daemon=True
         ).start()
 
 
@@ -111,6 +115,7 @@ def _serve(
     slots: threading.BoundedSemaphore,
     credential_proxy: CredentialProxy | None,
     upstream: Mapping[str, str],
+    domains: Sequence[str],
 ) -> None:
     """Serve one connection of the task."""
     try:
@@ -120,7 +125,7 @@ def _serve(
             if credential_proxy is not None and (asked := _read_api_request(peer, head, rest)):
                 credential_proxy.serve(peer, *asked)
             else:
-                _pass_on(peer, head, rest, allowed, closed, upstream)
+                _pass_on(peer, head, rest, allowed, closed, upstream, domains)
     except OSError:
         return
     finally:
@@ -160,9 +165,14 @@ def _pass_on(
     allowed: frozenset[str],
     closed: frozenset[int],
     upstream: Mapping[str, str],
+    domains: Sequence[str],
 ) -> None:
     try:
         wanted = read_head_untrusted(head)
+        # This comes before any lookup, since a name alone can carry data to its name server.
+        if domains and not (wanted.is_named(allowed) or wanted.is_within(domains)):
+            _note_refusal(wanted, OFFLINE_MARK)
+            raise Refused("without --auto, this task reaches only package sources", reason="closed")
         if (route := _connect_upstream(wanted, allowed, closed, upstream)) is not None:
             _pass_upstream(peer, rest, wanted, *route)
             return
@@ -209,7 +219,7 @@ def _connect_upstream(
     if (proxy := choose_proxy(upstream, wanted)) is None:
         return None
     found, host = look_up_briefly(wanted), wanted.host
-    if not all(_is_open(family, address, without_route=True) for family, *_, address in found):
+    if not all(_is_open(address[0]) for *_, address in found):
         return None
     if not named and not is_public_web_name(wanted):
         if not found:
@@ -290,12 +300,12 @@ def _pass_answer(there: socket.socket, peer: socket.socket, start: bytes = b"") 
     _pump(there, peer)
 
 
-def _note_refusal(wanted: Destination) -> None:
+def _note_refusal(wanted: Destination, mark: str = REFUSED_MARK) -> None:
     """Tell the node of a refused host, since most programs do not print a proxy's answer. Descriptor 2 is the task's
     file ``trouble``.
     """
     host = f"[{wanted.host}]" if ":" in wanted.host else wanted.host
-    _note(f"{REFUSED_MARK}{host}:{wanted.port}")
+    _note(f"{mark}{host}:{wanted.port}")
 
 
 def _note(line: str) -> None:
@@ -327,7 +337,7 @@ def connect_out(wanted: Destination, allowed: frozenset[str], closed: frozenset[
         found = socket.getaddrinfo(wanted.host, wanted.port, type=socket.SOCK_STREAM)[:ADDRESSES_MAX]
     except (OSError, UnicodeError):
         raise Refused(f"the host name {wanted.host} cannot be resolved", reason="unreachable") from None
-    addresses = [(family, address) for family, _, _, _, address in found if named or _is_open(family, address)]
+    addresses = [(family, address) for family, _, _, _, address in found if named or _is_open(str(address[0]))]
     if not addresses:
         if any(is_metadata(str(address[0])) for *_, address in found):
             raise Refused(f"{wanted.host} is not a public address", reason="closed")
@@ -348,14 +358,13 @@ def connect_out(wanted: Destination, allowed: frozenset[str], closed: frozenset[
     raise Refused(f"{wanted.host} does not answer on port {wanted.port}", reason="unreachable")
 
 
-def _is_open(family: int, address: tuple[Any, ...], *, without_route: bool = False) -> bool:
-    """Check that an address is public and not one of this machine's own; this sends no packet."""
-    text = str(address[0])
-    if not is_public(text):
+def _is_open(address: str) -> bool:
+    """Check that an address is public, and in none of the subnets that this machine has now."""
+    if not is_public(address):
         return False
-    try:
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect(address)
-            return bool(probe.getsockname()[0] != text)
-    except OSError:  # A machine behind a proxy may have no route to public addresses, but has one to its own.
-        return without_route
+    import ifaddr  # Loading it starts a program.
+
+    own = (ip for adapter in ifaddr.get_adapters() for ip in adapter.ips)
+    return not is_in_subnets(
+        address, ((ip.ip if isinstance(ip.ip, str) else ip.ip[0], ip.network_prefix) for ip in own)
+    )

@@ -29,6 +29,7 @@ class EgressRoute:
         forwarded: Ports of this machine's loopback that are also on the sandbox's, since programs use no proxy for
             ``localhost``.
         upstream: Proxy variables of this machine, which may hold a password.
+        domains: The only public domains that it connects to; empty for all.
     """
 
     allowed: tuple[str, ...] = ()
@@ -37,6 +38,7 @@ class EgressRoute:
     credentials: bytes = field(default=b"", repr=False)
     forwarded: tuple[int, ...] = ()
     upstream: Mapping[str, str] = field(default_factory=dict, repr=False)
+    domains: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -200,7 +200,8 @@ def _start_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
     with open(writing, "wb") as order:
         if error:
             raise OSError(error, "the egress proxy cannot be started")
-        order.write(__spec__.loader.bundled((route.allowed, route.closed_ports, route.credentials, route.upstream)))  # type: ignore[union-attr]
+        arguments = route.allowed, route.closed_ports, route.credentials, route.upstream, route.domains
+        order.write(__spec__.loader.bundled(arguments))  # type: ignore[union-attr]
     return pid, port
 
 
@@ -250,7 +251,9 @@ def _run_egress_proxy(route: EgressRoute, info: int, ready: int, err: int) -> No
     first.poll()
     from node.tasks.executor.egress_proxy import run_egress_proxy
 
-    run_egress_proxy(listening, route.allowed, route.closed_ports, route.credentials, forwarded, route.upstream)
+    run_egress_proxy(
+        listening, route.allowed, route.closed_ports, route.credentials, route.upstream, route.domains, forwarded
+    )
 
 
 def _look_inside(command: JobSpec | JobStep, sandbox: SandboxLaunch, files: list[bytes]) -> int:

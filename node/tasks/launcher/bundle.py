@@ -67,7 +67,7 @@ def _imported(code: CodeType) -> set[str]:
     return names.union(*(_imported(inner) for inner in code.co_consts if isinstance(inner, CodeType)))
 
 
-MODULES = collect(ENTRY, FORK_SERVER, IMPORTER)
+MODULES = collect(ENTRY, FORK_SERVER, IMPORTER, "ifaddr._posix", "ifaddr._shared")
 """Modules of an executor, collected when the node starts so that they belong to its own version."""
 
 

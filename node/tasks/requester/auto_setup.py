@@ -106,7 +106,7 @@ async def decide_auto_setup(
     if stored is None and choice.may_ask:
         what = "use the tools" if snapshot.setup else "install its dependencies"
         name, start = member.name if member else "that machine", "tasks"
-        if await _lacks_sandbox(context, worker):
+        if await lacks_sandbox(context, worker):
             start = f"there is no sandbox on {name}, so tasks have your whole account there. Tasks"
         raise Refused(
             f"{start} of this clone can {what} on {name}, and keep their build output there for the next run",
@@ -116,7 +116,7 @@ async def decide_auto_setup(
     return None, ()
 
 
-async def _lacks_sandbox(context: TaskContext, worker: NodeId) -> bool:
+async def lacks_sandbox(context: TaskContext, worker: NodeId) -> bool:
     """Ask a machine whether it would run a command without a sandbox. Another person's never does."""
     with trio.move_on_after(ASK_S), suppress(MeshError):
         capacity = await request_capacity(context, worker, AskCapacity(KIND_RUN, None, 1, ""))

@@ -45,7 +45,7 @@ from node.tasks.requester.agent_builds import choose_builds, with_lacking
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.any_machine import with_any_machine
-from node.tasks.requester.auto_setup import with_own_package
+from node.tasks.requester.auto_setup import lacks_sandbox, with_own_package
 from node.tasks.requester.choose_files import choose_folder, extra_files_for, list_unsent, take_attached
 from node.tasks.requester.clone_answer import declined_paths, store_declined, stored_answer
 from node.tasks.requester.clone_options import (
@@ -267,7 +267,10 @@ class TaskSubmitter:
         if draft.builds.question is not None:
             raise draft.builds.question
         if repository is not None and would_offer_auto(context, request, repository):
-            raise Refused("the agent would ask before each command", reason="auto", hint="add --auto")
+            limits = "The agent asks before commands, or they reach only package sources"
+            if await lacks_sandbox(context, request.node):
+                limits = "That machine has no sandbox, so commands can have your whole account there"
+            raise Refused(limits, reason="auto", hint="add --auto")
         if snapshot and request.detach and not self._is_linked(request.node):
             await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
         spec = dataclasses.replace(

@@ -31,6 +31,7 @@ from node.tasks.launcher.system_links import own_binds
 from node.tasks.launcher.temporary import temporary_folder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
+from node.tasks.state.internet import PACKAGE_SOURCES, command_has_internet, setup_has_internet
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.access import NOTHING_GRANTED, Granted
@@ -146,7 +147,11 @@ def build_job_spec(
         own,
         str(cwd),
         network,
-        dataclasses.replace(_egress(context, task, project, granted.ports), credentials=agent_setup.credentials),
+        dataclasses.replace(
+            _egress(context, task, project, granted.ports),
+            credentials=agent_setup.credentials,
+            domains=() if command_has_internet(task.spec) else (*PACKAGE_SOURCES, *agent_setup.domains),
+        ),
     )
     if context.has_mounts or has_setup(task.spec) or task.spec.terminal is not None:
         sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)  # The sandbox of macOS refuses these.
@@ -431,7 +436,9 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         env,
         str(folder / "tree"),
         task.caps.network_of(settings.network),
-        _egress(context, task, project),
+        dataclasses.replace(
+            _egress(context, task, project), domains=() if setup_has_internet(task) else tuple(PACKAGE_SOURCES)
+        ),
     )
     sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec, home))
     words = setup_command(

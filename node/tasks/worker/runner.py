@@ -68,7 +68,7 @@ from node.tasks.worker.left_files import keep_left_files
 from node.tasks.worker.left_work import has_work
 from node.tasks.worker.place import home_paths, require_folder, zone_and_versions
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
-from node.tasks.worker.sandbox_hints import failure_hint, isolation_note
+from node.tasks.worker.sandbox_hints import failure_hint, isolation_note, offline_note
 from node.tasks.worker.second_sandbox import SECOND, SecondSandbox, end_second_sandbox
 from node.tasks.worker.send_packages import PackageSender
 from node.tasks.worker.send_result import result_bytes
@@ -571,6 +571,7 @@ class TaskRunner:
             return warning
         if context.is_persons(task):
             notes = await self._name_earlier_logins() + notes + context.space.take_news()
+        notes = offline_note(context, task) + notes
         return await failure_hint(context, task, exit_) + (notes and NOTE + notes)
 
     async def _name_earlier_logins(self) -> str:

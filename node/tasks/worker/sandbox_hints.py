@@ -13,7 +13,7 @@ from functools import partial
 
 import trio
 
-from node.base.config.egress_rules import REFUSED_MARK, UPSTREAM_MARK, is_place
+from node.base.config.egress_rules import OFFLINE_MARK, REFUSED_MARK, UPSTREAM_MARK, is_place
 from node.base.config.policy_rules import duration_text
 from node.base.config.sandbox_paths import is_below, refused_path
 from node.base.messages.tasks import has_setup, program_words
@@ -24,6 +24,7 @@ from node.tasks.launcher.executor_handle import ExitStatus
 from node.tasks.launcher.mounts import credentials_in
 from node.tasks.state.context import TaskContext
 from node.tasks.state.failure_clues import SEARCHED_BYTES
+from node.tasks.state.internet import has_internet_unasked
 from node.tasks.state.output_reader import read_tail
 from node.tasks.state.task import Task
 from node.tasks.worker.access_hints import access_hint, could_run_as_me
@@ -114,6 +115,23 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
             "tasks.carry there can put a file with one into the tree. "
         )
     return ""
+
+
+def offline_note(context: TaskContext, task: Task) -> str:
+    """Name the last host that a task was refused for lack of the internet, and the ways to allow it."""
+    if has_internet_unasked(task.spec):
+        return ""
+    with context.opened(task) as at:
+        trouble = read_file(at, "trouble", TAIL_BYTES).decode("ascii", "replace")
+    # Libraries try the clouds' servers for credentials unasked, and nobody should be told to open those.
+    places = re.findall(rf"(?m)^{OFFLINE_MARK}(?!169\.254\.|metadata\b)([\w.-]+:[0-9]+)$", trouble)
+    if not places:
+        return ""
+    option = "" if task.agent_depth or not context.is_mine(task.key.requester) else "add --auto, or "
+    return (
+        f"the task has no internet, so {places[-1]} was refused; {option}there: "
+        f"hivemesh config add tasks.network_allow {places[-1]} "
+    )
 
 
 def _time_hint(context: TaskContext, task: Task) -> str:

@@ -110,6 +110,7 @@ def prepare_sandboxed_agent(
         secrets=tuple(map(str.encode, known.secrets(login))),
         credentials=credentials,
         notes=config.notes,
+        domains=known.model_domains(login),
     )
 
 

@@ -43,6 +43,7 @@ class _Task(JobPart):
     keys = KEYS
     address = ADDRESS
     server = API_SERVER
+    domains = ("api.anthropic.com",)
     login_file = LOGIN_FILE
     enter = "claude"
     leave = "claude auth logout"

@@ -27,6 +27,7 @@ class _Task(JobPart):
     keys = KEYS
     address = ADDRESS
     server = SERVER
+    domains = ("api.openai.com", "chatgpt.com")
     login_file = LOGIN_FILE
     enter = "codex login"
     leave = "codex logout"

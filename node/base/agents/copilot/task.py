@@ -34,6 +34,7 @@ def _has_own_providers(source: LoginSource) -> bool:
 class _Task(TaskPart):
     keys = ((_TOKEN, _TOKEN), *_PROVIDER_KEYS)
     address = "COPILOT_PROVIDER_BASE_URL"
+    domains = ("githubcopilot.com", "ghe.com")
     usage_in_transcripts = True
     routes = ("/chat/completions",)
     conversation = "session-state/{session}/events.jsonl"

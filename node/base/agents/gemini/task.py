@@ -73,6 +73,7 @@ class _Task(TaskPart):
     keys = (("GEMINI_API_KEY", "GEMINI_API_KEY"),)
     address = "GOOGLE_GEMINI_BASE_URL"
     server = "https://generativelanguage.googleapis.com"
+    domains = ("generativelanguage.googleapis.com",)
     usage_in_transcripts = True
     takes_effort = False
     routes = (r"/v1(beta)?/models/[\w.-]+:(streamG|g)enerateContent",)

@@ -18,6 +18,17 @@ if TYPE_CHECKING:
     from node.base.agents.config import ConfigFormat
 
 _FOLDER = ".config/opencode"
+_DOMAINS = {
+    "anthropic": "api.anthropic.com",
+    "openai": "api.openai.com",
+    "google": "generativelanguage.googleapis.com",
+    "openrouter": "openrouter.ai",
+    "deepseek": "api.deepseek.com",
+    "groq": "api.groq.com",
+    "mistral": "api.mistral.ai",
+    "xai": "api.x.ai",
+}
+"""Servers of its usual providers. Another one needs an address in its settings, or ``tasks.network_allow``."""
 
 
 def _denies(settings: Any) -> bool:
@@ -43,6 +54,10 @@ class _Task(TaskPart):
 
     def login(self, source: LoginSource) -> Login:
         return find_login(source)
+
+    def model_domains(self, login: Login) -> tuple[str, ...]:
+        # It fetches its list of models from the first two.
+        return "models.dev", "opencode.ai", *_DOMAINS.get(login.settings["name"], "").split()
 
     def works_with_placeholders(self, login: Login) -> bool:
         return ADDRESS in login.env

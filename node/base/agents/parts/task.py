@@ -117,6 +117,8 @@ class TaskPart(ABC):
     """Variable that names another API server."""
     server: str = ""
     """Address of the default API server."""
+    domains: tuple[str, ...] = ()
+    """Domains of its maker's models."""
     login_file: str = ""
     """Name of the login file in the agent's folder; empty if tasks take only keys."""
     enter: str = ""
@@ -183,6 +185,10 @@ class TaskPart(ABC):
     async def runs_gate(self, program: str, environ: Mapping[str, str]) -> bool:
         """Ask an untested version whether it would run the gate's hook; raises Refused if it does not say."""
         return True
+
+    def model_domains(self, login: Login) -> tuple[str, ...]:
+        """List the domains that it needs with some credentials. An own address is behind the credential proxy."""
+        return self.domains
 
     def secrets(self, login: Login) -> tuple[str, ...]:
         """List the secrets in some credentials."""

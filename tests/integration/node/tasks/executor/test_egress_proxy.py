@@ -62,11 +62,13 @@ def server() -> Iterator[int]:
     listener.close()
 
 
-def ask(allowed: tuple[str, ...], closed: tuple[int, ...], *sent: bytes) -> bytes:
+def ask(allowed: tuple[str, ...], closed: tuple[int, ...], *sent: bytes, domains: tuple[str, ...] = ()) -> bytes:
     """Send data to a proxy, each piece after the answer to the previous one, and return everything received."""
     listener = socket.create_server(("127.0.0.1", 0))
     address = listener.getsockname()
-    threading.Thread(target=run_egress_proxy, args=(listener.detach(), allowed, closed), daemon=True).start()
+    threading.Thread(
+        target=run_egress_proxy, args=(listener.detach(), allowed, closed, b"", {}, domains), daemon=True
+    ).start()
     received = b""
     with socket.create_connection(address, timeout=WAIT_S) as peer:
         for number, piece in enumerate(sent):
@@ -106,6 +108,22 @@ def test_non_public_addresses_are_refused_in_every_notation(server: int, host: s
     received = ask((), (), f"CONNECT {host}:{server} HTTP/1.1\r\n\r\n".encode())
     assert received.startswith(b"HTTP/1.1 403 ") or received.startswith(b"HTTP/1.1 502 ")
     assert b"GOT" not in received
+
+
+@pytest.mark.parametrize(
+    ("place", "status"),
+    [
+        ("files.sources.invalid:443", b"502"),
+        ("SOURCES.invalid.:80", b"502"),
+        ("named.invalid:22", b"502"),
+        ("sources.invalid:22", b"403"),
+        ("othersources.invalid:443", b"403"),
+        ("sources.invalid.other.invalid:443", b"403"),
+    ],
+)
+def test_without_the_internet_only_some_names_are_even_looked_up(place: str, status: bytes):
+    received = ask(("named.invalid",), (), f"CONNECT {place} HTTP/1.1\r\n\r\n".encode(), domains=("sources.invalid",))
+    assert received.split()[1] == status
 
 
 def test_the_nodes_port_is_blocked_at_every_address():

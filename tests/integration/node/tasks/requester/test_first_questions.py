@@ -50,9 +50,9 @@ async def test_auto_is_offered_once_and_not_after_an_answer_of_an_earlier_versio
         assert not await gets_auto()
         assert not is_unanswered(store, repository, "as_me")
         for answer in (True, False):
-            with pytest.raises(Refused, match="would ask before each command"):
+            with pytest.raises(Refused, match=r"asks before commands|has no sandbox"):
                 await gets_auto(asks_again=True)
-            with pytest.raises(Refused, match="would ask before each command"):
+            with pytest.raises(Refused, match=r"asks before commands|has no sandbox"):
                 await gets_auto(answer=answer)
             assert await gets_auto(answer=answer, later={"auto": not answer}) == (not answer)
             assert await gets_auto() == (not answer)

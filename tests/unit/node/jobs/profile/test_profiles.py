@@ -41,7 +41,7 @@ class Around:
             self.top, self.top, self.top, self.top, None, False, False, "shop", self.repository_id, {}, "", ""
         )
 
-    def open_prover(self, name, repository):
+    def open_prover(self, name, repository, by_agent=False):
         raise Refused("no machine takes tasks")
 
     async def copy(self, repository_id):
@@ -110,7 +110,7 @@ def with_machine(around: Around, perform) -> None:
     """Make it a Rust project, and give the node a machine that answers each command with this function."""
 
     @asynccontextmanager
-    async def open_prover(name, repository):
+    async def open_prover(name, repository, by_agent=False):
         machine = Machine("id", "laptop", "linux-x86_64", True, has_auto_setup=True)
         yield Prover("p", "c", [machine], perform, [Install("cargo", "", "cargo fetch")])
 
