@@ -18,6 +18,7 @@ from pathlib import PurePosixPath
 from typing import Any, Protocol
 
 from node.base.agents.config_secrets import has_secret, without_tokens
+from node.base.agents.denials import Pairs
 from node.base.messages.agent_config import (
     CONFIG_FILES_MAX,
     CONFIG_NAME_BYTES_MAX,
@@ -121,7 +122,6 @@ class Installation:
         user_settings: Settings that the caller completes and writes into the home.
         fixed_settings: Settings that the caller completes and puts on the command line, where nothing can change them.
         locked: Paths in the home by which a program could switch the agent's hooks off; a sandbox makes them read-only.
-        denied_paths: Patterns that the task's gate denies, for an agent that cannot do so itself.
     """
 
     files: Sequence[ConfigFile] = ()
@@ -129,7 +129,6 @@ class Installation:
     user_settings: Mapping[str, Any] = field(default_factory=dict)
     fixed_settings: Mapping[str, Any] = field(default_factory=dict)
     locked: Sequence[str] = ()
-    denied_paths: Sequence[str] = ()
 
 
 @dataclass(slots=True)
@@ -339,20 +338,17 @@ class ConfigFormat:
         denials: Lists the permissions that deny; they go to every worker.
         collect: Gathers all the rest.
         install: Decides on the worker what takes effect, and trusts nothing that it is given.
-        unreadable_paths: Lists the patterns of the files that some denials forbid to read. For every agent, ``//a`` is
-            absolute, ``~/a`` in the home and ``/a`` in the tree.
-        deny_reading: Writes denials for such patterns.
-        denied_commands: Lists the commands that some denials forbid, as the patterns of rules.
-        exceptions: Lists the patterns of files that stay readable all the same, each after a ``!``.
+        as_rules: Translates denials into the pairs of ``deny`` rules.
+        for_gate: The same for those that the agent does not enforce by itself in a task.
+        unreadable_paths: Lists the files that it does not read by itself, as the lines of a ``.gitignore``.
     """
 
     denials: Callable[[Collector], list[str]]
     collect: Callable[[Collector], AgentConfig]
     install: Callable[[AgentConfig, Target], Installation]
-    unreadable_paths: Callable[[Sequence[str]], list[str]]
-    deny_reading: Callable[[Collector, Sequence[str]], list[str]]
-    denied_commands: Callable[[Sequence[str]], list[str]] = lambda denials: []
-    exceptions: Callable[[Sequence[str]], list[str]] = lambda denials: []
+    as_rules: Callable[[Sequence[str]], list[Pairs]]
+    for_gate: Callable[[Sequence[str]], list[Pairs]] = lambda denials: []
+    unreadable_paths: Callable[[Sequence[str]], list[str]] = lambda denials: []
 
 
 def decoded(data: bytes) -> str:

@@ -12,6 +12,7 @@ from typing import Any
 
 from mesh.base.errors import Refused
 from node.base.agents.config import Collector, ConfigFormat, Installation, Target, decoded, table
+from node.base.agents.denials import as_rules
 from node.base.agents.parts.plugin import at, parse_settings
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
@@ -63,7 +64,7 @@ class PlainConfig:
 
     def as_format(self) -> ConfigFormat:
         """Return the functions for the part ``task``; no denials are carried."""
-        return ConfigFormat(lambda _: [], self._collect, self._install, lambda _: [], lambda *_: [])
+        return ConfigFormat(lambda _: [], self._collect, self._install, as_rules, as_rules)
 
     def _own_folder(self, found: Collector) -> str:
         origin = found.origin

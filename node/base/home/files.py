@@ -450,6 +450,7 @@ PARTS = (
             DataFile("gate/told.json", "checksum", RENEW, "how often lessons were told"),
             DataFile("gate/moves/*.json", "checksum", RENEW, "where those sessions have moved"),
             DataFile("gate/repositories/*.json", "", TOLD, "the remembered rules of that repository; its calls ask"),
+            DataFile("gate/carried/*.json", "", TOLD, "the rules that came with moved work; its calls ask"),
             DataFile("gate/sessions/*.json", "", TOLD, "the folder in which that session began"),
             DataFile("gate/undone/*.json", "checksum", RENEW, "an undo that the lessons have not counted yet"),
             DataFile("gate/requests/*.json", "checksum", RENEW, "a request in the inbox, until its agent repeats it"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Size
+from mesh.base.codec import Count, Size, added_later
 from node.base.messages.extra_files import EXTRA_PATHS_MAX
 
 CONFIG_FILES_MAX = 4096
@@ -16,6 +16,8 @@ ATTACHED_BYTES_MAX = 32 << 20
 """Size of the files from outside the tree that ``delegate --with`` sends; more is refused."""
 PERMISSIONS_BYTES_MAX = 24 << 10
 """Size of an agent's ``deny`` permissions, which must fit on its command line; with more the task is refused."""
+CARRIED_BYTES_MAX = 48 << 10
+"""Size of the ``deny`` and ``ask`` rules that go with a task or a session; with more it is refused."""
 SETTINGS_BYTES_MAX = 1 << 20
 """Size of an agent's other settings; with more the task is refused."""
 CONFIG_NAME_BYTES_MAX = 512
@@ -23,6 +25,7 @@ CONFIG_NAME_BYTES_MAX = 512
 CONFIG_BYTES_MAX = 48 << 20
 """Bytes of an encoded :class:`AgentConfig`, which is more than its parts can have."""
 
+CarriedRules = Annotated[tuple[Annotated[str, Size(1, CARRIED_BYTES_MAX)], ...], Count(CARRIED_BYTES_MAX // 8)]
 _Name = Annotated[str, Size(1, CONFIG_NAME_BYTES_MAX)]
 
 
@@ -59,6 +62,7 @@ class AgentConfig:
         has_own_server: The model was chosen for another server than that of the agent's maker.
         is_of_commit: The project's files come from a commit and not from the work tree.
         attached: Files from outside the tree.
+        rules: The sender's ``deny`` and ``ask`` rules, and the translated denials of other agents.
     """
 
     files: Annotated[tuple[ConfigFile, ...], Count(CONFIG_FILES_MAX + 1)] = ()
@@ -69,3 +73,4 @@ class AgentConfig:
     has_own_server: bool = False
     is_of_commit: bool = False
     attached: Annotated[tuple[ConfigFile, ...], Count(EXTRA_PATHS_MAX)] = ()
+    rules: CarriedRules = added_later(())

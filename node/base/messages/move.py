@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.codec import Count, Registry, Size, added_later
+from node.base.messages.agent_config import CarriedRules
 from node.base.messages.agents import LoginName
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
 from node.base.messages.transfer import PackChunk, PackEnd
@@ -121,6 +122,7 @@ class Offer:
         name: Name of its terminal at the source, or empty.
         tree: None outside a repository.
         login: Name of the session's login; the target stores it under the same name.
+        rules: The ``deny`` and ``ask`` rules that hold for it at the source, with its agent's denials.
     """
 
     move: MoveId
@@ -129,6 +131,7 @@ class Offer:
     name: Name
     tree: Tree | None
     login: LoginName = added_later("")
+    rules: CarriedRules = added_later(())
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from hive.shell.placeholders import DOWNLOAD, UNKNOWN_CODE, fits, is_unknown
 from node.base.config.project_names import names_of
 from node.base.projects.work_tree import resolved
 from node.hooks.gate.call import Access, Call, tool_name
+from node.hooks.gate.carried import TREE
 from node.hooks.gate.compiled import ANY_ROLE, FACTS
 from node.hooks.gate.danger import ROWS, deletes_copies, find_dangers, may_waive, restores_a_copy, statements
 from node.hooks.gate.path_patterns import Places
@@ -284,7 +285,7 @@ class Decider:
         return result
 
     def _with_home(self, pattern: list[str]) -> list[str]:
-        parts = (word.partition("/") for word in pattern)
+        parts = (word.replace(TREE, self._call.tree.top).partition("/") for word in pattern)
         return [(self._call.home if start in ("~", "$HOME") else start) + slash + rest for start, slash, rest in parts]
 
     def _is_exact_line(self, rule: Rule) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import time
 
-from node.base.storage.checksummed import digest, read_object, write_object
+from node.base.storage.checksummed import digest, read_object, store_object, write_object
 from node.base.system.disk import lock_folder
 
 TYPE_CHECKING = False
@@ -31,7 +31,7 @@ class Entry:
 
     Args:
         gate_dir: The gate's folder.
-        kind: ``repositories`` or ``sessions``.
+        kind: ``repositories``, ``sessions`` or ``carried``.
         key: Any text that identifies the entry.
     """
 
@@ -50,6 +50,11 @@ class Entry:
                 os.utime(self.path)
         except OSError:
             return
+
+    def replace(self, fields: dict[str, Any]) -> None:
+        """Write an entry that no hook changes; raises OurFault."""
+        store_object(self.path, fields)
+        _prune(os.path.dirname(self.path))
 
     def change(self, changed: Callable[[dict[str, Any]], dict[str, Any]]) -> bool:
         """Replace it by a function of its present content; returns False if it is damaged or cannot be written."""

@@ -16,8 +16,8 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
 _EACH_ITS_OWN = (
-    "a job may use every installed agent, each with its own instructions, permissions and model; only the files "
-    "that one may not read are denied to all. To choose the agents: hivemesh job models"
+    "a job may use every installed agent, each with its own instructions, permissions and model; only what "
+    "is denied to one is denied to all. To choose the agents: hivemesh job models"
 )
 
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.errors import Refused
@@ -19,6 +20,7 @@ from node.base.messages.extra_files import some_paths
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import read_file
 from node.tasks.agent.config_files import ProjectFiles
+from node.tasks.agent.denials import gate_rules, load_inheritance, store_inheritance
 from node.tasks.agent.hidden_paths import hiding_binds, load_hidden
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
@@ -41,6 +43,7 @@ class InstalledConfig:
         binds: Further mounts for its sandbox.
         given: Paths of the files of ``--with`` that lie outside the tree, as the agent sees them.
         notes: Lines for the user about what this machine leaves out.
+        rules: Compiled rules for its gate.
     """
 
     installation: Installation
@@ -49,6 +52,7 @@ class InstalledConfig:
     binds: tuple[Bind, ...]
     given: tuple[str, ...]
     notes: tuple[str, ...]
+    rules: list[dict[str, Any]]
 
 
 def read_config_untrusted(data: bytes) -> AgentConfig:
@@ -71,6 +75,14 @@ def load_config(context: TaskContext, task: Task) -> AgentConfig:
         raise Refused(message, reason="agent_config", hint="start a new task") from fault
 
 
+def config_of(context: TaskContext, task: Task, cwd: Path) -> AgentConfig:
+    """Return the configuration of a task's agent that starts in a folder; raises Refused."""
+    if task.spec.agent_config:
+        return load_config(context, task)
+    folder = context.folder_of(task.key)
+    return replace(_config_in_tree(agent_of(task.spec), folder / "tree", cwd), rules=tuple(load_inheritance(folder)))
+
+
 def install_config(
     context: TaskContext, task: Task, login: Login, cwd: Path, trees: Sequence[str], home: str
 ) -> InstalledConfig:
@@ -90,7 +102,8 @@ def install_config(
     """
     spec, folder, me = task.spec, context.folder_of(task.key), context.directory.me.name
     agent, tree, notes = agent_of(spec), folder / "tree", []
-    config = load_config(context, task) if spec.agent_config else _config_in_tree(agent, tree, cwd)
+    config = config_of(context, task, cwd)
+    store_inheritance(folder, agent, config)
     is_review = spec.step is not None and spec.step.read_only
     is_auto = spec.access.wants_auto and not is_review
     if is_auto and context.sandbox == "none":
@@ -117,7 +130,8 @@ def install_config(
     if hidden := load_hidden(folder):
         binds += tuple(hiding_binds(folder, hidden, (trees[0], str(tree))))
         notes.append(f"denied to the agent, and so to its commands too: {some_paths(hidden)}")
-    return InstalledConfig(installation, model or login.model, effort, binds, tuple(given), tuple(notes))
+    rules = gate_rules(agent, config)
+    return InstalledConfig(installation, model or login.model, effort, binds, tuple(given), tuple(notes), rules)
 
 
 def _names_model(task: Task) -> bool:
@@ -141,7 +155,7 @@ def _locks(names: Sequence[str], outside: str, inside: str, *, has_mounts: bool)
 
 
 def _config_in_tree(agent: str, tree: Path, cwd: Path) -> AgentConfig:
-    """Collect the tree's written instructions and denials, for a requester that is too old to send any."""
+    """Collect the tree's written instructions and denials, for an agent that takes over another's terminal."""
     origin = Origin(os.devnull, os.devnull, str(tree), str(cwd), is_own=False)
     found, kind = Collector(ProjectFiles(str(tree), listed=None), origin), task_part(agent).config()
     return replace(kind.collect(found), deny=tuple(kind.denials(found)))

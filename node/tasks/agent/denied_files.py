@@ -16,9 +16,10 @@ from mesh.base.errors import Refused
 from node.base.agents.catalog import task_part
 from node.base.git.command import GitFailed, split_paths
 from node.base.git.snapshot import LISTED_BYTES_MAX, explain
-from node.hooks.gate.check import check_call
+from node.base.messages.agent_config import AgentConfig
 from node.hooks.gate.compiled import compile_rules
 from node.tasks.agent.config import load_config
+from node.tasks.agent.denials import denial_of, gate_rules
 from node.tasks.agent.hidden_paths import store_hidden
 from node.tasks.agent.task_gate import with_present_rules
 from node.tasks.state.context import TaskContext
@@ -64,26 +65,14 @@ async def _find_denied(context: TaskContext, task: Task) -> set[str]:
     folder, agent = context.folder_of(task.key), agent_of(task.spec)
     tree, index = str(folder / "tree"), _sent_index(folder)
     compiled = await run_sync(lambda: compile_rules((), tree=tree, project=task.spec.project))
-    compiled = with_present_rules(context, task, compiled)
+    config = load_config(context, task) if task.spec.agent_config else AgentConfig()
+    compiled = with_present_rules(context, task, {**compiled, "agent_rules": gate_rules(agent, config)})
     denied: set[str] = set()
-    if task.spec.agent_config:
-        kind, denials = task_part(agent).config(), load_config(context, task).deny
-        if patterns := kind.unreadable_paths(denials):
-            denied = await _list_files(context, folder, index, [*patterns, *kind.exceptions(denials)])
+    if patterns := task_part(agent).config().unreadable_paths(config.deny):
+        denied = await _list_files(context, folder, index, patterns)
 
     def is_denied(path: str) -> bool:
-        decision = check_call(
-            os.devnull,
-            compiled,
-            agent=agent,
-            session="",
-            cwd=tree,
-            tool="Read",
-            tool_input={"file_path": f"{tree}/{path}"},
-            remember=False,
-            brakes=False,
-        )
-        return bool(decision["verdict"] == "deny")
+        return bool(denial_of(compiled, agent, tree, "Read", {"file_path": f"{tree}/{path}"}))
 
     # Git finds the candidates quickly, and the gate knows the other conditions of a rule.
     rules = [*compiled["rules"], *compiled["tree"]["rules"]]

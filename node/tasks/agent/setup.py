@@ -491,7 +491,7 @@ def prepare_agent(
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
     wait_s = context.times.permission_s + PATIENCE_S
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
-    gate = build_task_gate(context, task, spec.agent, inside_home, start, wait_s, config.installation.denied_paths)
+    gate = build_task_gate(context, task, spec.agent, inside_home, start, wait_s, config.rules)
     if has_tools(context, task) and spec.caller:
         spec = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n{CALLER_NOTE}")
     sandboxed = context.sandbox != "none"

@@ -1,8 +1,8 @@
 """The gate of a delegated agent: hook, compiled rules and the Python that runs them, all read-only in the task's
 sandbox.
 
-The rules are the present ones of this machine, and those of the tree at the task's start, so the agent cannot end one
-by editing a file.
+The rules are the present ones of this machine, the sender's, and those of the tree at the task's start, so the agent
+cannot end one by editing a file.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from mesh.base.errors import Refused
 from node.base.agents.catalog import GATE, HOOK, JOB_AGENTS, QUESTIONS
 from node.base.agents.parts.task import TOOL_S, TaskTools
 from node.base.agents.registry import all_agents, hook_of
-from node.base.config.gate_rules import LINES_MAX, InvalidRule, format_rule, parse_rule_untrusted
+from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.projects.clones import read_clones
@@ -97,7 +97,7 @@ def build_task_gate(
     inside_home: str,
     start: str,
     wait_s: float,
-    denied_paths: Sequence[str] = (),
+    carried: Sequence[dict[str, Any]] = (),
 ) -> TaskGate:
     """Build the gate for a task whose tree is checked out and has not run any of its code yet.
 
@@ -108,7 +108,7 @@ def build_task_gate(
         inside_home: Path of the task's home for the agent.
         start: Path of the folder in which the agent begins.
         wait_s: Time to wait for a person's answer.
-        denied_paths: Patterns that the agent's settings deny.
+        carried: The compiled rules that came with the task.
     """
     folder, settings = context.folder_of(task.key), context.settings
     homes = list(dict.fromkeys((f"{folder}/home", inside_home)))
@@ -124,8 +124,7 @@ def build_task_gate(
         project=task.spec.project,
         start=start,
     )
-    compiled = with_denied_paths(compiled, denied_paths)
-    compiled = with_present_rules(context, task, compiled)
+    compiled = with_present_rules(context, task, {**compiled, "agent_rules": list(carried)})
     _check_prompt(context, task, agent, compiled)
     script = hook_start("TaskHook", '[(*sys.argv, "PreToolUse")[2], "--agent", sys.argv[1], "--home", folder]')
     files = {
@@ -235,19 +234,6 @@ use(modules)
 from {module} import {hook}
 {hook}({arguments}).run()
 """
-
-
-def with_denied_paths(compiled: Mapping[str, Any], patterns: Sequence[str]) -> dict[str, Any]:
-    """Add rules for the paths that an agent's own settings deny; raises Refused if there can be no such rules."""
-    if len(patterns) > LINES_MAX:
-        raise Refused("the agent's settings deny more paths than a task can have rules", reason="limit")
-    lines = (format_rule("deny", {"path": one, "say": "Your user's settings deny this file."}) for one in patterns)
-    try:
-        rules = [parse_rule_untrusted(line).compiled("agent settings") for line in lines]
-    except InvalidRule as invalid:
-        message = f"a denial in the agent's settings cannot be enforced: {invalid.message}"
-        raise Refused(message, reason="agent_config") from invalid
-    return {**compiled, "agent_rules": rules}
 
 
 def with_present_rules(context: TaskContext, task: Task, compiled: Mapping[str, Any]) -> dict[str, Any]:

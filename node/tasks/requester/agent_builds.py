@@ -145,8 +145,9 @@ async def _denied_source(
     assert request.agent is not None, "only agents get builds"
     agent, top = request.agent.agent, snapshot.repository.top
     config, _ = await collect_config(context, agent, ConfigSource(snapshot.repository, start))
-    denials = task_part(agent).config().unreadable_paths(config.deny)
-    patterns = [pattern.strip("/") for pattern in denials if not pattern.startswith(("//", "~"))]
+    rules = task_part(agent).config().as_rules(config.deny)
+    denials = [rule["path"] for rule in rules if "path" in rule and rule.get("tool") != "Edit"]
+    patterns = [pattern.removeprefix("./").strip("/") for pattern in denials if not pattern.startswith(("//", "~"))]
     if not patterns:
         return ""
     try:

@@ -30,12 +30,24 @@ from node.base.messages.agent_config import (
 )
 from node.base.messages.extra_files import some_paths
 from node.base.messages.tasks import is_from_plain_folder
+from node.hooks.gate.carried import TREE
 from node.tasks.agent.config import CONFIG, load_config
 from node.tasks.agent.config_files import ProjectFiles
+from node.tasks.agent.denials import (
+    agent_lines,
+    bounded,
+    denial_lines,
+    load_inheritance,
+    machine_lines,
+    portable_lines,
+    read_denials,
+    received_lines,
+    with_tree_mark,
+)
 from node.tasks.agent.logins import login_folder
 from node.tasks.requester.extra_files import git_for
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import Task
+from node.tasks.state.task import WORKED, Task
 from node.tasks.state.terminal_spec import agent_of
 from node.tasks.step import step_files
 
@@ -53,7 +65,8 @@ class ConfigSource:
         commit: Commit that has the project's files, in ``git_dir``; empty for the work tree.
         is_own, is_auto, is_review: See :class:`Origin`.
         by_agent: An agent asks, which may have made the ignored links of the tree.
-        is_job: HiveMesh may have chosen the agent, so a file that is denied to any agent is denied to it.
+        is_job: HiveMesh may have chosen the agent, so it has the denials of the others too, as with ``by_agent``.
+        project: The task's project.
     """
 
     repository: Repository | None
@@ -65,6 +78,7 @@ class ConfigSource:
     is_review: bool = False
     by_agent: bool = False
     is_job: bool = False
+    project: str = ""
 
 
 async def with_agent_config(
@@ -114,7 +128,7 @@ async def with_earlier_config(context: TaskContext, task: Task, before: Task, *,
     earlier, source = load_config(context, before), _source_of(context, task, repository, "")
     config, _ = await collect_config(context, agent_of(task.spec), source)
     if is_retry or earlier.is_of_commit or not source.is_own:
-        config = replace(earlier, deny=_joined(earlier.deny, config.deny))
+        config = replace(earlier, deny=_joined(earlier.deny, config.deny), rules=(*config.rules, *earlier.rules))
     return await _store(context, task, replace(config, attached=earlier.attached))
 
 
@@ -129,10 +143,19 @@ def _source_of(context: TaskContext, task: Task, repository: Repository | None, 
         is_review=task.spec.step is not None and task.spec.step.read_only,
         by_agent=task.agent_depth > 0,
         is_job=task.spec.step is not None,
+        project=task.spec.project,
     )
 
 
+def _inherited_lines(context: TaskContext, task: Task) -> list[str]:
+    """List the denials of a terminal's earlier agent, and of the task whose agent starts this one."""
+    worked = [*context.store.live(WORKED), *context.store.terminals(WORKED)] if task.agent_caller else []
+    parents = [one for one in worked if one.key.task == task.agent_caller]
+    return [line for one in (task, *parents) for line in load_inheritance(context.folder_of(one.key))]
+
+
 async def _store(context: TaskContext, task: Task, config: AgentConfig) -> Task:
+    config = replace(config, rules=bounded((*config.rules, *_inherited_lines(context, task))))
     for what, size_bytes, bytes_max in (
         ("deny permissions", len("".join(config.deny).encode(errors="replace")), PERMISSIONS_BYTES_MAX),
         ("settings", len(config.settings), SETTINGS_BYTES_MAX),
@@ -162,7 +185,6 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
         is_auto=source.is_auto,
         is_review=source.is_review,
     )
-    others = {name: str(login_folder(context, name, "")) for name in JOB_AGENTS if source.is_job and name != agent}
     listed, blobs = [], None
     try:
         if (repository := source.repository) is not None:
@@ -175,7 +197,7 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
             if source.commit:
                 git, git_dir = context.isolated_git, source.git_dir or repository.git_dir
                 blobs = _Blobs(git, git_dir, await list_tree(git, git_dir, source.commit, ["."]))
-        return await trio.to_thread.run_sync(_collect, agent, origin, listed, blobs, source.by_agent, others)
+        return await trio.to_thread.run_sync(_collect, context, agent, source, origin, listed, blobs)
     except GitFailed as failed:
         raise explain(failed) from failed
     except OSError as error:
@@ -184,26 +206,24 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
 
 
 def _collect(
-    agent: str, origin: Origin, listed: list[str], blobs: _Blobs | None, by_agent: bool, others: Mapping[str, str]
+    context: TaskContext, agent: str, source: ConfigSource, origin: Origin, listed: list[str], blobs: _Blobs | None
 ) -> tuple[AgentConfig, str]:
-    kind = task_part(agent).config()
+    kind, by_agent = task_part(agent).config(), source.by_agent
     found = Collector(ProjectFiles(origin.top, listed, follows_own_links=not by_agent), origin)
-    deny = tuple(_denials_for(agent, found, others))  # Those of the work tree hold for every commit.
+    deny = tuple(read_denials(agent, origin))  # Those of the work tree hold for every commit.
     if blobs is not None:
         found.files = ProjectFiles(origin.top, listed, blobs.entries, blobs.read, follows_own_links=not by_agent)
-        deny = _joined(_denials_for(agent, found, others), deny)
-    config = replace(kind.collect(found), deny=deny, is_of_commit=blobs is not None)
+        deny = _joined(kind.denials(found), deny)
+    rules = machine_lines(context, origin, source.project, JOB_AGENTS if by_agent else ())
+    rules += received_lines(context, origin.top)
+    # The agent itself would compare the paths in a command as text.
+    with_paths = [one for one in kind.as_rules(deny) if TREE in with_tree_mark(one.get("command", ""), origin)]
+    rules += portable_lines(denial_lines([*kind.for_gate(deny), *with_paths]), origin)
+    for other in JOB_AGENTS:
+        if other != agent and (source.is_job or by_agent):
+            rules += agent_lines(context, other, origin)
+    config = replace(kind.collect(found), deny=deny, rules=tuple(rules), is_of_commit=blobs is not None)
     return config, left_out_line(found, may_add_auto=origin.is_own and not by_agent)
-
-
-def _denials_for(agent: str, found: Collector, others: Mapping[str, str]) -> list[str]:
-    """List an agent's denials, with the files that other agents may not read; ``others`` has their folders."""
-    patterns = []
-    for name, folder in others.items():
-        kind = task_part(name).config()
-        patterns += kind.unreadable_paths(kind.denials(Collector(found.files, replace(found.origin, folder=folder))))
-    own = task_part(agent).config()
-    return [*own.denials(found), *own.deny_reading(found, patterns)]
 
 
 def _joined(earlier: Sequence[str], present: Sequence[str]) -> tuple[str, ...]:

@@ -23,14 +23,13 @@ from node.base.supervisor import contained
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import removed_on_failure
 from node.base.wakeup import Wakeup
-from node.tasks.agent.config import CONFIG
+from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.placement import ANSWER_S, Candidate, Placement, has_free_slot, question_of
 from node.tasks.requester.retry import new_attempt
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST
 from node.tasks.state.task import DETAIL_BYTES_MAX, REQUESTED, WITHDRAWN, Task
-from node.tasks.step import step_files
 
 MOVES_MAX = 3
 """Moves of one task; after them it waits where it is, or stays refused."""
@@ -201,7 +200,7 @@ class TaskMover:
         context, key = self._context, ended.key.next_attempt
         async with removed_on_failure(context.folder_of(key)):
             fresh = await new_attempt(context, ended, worker, is_detached=ended.is_detached)
-            await step_files.store(context, fresh, CONFIG, step_files.load(context, ended, CONFIG))
+            fresh = await with_earlier_config(context, fresh, ended, is_retry=True)
         context.env_values.put(key, context.env_values.get(ended.key, ended.spec.env) or {})
         workspace = ended.spec.workspace
         if workspace and (agent := context.space.sessions.get((ended.worker, workspace.caller))):

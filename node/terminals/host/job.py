@@ -18,7 +18,10 @@ from node.base.home.paths import Home
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.system.login_shell import login_shell
 from node.hooks.command import hooks_config
+from node.hooks.gate.carried import store_carried
 from node.hooks.plugins.receipts import installed_agents, read_receipts
+from node.tasks.agent.config import config_of
+from node.tasks.agent.denials import compile_carried, store_inheritance
 from node.tasks.agent.logins import login_folder, login_variables
 from node.tasks.agent.setup import AgentSetup, find_executable, lack_of, program_name
 from node.tasks.executor.job import JobSpec
@@ -218,6 +221,11 @@ class TerminalJobs:
             env |= more
         if spec.agent != SHELL:
             self.check_agent(spec, sandboxed=False)
+            if task.spec.tree is not None:
+                # The agent has this machine's settings, so the gate enforces all denials that came with the copy.
+                lines = store_inheritance(task_folder, spec.agent, config_of(context, task, cwd))
+                top = os.path.realpath(task_folder / "tree")
+                store_carried(self.home.gate_dir, top, top, compile_carried(lines))
             login = terminal_login(context, spec)
             as_login = with_variables(login_variables(context, spec.agent, login)) if login else []
             hooks = None if self._has_plugin(spec.agent, login) else hooks_config(self.home, spec.agent)

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from mesh.base.errors import Refused
 from node.base.agents.catalog import task_part, terminal_part
@@ -22,14 +22,7 @@ from node.hooks.command import hooks_of
 from node.hooks.gate.compiled import compile_rules, read_compiled
 from node.tasks.agent.config import install_config, write_home
 from node.tasks.agent.setup import UNINSTALLED, AgentSetup, has_credential_proxy, lack_of, login_here, program_of
-from node.tasks.agent.task_gate import (
-    PYTHON,
-    hook_modules,
-    hook_start,
-    python_binds,
-    with_denied_paths,
-    with_present_rules,
-)
+from node.tasks.agent.task_gate import PYTHON, hook_modules, hook_start, python_binds, with_present_rules
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
@@ -84,7 +77,7 @@ def prepare_sandboxed_agent(
     sandbox = Sandbox(login, installed, str(tree), start, has_settings, bool(spec.options), memory)
     command = terminal_part(spec.agent).in_sandbox(sandbox)
     write_home(folder / "home", (ConfigFile(name, data) for name, data in command.files.items()))
-    _write_hooks(context, task, start, installed.denied_paths)
+    _write_hooks(context, task, start, config.rules)
     hooks = hooks_of(
         spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py"
     )
@@ -114,7 +107,7 @@ def prepare_sandboxed_agent(
     )
 
 
-def _write_hooks(context: TaskContext, task: Task, start: str, denied_paths: Sequence[str]) -> None:
+def _write_hooks(context: TaskContext, task: Task, start: str, carried: list[dict[str, Any]]) -> None:
     assert task.spec.terminal is not None
     own = context.folder_of(task.key)
     for name in ("gate", "run", "empty"):
@@ -128,5 +121,5 @@ def _write_hooks(context: TaskContext, task: Task, start: str, denied_paths: Seq
     compiled = read_compiled(gate) or compile_rules(
         (), protected=[INSIDE_HOOKS], tree=f"{own}/tree", project=task.spec.project, start=start
     )
-    compiled = with_denied_paths(compiled, denied_paths)
+    compiled = {**compiled, "agent_rules": carried}
     write_note(f"{gate}/rules.json", json.dumps(with_present_rules(context, task, compiled)))

@@ -28,6 +28,7 @@ from node.base.messages.transfer import PACK_CHUNK_BYTES_MAX, PackChunk
 from node.base.projects.work_tree import WorkTree
 from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
+from node.tasks.agent.denials import agent_lines, bounded, machine_lines, origin_at, received_lines
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.send_pack import write_pack
 from node.terminals.checkouts.copied_from import source_identity
@@ -241,8 +242,19 @@ class Source:
             if refused.reason == "transcript" and self._status(key) in _IN_TURN:
                 return
             raise
+        await trio.to_thread.run_sync(self._denials, order, record)
         async with open_scratch(self.context.scratch) as scratch:
             await self._snapshot(order, record, scratch)
+
+    def _denials(self, order: Release, record: Record) -> tuple[str, ...]:
+        """List the rules that go with a session; blocks, and raises Refused if some cannot be read."""
+        tasks = self.context.tasks
+        origin = origin_at(tasks, os.fsdecode(record.folder))
+        lines = [*machine_lines(tasks, origin), *agent_lines(tasks, record.agent, origin)]
+        # Its first machine has its own rules, and a copy would bring back one that was removed there.
+        if order.fork or self.context.present(record.home) != order.target:
+            lines += received_lines(tasks, origin.top, record.session)
+        return bounded(lines)
 
     def _body(self, key: Key) -> SessionBody | None:
         return listed.body if (listed := self.context.watcher.state_of(key)) else None
@@ -417,8 +429,9 @@ class Source:
     async def _offer(self, order: Release, record: Record, snapshot: Snapshot | None, scratch: Path) -> Offer:
         folder, name = Path(os.fsdecode(record.folder)), "" if order.fork else record.name
         login = await self.context.login_of(record.key)
+        rules = await trio.to_thread.run_sync(self._denials, order, record)
         if snapshot is None:
-            return Offer(order.move, record.home, fit(folder.name, NAME_BYTES_MAX), name, None, login)
+            return Offer(order.move, record.home, fit(folder.name, NAME_BYTES_MAX), name, None, login, rules)
         repository = snapshot.repository
         try:
             ref = await self.context.tasks.own_git.run(["symbolic-ref", "-q", "HEAD"], cwd=repository.top)
@@ -429,7 +442,7 @@ class Source:
         inner = b"/".join(map(os.fsencode, folder.relative_to(repository.top.resolve()).parts))
         identity = await trio.to_thread.run_sync(lambda: source_identity(WorkTree(str(repository.top))))
         tree = Tree(record.snapshots, head, branch, inner, stored_tree_refs(scratch / "sent"), identity)
-        return Offer(order.move, record.home, fit(repository.project, NAME_BYTES_MAX), name, tree, login)
+        return Offer(order.move, record.home, fit(repository.project, NAME_BYTES_MAX), name, tree, login, rules)
 
     async def _send_pack(self, exchange: Exchange, snapshot: Snapshot, scratch: Path, want: Want) -> None:
         if snapshot.commit not in want.known:

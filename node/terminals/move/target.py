@@ -9,6 +9,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import trio
 
@@ -20,6 +21,8 @@ from node.base.messages.move import TEXT_BYTES_MAX, Arrived, Done, Expect, Marke
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk
 from node.base.recent import put_newest
+from node.hooks.gate.carried import store_carried
+from node.tasks.agent.denials import compile_carried
 from node.tasks.agent.logins import login_folder
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.terminal_spec import check_name
@@ -137,6 +140,7 @@ class Target:
         context.check_right(expected.asker)
         if offer.tree is not None:
             check_tree_untrusted(offer.tree)
+        rules = compile_carried(offer.rules)
         order, key, git = expected.order, expected.key, context.tasks.own_git
         folders = context.folders_in(order.agent, await self._folder_of_login(key, offer.login))
         async with open_scratch(context.scratch) as scratch:
@@ -160,6 +164,7 @@ class Target:
                 record = await context.records.advance(record, begin) if record.folder else record
                 receiver = TreeReceiver(context, order, offer, scratch, partial(_tell_quietly, exchange))
                 record = await receiver.receive(record, await find_base(self.context.tasks, record, offer.tree))
+                await trio.to_thread.run_sync(self._store_rules, record, rules)
                 with trio.CancelScope(shield=True):
                     record = await context.records.advance(
                         replace(record, arrived_ms=(now_ms := context.tasks.now_ms()), changed_ms=now_ms), begin
@@ -169,6 +174,10 @@ class Target:
                     )
                     await context.records.advance(record, partial(state.store, move=order.move))
         return Done()
+
+    def _store_rules(self, record: Record, rules: list[dict[str, Any]]) -> None:
+        folder = os.path.realpath(os.fsdecode(record.top or record.folder))
+        store_carried(self.context.tasks.settings.gate_dir, folder if record.made else record.session, folder, rules)
 
     async def _keep_outdated(self, key: Key, files: dict[str, Path], exchange: Exchange) -> None:
         """Set aside the plan and the to-dos that a returning session replaces."""

@@ -10,7 +10,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from node.base.agents.config import Collector, Origin, is_within, patterns_from_top
+from node.base.agents.config import Origin, is_within, patterns_from_top
 
 _PATH_RULE = re.compile(r"(Read|Edit|Write|MultiEdit|NotebookEdit|Glob|Grep)\((.+)\)")
 
@@ -49,35 +49,10 @@ def _from_top(folder: str, origin: Origin) -> str:
 
 
 def unreadable_paths(rules: Sequence[str]) -> list[str]:
-    """List the patterns of those portable denials that forbid reading; their exceptions are dropped."""
-    found = []
-    for match in filter(None, map(_PATH_RULE.fullmatch, rules)):
-        pattern = match[2].removeprefix("./")
-        if match[1] != "Read" or pattern.startswith("!"):
-            continue
-        if not pattern.startswith(("/", "~/")):
-            pattern = f"/{pattern}" if "/" in pattern.rstrip("/") else f"/**/{pattern}"
-        found.append(pattern)
-    return list(dict.fromkeys(found))
-
-
-def exceptions(rules: Sequence[str]) -> list[str]:
-    """List the exceptions of those denials."""
-    return [rule.removeprefix("Read(").removesuffix(")") for rule in rules if rule.startswith("Read(!")]
-
-
-def denied_commands(rules: Sequence[str]) -> list[str]:
-    """List the commands that some denials forbid. A rule's pattern covers further words by itself."""
-    patterns = []
-    for rule in rules:
-        if match := re.fullmatch(r"Bash(?:\((.*)\))?", rule, re.S):
-            patterns.append((match[1] or "").removesuffix(":*").removesuffix(" *").strip() or "*")
-    return patterns
-
-
-def deny_reading(_: Collector, patterns: Sequence[str]) -> list[str]:
-    """Write portable denials for some patterns."""
-    return [f"Read({pattern})" for pattern in patterns]
+    """List the patterns of those portable denials that forbid reading, with their exceptions."""
+    patterns = [match[2] for match in map(_PATH_RULE.fullmatch, rules) if match and match[1] == "Read"]
+    # An exception holds only against the relative patterns before it.
+    return [re.sub(r"^(!?)\./", r"\1", one) for one in sorted(patterns, key=lambda one: one.startswith("/"))]
 
 
 def placed_rules(rules: Iterable[str], trees: Sequence[str]) -> list[str]:

@@ -64,15 +64,10 @@ class _Task(JobPart):
     def config(self) -> ConfigFormat:
         from node.base.agents.claude import collect, install, permissions
         from node.base.agents.config import ConfigFormat
+        from node.base.agents.denials import as_rules
 
         return ConfigFormat(
-            collect.denials,
-            collect.collect,
-            install.install,
-            permissions.unreadable_paths,
-            permissions.deny_reading,
-            permissions.denied_commands,
-            permissions.exceptions,
+            collect.denials, collect.collect, install.install, as_rules, unreadable_paths=permissions.unreadable_paths
         )
 
     def launch(self, launch: Launch) -> Command:

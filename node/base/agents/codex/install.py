@@ -12,7 +12,7 @@ from typing import Any
 import tomlkit
 
 from mesh.base.errors import Refused
-from node.base.agents.codex.profiles import DENIED_PATH, placed_paths
+from node.base.agents.codex.profiles import DENIED_PATH
 from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
 from node.base.agents.config import (
     SKILL_FILE,
@@ -71,9 +71,7 @@ def install(config: AgentConfig, target: Target) -> Installation:
     files.append(ConfigFile(_SETTINGS_FILE, _toml(settings)))
     files.append(ConfigFile(_RULES_FILE, "".join(f"{rule}\n" for rule in rules).encode()))
     files.append(ConfigFile(f"{_ROLES}/.keep", b""))
-    return Installation(
-        files, options, locked=[_SETTINGS_FILE, _ROLES], denied_paths=placed_paths(config.deny, target.trees)
-    )
+    return Installation(files, options, locked=[_SETTINGS_FILE, _ROLES])
 
 
 def _checked_files(config: AgentConfig, target: Target) -> Iterator[ConfigFile]:

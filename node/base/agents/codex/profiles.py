@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from node.base.agents.config import Collector, is_within, patterns_from_top, table
+from node.base.agents.denials import Pairs, rule_path
 
 DENIED_PATH = "path "
 """Start of such a denial. In its pattern ``//a`` is absolute, ``~/a`` is in the home and ``/a`` in the tree."""
@@ -32,18 +33,12 @@ def denied_paths(found: Collector, layers: Sequence[Mapping[str, Any]]) -> list[
         patterns += [f"/{rest}" for rest in in_tree]
         if not is_within(path, origin.top):
             patterns.append(f"~{path.removeprefix(origin.home)}" if is_within(path, origin.home) else f"/{path}")
-    return deny_reading(found, patterns)
+    return [DENIED_PATH + pattern for pattern in patterns]
 
 
-def unreadable_paths(denials: Sequence[str]) -> list[str]:
-    """List the patterns of the denials for files."""
-    return [one.removeprefix(DENIED_PATH) for one in denials if one.startswith(DENIED_PATH)]
-
-
-def deny_reading(_: Collector, patterns: Sequence[str]) -> list[str]:
-    """Write denials for some patterns."""
-    # The gate knows only stars, which match more.
-    return [DENIED_PATH + re.sub(r"(?:\\.|\?|\[[^\]/]*\]|\{[^}/]*\})+", "*", one) for one in patterns]
+def as_rules(denials: Sequence[str]) -> list[Pairs]:
+    """Translate the denials for files."""
+    return [{"path": rule_path(one.removeprefix(DENIED_PATH))} for one in denials if one.startswith(DENIED_PATH)]
 
 
 def _entries(layers: Sequence[Mapping[str, Any]], start: str, home: str) -> Iterator[tuple[str, object]]:
@@ -64,14 +59,3 @@ def _entries(layers: Sequence[Mapping[str, Any]], start: str, home: str) -> Iter
 
 def _last(tables: Sequence[Mapping[str, Any]], key: str) -> object:
     return next((one[key] for one in reversed(tables) if key in one), None)
-
-
-def placed_paths(denials: Sequence[str], trees: Sequence[str]) -> list[str]:
-    """Convert these denials into patterns of the gate, for a tree with some paths."""
-    found = []
-    for pattern in unreadable_paths(denials):
-        if pattern.startswith(("//", "~")):
-            found.append(pattern)
-        else:
-            found += [f"/{posixpath.normpath(tree + pattern)}" for tree in trees]
-    return found

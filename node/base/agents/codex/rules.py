@@ -14,6 +14,9 @@ from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Any
 
+from node.base.agents.codex import profiles
+from node.base.agents.denials import Pairs
+
 ALLOW, PROMPT, FORBIDDEN = "allow", "prompt", "forbidden"
 RULES_STEPS_MAX = 200_000
 """Values and statements that are evaluated for one file; the rest counts as not understood."""
@@ -35,8 +38,8 @@ def read_rules(text: str) -> tuple[dict[str, list[str]], bool]:
     return reader.rules, reader.is_complete
 
 
-def denied_commands(denials: Sequence[str]) -> list[str]:
-    """List the commands that the lines of :func:`read_rules` forbid, with each choice of words written out."""
+def as_rules(denials: Sequence[str]) -> list[Pairs]:
+    """Translate all denials; in the lines of :func:`read_rules`, each choice of words is written out."""
     commands = []
     for line in denials:
         if line.startswith(_RULE_START):
@@ -45,7 +48,7 @@ def denied_commands(denials: Sequence[str]) -> list[str]:
             while math.prod(map(len, choices)) > CHOICES_MAX:
                 choices.pop()
             commands += [shlex.join(words) or "*" for words in product(*choices)]
-    return commands
+    return [*({"command": command} for command in commands), *profiles.as_rules(denials)]
 
 
 class _Reader:

@@ -50,14 +50,7 @@ class _Task(JobPart):
         from node.base.agents.codex import collect, install, profiles, rules
         from node.base.agents.config import ConfigFormat
 
-        return ConfigFormat(
-            collect.denials,
-            collect.collect,
-            install.install,
-            profiles.unreadable_paths,
-            profiles.deny_reading,
-            rules.denied_commands,
-        )
+        return ConfigFormat(collect.denials, collect.collect, install.install, rules.as_rules, profiles.as_rules)
 
     def launch(self, launch: Launch) -> Command:
         return Command(_arguments(launch))

@@ -84,7 +84,7 @@ def test_what_is_invalid_or_too_large_is_named(tmp_path: Path):
     assert line == "left out: the invalid .claude/settings.json; the oversized ~/.claude/skills/a"
 
 
-def test_the_tree_of_an_older_requester_gives_its_instructions_and_denials(tmp_path: Path):
+def test_the_tree_of_a_terminal_gives_its_instructions_and_denials(tmp_path: Path):
     files = {"shop/CLAUDE.md": "public @../a.md", "a.md": "private", "CLAUDE.md": "private"}
     _collect(tmp_path, "claude", files | {"shop/.claude/settings.json": '{"permissions": {"deny": ["WebFetch"]}}'})
     config = _config_in_tree("claude", tmp_path / "shop", tmp_path / "shop")
