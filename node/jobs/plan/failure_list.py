@@ -32,8 +32,7 @@ _RUNNER: Final = re.compile(
     r"(?:pytest|unittest|vitest|mypy|ruff check|python3? manage.py test)(?: .*)?"
 )
 """A command that starts a runner and nothing else. The output of unittest does not show that it stopped early."""
-_NPM: Final = re.compile(r" *(p?npm) (?:run )?test(?: .*)?")
-_TOX: Final = re.compile(rf"{_START}tox(?: (?!.*-- ).*)?")
+_NPM: Final = re.compile(r" *(p?npm) (?:run )?test(?: -- .*)?")
 _COLOUR: Final = re.compile(r"\x1b\[[\d;]*m|\r")
 _INCOMPLETE: Final = re.compile(
     r"^!{3,} .* !{3,}$|^FAIL Required test coverage|^ERROR: Coverage failure|^ +Errors +\d+ errors?$", re.M
@@ -83,8 +82,6 @@ def listing_command(check: str) -> str:
         after = ""
         if npm := _NPM.fullmatch(command):
             after = f" && {npm[1]} run --if-present posttest"
-        elif _TOX.fullmatch(command):
-            command += " -x testenv.ignore_errors=true"
         elif not _RUNNER.fullmatch(command):
             return found[0]
         note = shlex.quote(f"{_END}{next(places)}: {command}")
@@ -120,17 +117,11 @@ def read_failures_untrusted(output: str) -> FailureList | None:
 
 
 def _hides_commands(command: str, output: str) -> bool:
-    """Tell whether npm or tox may have skipped a command, or ran one that failed and is no runner. Both echo theirs."""
-    if _NPM.fullmatch(command):
-        scripts = re.findall(r"^> (?:\S+ )?test(?: /.*)?\n> (.*)", output, re.M)
-        failed = [script.rpartition("&&")[2] for script in scripts]
-    elif _TOX.fullmatch(command):
-        failed = re.findall(r"^\S+: exit -?\d+ \(.*?> (.*?)(?: pid=\d+)?$", output, re.M)
-        if len(failed) != len(re.findall(r"^  \S+: FAIL code 1 ", output, re.M)) or " FAIL code -" in output:
-            return True
-    else:
+    """Tell whether npm's script, which it echoes, is more than one runner. It would stop at its first failure."""
+    if not _NPM.fullmatch(command):
         return False
-    return not failed or not all(_COMMAND.fullmatch(one) and _RUNNER.fullmatch(one) for one in failed)
+    scripts = re.findall(r"^> (?:\S+ )?test(?: /.*)?\n> (.*)\n\n", output, re.M)
+    return len(scripts) != 1 or not (_COMMAND.fullmatch(scripts[0]) and _RUNNER.fullmatch(scripts[0]))
 
 
 def _has_bailed(output: str) -> bool:

@@ -77,7 +77,7 @@ def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(f
     job = fleet.home.ask("job", "start", "limit logins", "--budget-usd", "20", "--detach", cwd=top)["job"]
     assert fleet.wait(job)["failed_before"] == ["test_old (test_app.T.test_old)"]
 
-    typed(fleet, "job", "approve", job, dialog=("[Y/n/f]", "\n"))
+    typed(fleet, "job", "approve", job, dialog=("[y/N/f]", "y\n"))
     until("the lead has added the file", lambda: fleet.show(job)["handled"], 120)
     fleet.release("column")
     shown = fleet.wait(job)

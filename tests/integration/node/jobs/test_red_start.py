@@ -95,7 +95,7 @@ def test_a_tolerated_start_merges_good_work_and_no_new_failure(tmp_path, check, 
         pytest.param("vitest run --globals --bail 1", SPEC, marks=has_vitest),
         pytest.param(
             "npm test",
-            SPEC | {"package.json": '{"scripts": {"test": "vitest run --globals && tsc"}}'},
+            SPEC | {"package.json": '{"scripts": {"test": "vitest run --globals && vitest run"}}'},
             marks=has_vitest,
         ),
         pytest.param(
@@ -126,6 +126,8 @@ def test_the_same_test_in_another_folder_is_another_failure(tmp_path):
     "check",
     [
         "make test",
+        "tox",
+        "npm test --workspaces",
         "pytest | tee log",
         "pytest; ruff check",
         "pytest || true",
