@@ -597,7 +597,14 @@ class Hook:
         told = self._save((verdict, reason, None)) if verdict != "deny" else ""
         if self._unsaved:
             verdict, reason = self._ask_about_unsaved()
-        if verdict == "ask" and not self._part.has_dialog(self._report["interactive"], self._report["mode"]):
+        has_dialog = self._part.has_dialog(self._report["interactive"], self._report["mode"])
+        # HiveMesh's mod comes back with a question whose dialog another mod would skip.
+        if question := text_of(self._fields, "lifted_question"):
+            has_dialog = False
+            if verdict in ("none", "allow"):
+                verdict, reason = "ask", question
+                self._report["decision"].update(verdict=verdict, reason=reason)
+        if verdict == "ask" and not has_dialog:
             verdict, reason = self._hold(reason)
         else:
             if verdict != "deny":

@@ -1,9 +1,9 @@
 """Finds out whether the installed hooks still reach this installation and this home, and mends those that reach
 nothing.
 
-An agent goes on without a word when its hook fails. Hooks that work are never rewritten: Codex would stop trusting
-them, and two installations would take them from each other. What a person has deleted, edited or switched off is only
-reported.
+An agent goes on without a word when its hook fails. Hooks that work are rewritten only for a new mod: Codex would stop
+trusting them, and two installations would take them from each other.
+What a person has deleted, edited or switched off is only reported.
 """
 
 from __future__ import annotations
@@ -110,6 +110,10 @@ def mend(plugin: Plugin, now_ms: int) -> bool:
             plugin.register()
         if not plugin.receipt.digests and is_whole(plugin):
             plugin.store_digests()  # Of an older version's plugin, so that changes are noticed from now on.
+        if plugin.part.mod_file and is_whole(plugin):
+            mod = plugin.folder / plugin.part.mod_file
+            if any(change.path == mod for change in plugin.plan_install()):
+                plugin.install(now_ms)
         return False
     if not _is_enabled(plugin):
         return False

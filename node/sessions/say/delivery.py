@@ -141,7 +141,7 @@ class SayDelivery:
     marks: Marks
     mute_lessons: Callable[[Key], Awaitable[None]]
     mods: Mods
-    ask_consent: Callable[[str], Awaitable[None]] | None = None
+    ask_consent: Callable[[], Awaitable[None]] | None = None
     _marked: set[Key] = field(default_factory=set)
     _waking: set[Key] = field(default_factory=set)
     _last: dict[Key, _Handover] = field(default_factory=dict)
@@ -248,7 +248,7 @@ class SayDelivery:
         entry = await self.messages.add(message)
         is_undecided = self.way(entry) == NO_CONSENT and self.mods.consent() is None
         if is_undecided and self.ask_consent and self.delivery.has_hooks(agent):
-            await self.ask_consent(agent)
+            await self.ask_consent()
         return entry
 
     async def wait_outcome(self, entry: Entry) -> None:

@@ -1,5 +1,64 @@
-// The mod of HiveMesh: submits a person's replies from elsewhere as their prompts. COMMAND asks the node for them.
-// To turn it off: hivemesh config set sessions.reply_as_user off
+// The mod of HiveMesh. It keeps other mods from lifting what the hooks have denied or asked about, and it submits a
+// person's replies from elsewhere as their prompts. To turn the latter off:
+// hivemesh config set sessions.reply_as_user off
+
+// The calls under way by their id. Each has the function that refuses it, and later the hooks' verdict.
+const calls = new Map();
+
+// The hooks run within this event. Unlike theirs, a denial here is final: it aborts all that runs beneath.
+function guard($, event, next) {
+  const refused = new Promise((refuse) => calls.set(event.tool_use_id, { refuse, agentId: event.agentId }));
+  return Promise.race([next(event), refused]).finally(() => calls.delete(event.tool_use_id));
+}
+
+// Ends only with the call: to return sooner would let the other mods decide.
+function refuse(call, reason, next) {
+  call.refuse({ deny: reason });
+  return new Promise((resolve) => next.signal.addEventListener("abort", resolve));
+}
+
+// The gate starts a second time only here: another mod would skip the dialog, so the question waits in the inbox.
+async function askInInbox($, call, next) {
+  let reason = call.verdict.ask;
+  call.verdict = undefined;
+  try {
+    const session = { session_id: await $.session.id(), cwd: await $.session.cwd(), agent_id: call.agentId };
+    const stdin = JSON.stringify({ ...session, ...call.fields, lifted_question: reason });
+    const reply = JSON.parse((await $.process.run(GATE, { stdin })).stdout).hookSpecificOutput;
+    if (reply.permissionDecision === "allow") return;
+    reason = reply.permissionDecisionReason;
+  } catch {}
+  await refuse(call, reason, next);
+}
+
+async function afterHooks($, event, next) {
+  const verdict = await next(event);
+  if (verdict.deny === undefined && verdict.ask === undefined) return verdict;
+  const { tool, tool_use_id, ...input } = event;
+  const call = calls.get(tool_use_id);
+  Object.assign(call, { verdict, fields: { tool_name: tool, tool_use_id, tool_input: input } });
+  // Only Claude Code itself opens the dialog of a question, and ends the turn at a pause. So these are left to it,
+  // unless a trial shows that a mod above this one would overrule them.
+  if (verdict.deny === undefined || verdict.deny.includes("end your turn")) {
+    const trial = await $.tool.check({ tool, input }).catch(() => ({ decision: "allow" }));
+    if (trial.decision !== "allow") return verdict;
+  }
+  if (verdict.deny === undefined) await askInInbox($, call, next);
+  else await refuse(call, [verdict.deny, ...(verdict.additionalContext ?? [])].join("\n\n"), next);
+  return verdict;
+}
+
+// Answers that trial, and overrules the mods beneath this one.
+async function afterMods($, event, next) {
+  if (next.origin.plugin === $.plugin.name) return { decision: "ask", hook: "PreToolUse" };
+  const result = await next(event);
+  const call = calls.get(event.tool_use_id);
+  if (call?.verdict === undefined || result.decision === "deny") return result;
+  if (call.verdict.deny !== undefined) return { decision: "deny", reason: call.verdict.deny };
+  if (result.decision === "allow") await askInInbox($, call, next);
+  call.verdict = undefined; // After a yes in the dialog, the call may be checked again.
+  return result;
+}
 
 async function submit($, { message, text }) {
   try {
@@ -28,6 +87,9 @@ async function reportFocus($, focus) {
 }
 
 export function register(on) {
+  on("tool.call", guard);
+  on("classic.PreToolUse", afterHooks);
+  on("tool.check", afterMods);
   on("state.set", { plugin: "engine", key: "focus" }, async ($, event, next) => {
     await reportFocus($, event.value).catch(() => {});
     return next(event);

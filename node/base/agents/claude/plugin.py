@@ -43,6 +43,7 @@ _OLD_NAMES = {"brain": "gate", "brain-stats": "stats", "auto-insights": "insight
 class _Plugin(PluginPart):
     roots = (_ROOT,)
     hooks_file = f"{_ROOT}/hooks/hooks.json"
+    mod_file = f"{_ROOT}/hooks/mod.js"
     manifest_file = f"{_ROOT}/.claude-plugin/plugin.json"
     servers_file = f"{_ROOT}/.mcp.json"
     is_expected = True
@@ -51,10 +52,11 @@ class _Plugin(PluginPart):
 
     def files(self, starts: Starts) -> dict[str, str]:
         mod = Path(__file__).with_name("mod.js").read_text("utf-8")
-        listen, notify = (json.dumps(starts.hook_argv(event)) for event in ("Listen", "Notification"))
+        events = {"COMMAND": "Listen", "NOTIFY": "Notification", "GATE": "PreToolUse"}
+        head = "".join(f"const {name} = {json.dumps(starts.hook_argv(event))};\n" for name, event in events.items())
         return {
             # The mod comes first, so that it exists when the hooks' file names it. Versions without mods skip that key.
-            f"{_ROOT}/hooks/mod.js": f"const COMMAND = {listen};\nconst NOTIFY = {notify};\n\n{mod}",
+            self.mod_file: f"{head}\n{mod}",
             self.hooks_file: json_text(self.hooks(starts) | {"modules": ["./mod.js"]}),
             self.servers_file: json_text({"mcpServers": {"hivemesh": starts.server}}),
             **{f"{_ROOT}/{name}": text for name, text in _command_files(starts.program).items()},

@@ -102,6 +102,8 @@ class PluginPart(ABC):
     """The only folders and files that are written. The first is a folder, where HiveMesh also keeps its own notes."""
     hooks_file: str
     """The file with the shell lines of the hooks; ``{version}`` stands for the plugin's version."""
+    mod_file = ""
+    """The file with code that guards calls within the agent; the node keeps it current. Empty if there is none."""
     manifest_file = ""
     """The JSON file that states this version; empty if there is none."""
     servers_file = ""

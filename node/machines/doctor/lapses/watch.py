@@ -45,7 +45,7 @@ FRESH_MS = 30_000
 _ACTIONS = {"unguarded": "ran unguarded", "disobeyed": "ran a denied call"}
 _TEXTS = {
     "unguarded": "A tool call ran without HiveMesh's hook at {}: no rule or limit was checked, and undo has no copy.",
-    "disobeyed": "The agent ran a tool call that HiveMesh had denied, at {}. Do not rely on rules with this version.",
+    "disobeyed": "The agent ran a tool call that HiveMesh had denied, at {}. A mod or this version may ignore rules.",
 }
 _LATER = "`hivemesh status` counts further such sessions of this agent."
 
