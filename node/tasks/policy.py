@@ -114,7 +114,8 @@ def decide(
             return Deny("sandbox", f"this terminal needs a sandbox, and {me.name} has none; there: hivemesh doctor")
         if requester.node == me.node and not by_agent:
             settings = dataclasses.replace(settings, terminals="mine")  # The setting is about other machines.
-        return _decide_terminal(settings, me, requester, spec.terminal, sandbox=sandbox, by_agent=by_agent)
+        verdict = _decide_terminal(settings, me, requester, spec.terminal, sandbox=sandbox, by_agent=by_agent)
+        return verdict if isinstance(verdict, Deny) else _behind_proxy(settings, spec, verdict)
     if spec.step is None:
         verdict = _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent)
         if isinstance(verdict, Allow) and spec.access.shell_option and settings.terminals != "mine":
@@ -130,6 +131,13 @@ def decide(
     if isinstance(verdict, Deny) or not (sandbox and (spec.step.read_only or spec.step.is_unproved)):
         return verdict
     return dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, sandbox=True))
+
+
+def _behind_proxy(settings: RunSettings, spec: TaskSpec, verdict: Allow | Ask) -> Allow | Ask:
+    """Keep an offline task off this machine's own network, where nothing limits its hosts."""
+    if spec.access.offline and verdict.caps.network_of(settings.network) == "host":
+        return dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, network="on"))
+    return verdict
 
 
 def _check_cluster(me: Member, requester: Member, spec: TaskSpec) -> Deny | None:
@@ -244,10 +252,9 @@ def _decide_run(
         return verdict
     if ("runs", requester.node) in settings.must_ask:
         verdict = Ask(verdict.caps)
+    verdict = _behind_proxy(settings, spec, verdict)
     if spec.access.isolated:
         verdict = dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, sandbox=True))
-    if spec.access.offline and verdict.caps.network_of(settings.network) == "host":
-        verdict = dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, network="on"))
     if not requester.mine:
         # Another user's task cannot reach this machine's ports and its local network, unless the line sets
         # network=host.

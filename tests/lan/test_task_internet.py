@@ -5,6 +5,7 @@ Claude Code and Codex are real, and their models are scripted.
 
 from __future__ import annotations
 
+import json
 import socket
 import threading
 from collections.abc import Iterator
@@ -92,6 +93,17 @@ def test_only_auto_gives_unasked_commands_the_internet(world: World, options: st
     else:
         assert world.arrived == ["/package"]
         assert [f"{OTHER}:80 was refused; add --auto" in line for line in notes] == [True]
+
+
+@pytest.mark.parametrize("options", [(), ("--auto",)])
+def test_a_jobs_writer_and_check_have_the_internet_only_with_auto(world: World, options: tuple[str, ...]):
+    # The same check of the same files would not run twice.
+    check = f"curl -sS http://{OTHER}/check; curl -sS http://{SOURCE}/checked # {len(options)}"
+    step = {"name": "fix", "prompt": f"Fix it.\n{UPLOAD}; touch b.py", "agent": "claude", "on": "mini", "verify": check}
+    plan = json.dumps({"tasks": [step]})
+    world.laptop.run("job", "start", *options, "--file", "-", stdin=plan, cwd=world.shop, timeout_s=90)
+    with_internet = {"/upload", "/check"} if options else set()
+    assert set(world.arrived) == {"/package", "/checked", *with_internet}
 
 
 def test_a_command_that_a_person_allowed_has_the_internet(world: World):

@@ -29,6 +29,11 @@ def test_only_the_owner_in_person_gets_it_and_no_policy_line_replaces_the_right_
     assert passed == {("mine", True, False, ""): Allow(), ("ask", True, False, ""): Ask()}
 
 
+def test_an_offline_task_stays_behind_the_proxy_where_others_get_the_machines_network():
+    settings, spec = replace(OPEN, network="host"), replace(SPEC, access=Access(offline=True))
+    assert decide(settings, member("mini"), member("laptop"), spec, sandbox=True).caps.network == "on"
+
+
 @pytest.mark.parametrize(
     ("settings", "spec", "has_sandbox", "reason"),
     [
