@@ -590,10 +590,10 @@ class Hook:
         if verdict != "deny" and self._is_trial():
             verdict, reason = self._deny_trial()
         if verdict == "none" and "hivemesh__" in self._report["tool"]:
-            from node.hooks.mcp.tools import is_harmless
+            from node.hooks.mcp.tools import verdict_in_advance
 
-            if is_harmless(self._report["tool"], self._fields.get("tool_input"), self._fields.get("permission_mode")):
-                verdict, reason = "allow", "HiveMesh: this is one of its own tools."
+            given, mode = self._fields.get("tool_input"), self._fields.get("permission_mode")
+            verdict, reason = verdict_in_advance(self._report["tool"], given, mode)
         told = self._save((verdict, reason, None)) if verdict != "deny" else ""
         if self._unsaved:
             verdict, reason = self._ask_about_unsaved()

@@ -241,6 +241,7 @@ class InboxHandlers:
             lasting=more.lasting,
             no_lasting=_no_lasting(item.body, me, machine),
             no_rule=more.no_rule or bool(more.withheld),
+            covers_tool=more.covers_tool,
             waives=escaped(more.waives),
         )
         if more.mode == PROPOSAL:

@@ -16,7 +16,7 @@ from node.base.projects.clones import read_clones
 from node.base.projects.identity import differs, is_same, joined, quick_identity
 from node.base.projects.work_tree import TreeFinder, resolved
 from node.hooks.event import ID_CHARS_MAX
-from node.hooks.protocol import CALLER_SESSION
+from node.hooks.protocol import CALLER_NETWORK, CALLER_SANDBOX, CALLER_SESSION, NO_SANDBOX
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts.store import Key
 from node.sessions.transcripts.workspace import read_place
@@ -88,7 +88,21 @@ class Callers:
         if not agent.session and isinstance(thread := call.args.get(CALLER_SESSION), str):
             # Codex tells its MCP servers the session with each call, and not by a variable.
             agent = replace(agent, session=thread[:ID_CHARS_MAX])
-        return self.in_project(agent, *self._project(agent))
+        return self.in_project(self._with_mode(agent, call.args), *self._project(agent))
+
+    def _with_mode(self, agent: CallingAgent, args: Mapping[str, object]) -> CallingAgent:
+        """Add what a caller's session may do by itself.
+
+        Only the tools of Codex state a sandbox. Its shell reaches the node only with network, or after an approval.
+        """
+        keys = sessions_of(self.watcher, agent)
+        own = [one for one in self.watcher.running() if one.key in keys]
+        if own:
+            agent = replace(agent, name=own[0].key[0], start=own[0].folder if len(own) == 1 else "")
+        sandbox = args.get(CALLER_SANDBOX)
+        is_read_only = sandbox == "read-only" or any(one.mode == "plan" for one in own)
+        is_online = sandbox == NO_SANDBOX or args.get(CALLER_NETWORK) == "enabled"
+        return replace(agent, is_read_only=is_read_only, is_offline=CALLER_SESSION in args and not is_online)
 
     def in_project(self, agent: CallingAgent, project: str | None, repository: str) -> CallingAgent:
         """Give an agent the right to read the texts of one repository."""

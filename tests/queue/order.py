@@ -16,6 +16,7 @@ from tests.queue.runs import FOLDERS, folder_of
 PROMISES = (
     "tests/process/tasks/test_walk.py",
     "tests/process/web/rights/test_effects.py",
+    "tests/process/web/rights/test_local_agents.py",
     "tests/process/web/rights/test_rows.py",
     "tests/process/tasks/test_installs_differential.py",
     "tests/process/tasks/test_crash_matrix.py",

@@ -341,6 +341,7 @@ class ConfigFormat:
         as_rules: Translates denials into the pairs of ``deny`` rules.
         for_gate: The same for those that the agent does not enforce by itself in a task.
         unreadable_paths: Lists the files that it does not read by itself, as the lines of a ``.gitignore``.
+        is_offline: Tells whether the settings keep a session's commands from the internet.
     """
 
     denials: Callable[[Collector], list[str]]
@@ -349,6 +350,7 @@ class ConfigFormat:
     as_rules: Callable[[Sequence[str]], list[Pairs]]
     for_gate: Callable[[Sequence[str]], list[Pairs]] = lambda denials: []
     unreadable_paths: Callable[[Sequence[str]], list[str]] = lambda denials: []
+    is_offline: Callable[[Collector], bool] = lambda found: False
 
 
 def decoded(data: bytes) -> str:

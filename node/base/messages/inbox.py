@@ -129,6 +129,7 @@ class SessionRequest:
         takes_choice: Its dialog is open in a HiveMesh terminal, so the words of a yes name a choice there.
         takes_lasting: The ``answerers`` may also give a lasting yes; only a hint as well.
         no_rule: No ``allow`` rule can cover exactly its call.
+        covers_tool: Its ``allow`` rule covers all calls of its tool.
         lasting: The agent's own lasting choices.
         agent_reason: The agent's reason for asking, or empty.
         starts: If a yes starts an agent or lets it begin: where that runs; OUTSIDE, INSIDE or EITHER.
@@ -174,6 +175,7 @@ class SessionRequest:
     subagent: Annotated[str, Size(0, 64)] = added_later("")
     hint_lines: Annotated[bytes, Size(0, HINTS_MAX)] = added_later(b"")
     waives: _Field = added_later("")
+    covers_tool: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

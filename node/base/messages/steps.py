@@ -23,6 +23,8 @@ REPORT_BYTES_MAX = LETTERS_MAX * (LETTER_BYTES_MAX + 1024)
 """Bytes of an encoded :class:`StepReport`."""
 CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a step's files or report in one message."""
+COMMANDS_BYTES_MAX = 16 << 10
+"""Bytes of all commands in a job that an agent starts; a job with more is refused."""
 SETUPS_MAX = 32
 """Other commits whose cached setups may serve a step; for older ones, the setup runs again."""
 
@@ -61,6 +63,7 @@ class StepSpec:
         names_test: The agent's report must name its new test.
         has_carry: The worker told that it adds files of its own to trees.
         setups_of: Commits of the same job whose cached setups may serve it, the best first.
+        commands: All commands that the agent which started the job has chosen, for a request for approval.
     """
 
     job: Annotated[str, Size(1, 64)]
@@ -84,6 +87,7 @@ class StepSpec:
     has_carry: bool = added_later(False)
     names_test: bool = added_later(False)
     setups_of: Annotated[tuple[Annotated[str, Size(40, 64)], ...], Count(SETUPS_MAX)] = added_later(())
+    commands: Annotated[str, Size(0, COMMANDS_BYTES_MAX)] = added_later("")
 
     @property
     def label(self) -> str:

@@ -93,6 +93,10 @@ class CallingAgent:
             ``submit_task``.
         repository: Identity of its project's repository; empty if there is none, or it is not known.
         sure_sessions: If another repository has its project's name, the sessions known to be of its own; else None.
+        name: The agent of its session, such as ``codex``; empty if that is not known.
+        start: The folder in which its session began.
+        is_read_only: Its session may change nothing.
+        is_offline: It has stated a sandbox without network.
     """
 
     process: ProcessKey
@@ -104,6 +108,10 @@ class CallingAgent:
     address: str = ""
     repository: str = ""
     sure_sessions: frozenset[str] | None = field(default=None, compare=False, repr=False)
+    name: str = ""
+    start: str = ""
+    is_read_only: bool = False
+    is_offline: bool = False
 
 
 def agents_behind(chain: Sequence[Process], known: Collection[ProcessKey] = ()) -> frozenset[ProcessKey]:

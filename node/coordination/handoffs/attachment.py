@@ -22,6 +22,7 @@ class Attachment(Struct, frozen=True, omit_defaults=True):
         changed: Files in which the two differ, of ``count``.
         process: Id and start time of the sending agent's process, within whose limits a task stays.
         work: A hash that is the same for all attempts of a job's step.
+        is_offline: The sending agent's session has no internet.
     """
 
     started: _Name = ""
@@ -33,6 +34,7 @@ class Attachment(Struct, frozen=True, omit_defaults=True):
     count: Annotated[int, Meta(ge=0, le=1 << 31)] = 0
     process: tuple[int, int] | None = None
     work: Annotated[str, Meta(pattern=r"\A(?:[0-9a-f]{32})?\Z")] = ""
+    is_offline: bool = False
 
     def encoded(self) -> str:
         """Return it as the ``data`` of a draft."""

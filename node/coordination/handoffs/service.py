@@ -32,6 +32,7 @@ from node.coordination.mail.state import id_from
 from node.coordination.roles.caller import folder_of
 from node.coordination.roles.proven_caller import Party
 from node.tasks.feature import TASKS
+from node.tasks.requester.caller_rights import check_caller, is_offline
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.ref_store import open_store
@@ -74,6 +75,10 @@ class Handoffs:
         if repository is None or len(os.fsencode(repository.top)) > 1024 or not str(repository.top).isprintable():
             return draft
         call.check_read(repository.project, "this work tree")
+        offline = False
+        if call.agent is not None:
+            await check_caller(self.trees.context, call.agent, str(repository.top))
+            offline = await trio.to_thread.run_sync(is_offline, self.trees.context, call.agent, str(repository.top))
         commit = await self.trees.record(repository, yes=call.agent is None and args.get("yes") is True)
         if not (await self.trees.kept(repository.top, HANDOFFS, commit))[0]:
             await self.trees.keep(repository.top, HANDOFFS, commit, commit)
@@ -91,6 +96,7 @@ class Handoffs:
             names,
             len(changed),
             (call.agent.process.pid, call.agent.process.start_ticks) if call.agent else None,
+            is_offline=offline,
         )
         return replace(draft, data=data.encoded())
 
@@ -211,6 +217,7 @@ class Handoffs:
                 message.sender.task,
                 session=message.sender.session,
                 project=message.sender.project,
+                is_offline=data.is_offline,
             )
         )
         return (

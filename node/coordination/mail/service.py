@@ -48,7 +48,9 @@ class DraftRank(IntEnum):
 
     SENDER = 1
     """Refuses a sender, before a check of the kind opens a folder in its name."""
-    KIND = 2
+    APPROVAL = 2
+    """Asks a person before a check of the kind starts work."""
+    KIND = 3
     """Checks and completes the drafts of some kinds; no kind has two such checks."""
 
 

@@ -125,4 +125,5 @@ QUESTIONS: Feature[object] = Feature(
 TASK_MAIL: Feature[TaskSocketMail] = Feature(
     "the mail of tasks", "node.coordination.tools.task_mail:open_task_mail", needs=(MAIL,)
 )
+MAIL_APPROVAL: Feature[None] = Feature("submitted work", "node.coordination.tools.approval:connect", extends=MAIL)
 MAIL_FOR_TASKS: Feature[None] = Feature("the mail of tasks", _follow_mail, extends=MAIL)

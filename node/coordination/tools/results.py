@@ -17,7 +17,6 @@ from node.base.replies import Name, Reply
 from node.base.system.open_at import open_inner, overwrite_file
 from node.coordination.tools.run_command import command_outcome
 from node.coordination.tools.submissions import Submission
-from node.hooks.protocol import CALLER_SANDBOX
 from node.tasks.feature import TASKS
 from node.tasks.state.task import FINAL, Task
 
@@ -143,7 +142,7 @@ class Results:
         if one.kind == "job" and (state := (await self.status(one))["state"]) != "ready":
             raise Refused(f"an agent applies only a job that is ready, and this one is {state}", reason="not_ready")
         hint = f"your user can apply it: hivemesh {'job ' * (one.kind == 'job')}apply {one.target[:12]}"
-        if call.args.get(CALLER_SANDBOX) == "read-only":  # Neither the tools' server nor the node is in that sandbox.
+        if call.agent and call.agent.is_read_only:  # Neither the tools' server nor the node is in that sandbox.
             raise Refused("this session is read-only, so it changes no file", reason="read_only", hint=hint)
         try:
             found = await self._run("job.apply" if one.kind == "job" else "apply", one, call, yes=True)

@@ -13,8 +13,8 @@ from node.base.features import Node
 from node.base.messages.place import NO_FOLDER
 from node.base.messages.tasks import ARGV_BYTES_MAX
 from node.base.operations.call import Call
-from node.coordination.tools.own_denials import check_own_denials
-from node.hooks.protocol import CALLER_SANDBOX
+from node.coordination.roles.proven_caller import Party
+from node.coordination.tools.approval import approve_start
 from node.tasks.feature import TASKS
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Gap
@@ -26,7 +26,7 @@ OUTPUT_BYTES_MAX = 8 << 10
 """Bytes of a command's output that the tool ``run`` returns, the last ones; the others are counted."""
 
 
-async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[Task, list[str]]:
+async def run_command(node: Node, call: Call, party: Party, folder: str) -> tuple[Task, list[str]]:
     """Run the command of a call on a copy of a folder's tree; returns its task, which may still run, and notes.
 
     If cancelled: so is the task, as a shell command is when a person interrupts the agent.
@@ -34,10 +34,8 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
     tasks, command = node.get(TASKS), call.text("command", bytes_max=ARGV_BYTES_MAX)
     if not command.strip():
         raise Usage("the command is empty")
-    if call.args.get(CALLER_SANDBOX) == "read-only":
-        hint = "use hivemesh run in the shell, which your user can approve"
-        raise Refused("this session is read-only", reason="read_only", hint=hint)
-    await trio.to_thread.run_sync(check_own_denials, tasks.context, agent, folder, command)
+    deadline = trio.current_time() + RUN_WAIT_S
+    await approve_start(node, call, party, folder, "run", [command])
     machine = (call.optional_text("on", bytes_max=200) or "").strip() or "any"
     args: replies.TaskArgs = {"node": machine, "argv": ["sh", "-c", command], "cwd": folder, "tree": True}
     args |= {"compare": True, "in_words": True, "once": True}
@@ -49,7 +47,7 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
             notes.append(event["text"])
         elif event["kind"] == "task":
             id_ = event["task"]["task"]
-            waiting.deadline = trio.current_time() + RUN_WAIT_S
+            waiting.deadline = deadline
         elif event["kind"] == "state" and event["state"] == "asking":
             notes.append("it waits for your user's approval on that machine")
             waiting.cancel()

@@ -25,6 +25,7 @@ from node.coordination.roles.address import Address as RoleAddress
 from node.coordination.roles.address import Holder
 from node.coordination.roles.feature import ROLES
 from node.coordination.roles.proven_caller import Party
+from node.coordination.tools.approval import approve_start
 from node.coordination.tools.results import SUCCEEDED, Results, check_started, has_ended
 from node.coordination.tools.run_command import run_command
 from node.coordination.tools.start import Starter, first_tree, read_order
@@ -106,7 +107,7 @@ class Work:
         if party.kind == "task":
             raise Refused("a delegated task runs commands only where it is", reason="agent_limit", hint="use the shell")
         folder = self._folder(call, party)
-        task, notes = await run_command(self._node, call, party.agent, folder)
+        task, notes = await run_command(self._node, call, party, folder)
         one = Submission(task.text_id, party, call.agent, folder, target=task.text_id)
         if not task.final:
             with trio.CancelScope(shield=True):
@@ -126,6 +127,7 @@ class Work:
         )
         earlier = self._find(call, party, order.after) if order.after else None
         self._starter.machine(order)
+        await approve_start(self._node, call, party, one.cwd, "submit_task", [order.verify] if order.verify else [])
         notes: list[str] = []
         if earlier is not None and not has_ended(await self._results.status(earlier)):
             self._check_may_wait(one, earlier)

@@ -14,6 +14,7 @@ from node.hooks.gate.call import Call
 from node.hooks.gate.danger import ROWS, find_dangers
 from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.path_patterns import Places
+from node.hooks.mcp.tools import own_tool, starts_work
 from node.hooks.protocol import NOT_SAVED
 
 _IMPLIED = {
@@ -27,12 +28,16 @@ _IMPLIED = {
 def exact_rule(verdict: str, *, agent: str, project: str | None, cwd: str, tool: str, tool_input: object) -> str:
     """Write the ``allow`` or ``deny`` line for exactly one call, in one project and for one agent.
 
+    A yes to a call that starts work covers its whole tool, as the agents' own "always" does.
+
     Raises:
         Refused: No line covers just this call; or it is to be allowed and is dangerous or not understood.
     """
     call = Call(cwd, tool, tool_input)
     if not project or "*" in project:
         raise _refused("its project is unknown")
+    if verdict == "allow" and isinstance(tool_input, dict) and starts_work(own_tool(tool), tool_input):
+        return format_rule(verdict, {"tool": tool, "project": project, "agent": agent})
     if verdict == "allow":
         if call.problem or not call.literal:
             raise _refused(call.problem or "a part of it is only known when it runs")

@@ -312,7 +312,10 @@ class Call:
             self.folder = resolved(folder)
             return self._read_line(_command_line(fields), self.folder)
         if name.startswith("mcp__") and name.endswith("hivemesh__run"):
-            return self._read_line(_remote_line(fields), self.cwd)
+            return self._read_line(_remote_line(fields, "command"), self.cwd)
+        if name.startswith("mcp__") and name.endswith("hivemesh__submit_task") and _text(fields, "verify"):
+            self.literal = False  # A line that allows the check does not allow an agent.
+            return self._read_line(_remote_line(fields, "verify"), self.cwd)
         if name == "exec":
             return self._read_script(_text(fields, "input", "code", "command"))
         if name == "write_stdin":  # keys for any program, so they need not be a valid line
@@ -454,11 +457,11 @@ class Call:
         return sorted(name for name in names if fits(pattern, name) and (glob[0] == "." or name[0] != "."))
 
 
-def _remote_line(fields: Mapping[str, Any]) -> str:
-    """Return the shell line that does what HiveMesh's tool ``run`` does, so that the same rules hold for both."""
+def _remote_line(fields: Mapping[str, Any], name: str) -> str:
+    """Return the shell line for the command that a tool of HiveMesh carries, so that the same rules hold for both."""
     from shlex import join
 
-    return join(["hivemesh", "run", _text(fields, "on").strip() or "any", "--", "sh", "-c", _text(fields, "command")])
+    return join(["hivemesh", "run", _text(fields, "on").strip() or "any", "--", "sh", "-c", _text(fields, name)])
 
 
 def folded(path: str) -> str:

@@ -8,7 +8,7 @@ from node import VERSION
 from node.base.operations import protocol as control
 from node.base.system.fast_json import dumps, loads
 from node.hooks.mcp.tools import INSTRUCTIONS, SERVER, TOOLS
-from node.hooks.protocol import CALLER_SANDBOX, CALLER_SESSION
+from node.hooks.protocol import CALLER_NETWORK, CALLER_SANDBOX, CALLER_SESSION
 from query.server.mcp import envelope
 from query.server.mcp.envelope import INVALID_PARAMS, INVALID_REQUEST, META, REVISIONS, error, is_name
 
@@ -25,6 +25,8 @@ MESSAGE_BYTES_MAX = 1 << 20
 
 _SERVER = {"name": SERVER, "version": VERSION}
 _TYPES = {"string": (str,), "integer": (int,), "number": (int, float), "boolean": (bool,), "array": (list,)}
+_SANDBOX_STATE = "codex/sandbox-state-meta"
+"""Capability for which Codex describes its sandbox with each call, under the same name."""
 _CACHED = {"ttlMs": 0, "cacheScope": "private"}
 
 
@@ -104,7 +106,8 @@ def _answer(
         named = {"supported": REVISIONS, "requested": revision if is_name(revision) else ""}
         return error(number, envelope.UNSUPPORTED_VERSION, "Unsupported protocol version", named)
     request = Request(number, is_current=revision == REVISIONS[0])
-    about = {"capabilities": {"tools": {}}, **({} if is_off else {"instructions": instructions})}
+    capabilities: Json = {"tools": {}, "experimental": {_SANDBOX_STATE: {}}}
+    about = {"capabilities": capabilities, **({} if is_off else {"instructions": instructions})}
     cached = _CACHED if request.is_current else {}
     if method == "tools/call" and is_off:
         return request.failure("your user has switched HiveMesh's tools off")
@@ -140,16 +143,22 @@ def _call(request: Request, tools: Mapping[str, Tool], name: object, given: obje
             return request.failure(
                 f"{argument} must be of the type {schema['type']}" + " of strings" * (schema["type"] == "array")
             )
-    turn = meta.get("x-codex-turn-metadata")
     stated = {
         CALLER_SESSION: meta.get("threadId"),
-        CALLER_SANDBOX: turn.get("sandbox_mode") if isinstance(turn, dict) else None,
+        CALLER_SANDBOX: _inner(meta, "x-codex-turn-metadata", "sandbox_mode"),
+        CALLER_NETWORK: _inner(meta, _SANDBOX_STATE, "permissionProfile", "network"),
     }
     arguments = tool.operation_arguments(given) | {name: value for name, value in stated.items() if is_name(value)}
     line = dumps({"v": control.VERSION, "verb": tool.operation, "args": arguments}).encode()
     if len(line) > control.REQUEST_BYTES_MAX:
         return request.failure("the arguments are too long", "Put the text into a file, and name that.")
     return ToolCall(request, line + b"\n")
+
+
+def _inner(value: object, *keys: str) -> object:
+    for key in keys:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
 
 
 def _has_type(value: Any, kind: str) -> bool:

@@ -229,18 +229,36 @@ def instructions_with(machines: list[str]) -> str:
     return f"{INSTRUCTIONS} Its tool run runs commands on: {names}."
 
 
-def is_harmless(name: str, given: object, mode: object) -> bool:
-    """Tell whether a call is of one of these tools, and needs no prompt of Claude Code; the node holds it to the
-    session's rights.
+def own_tool(name: str) -> str:
+    """Return the short name of one of these tools, given the full one that an agent tells its hooks; else nothing."""
+    short = next((name.removeprefix(prefix) for prefix in _PREFIXES if name.startswith(prefix)), "")
+    return short if short in TOOLS else ""
+
+
+def starts_work(tool: str, given: Mapping[str, object]) -> bool:
+    """Tell whether a call of one of these tools may start a command or an agent."""
+    if tool != "publish":
+        return tool in ("run", "submit_task")
+    kind, to = str(given.get("kind")), str(given.get("to")).strip().lower()
+    # A reply without an address may go to the supervisor too.
+    return kind == "handoff" or (kind.startswith("task") and ("supervisor" in to or not to))
+
+
+def verdict_in_advance(name: str, given: object, mode: object) -> tuple[str, str]:
+    """Decide about a call on which no rule speaks; ``none`` leaves it to the agent's own permissions.
 
     Args:
-        name: The tool's full name, as the agent gives it to its hooks.
+        name: The tool's full name.
         given: Its arguments.
         mode: The session's permission mode. A plan changes nothing, and a task's result is an edit like any other.
     """
-    tool = next((TOOLS.get(name.removeprefix(prefix)) for prefix in _PREFIXES if name.startswith(prefix)), None)
-    if tool is None or tool is TOOLS["run"] or not isinstance(given, dict):
-        return False
-    if tool is TOOLS["task"]:
-        return given.get("part") != "apply" or mode == "acceptEdits"
-    return tool.effect == READS or mode != "plan"
+    tool = own_tool(name)
+    if not tool or not isinstance(given, dict):
+        return "none", ""
+    if starts_work(tool, given):
+        return ("deny", "HiveMesh: a session in plan mode starts no work.") if mode == "plan" else ("none", "")
+    if tool == "task":
+        is_harmless = given.get("part") != "apply" or mode == "acceptEdits"
+    else:
+        is_harmless = TOOLS[tool].effect == READS or mode != "plan"
+    return ("allow", "HiveMesh: this is one of its own tools.") if is_harmless else ("none", "")

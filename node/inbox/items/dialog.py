@@ -50,7 +50,8 @@ def closes(event: HookEvent, prompt: HookEvent) -> bool:
 def has_run(event: HookEvent, denied: HookEvent) -> bool:
     """Return whether an event shows that a denied call has run after all, as when only a count was missing."""
     is_same = (event.cwd, event.tool, event.tool_input) == (denied.cwd, denied.tool, denied.tool_input)
-    return event.name == "PostToolUse" and event.call_id != denied.call_id and is_same
+    # A call about which the node itself asks has no id, and its refusal ends in this event too.
+    return event.name == "PostToolUse" and denied.call_id not in ("", event.call_id) and is_same
 
 
 def read_status(prompt: HookEvent, folders: Mapping[str, Iterable[Path]]) -> ProcessNote | None:

@@ -14,7 +14,6 @@ from node.base.messages.inbox import (
     DECISION,
     EDIT,
     GATE,
-    PASS,
     PERMISSION,
     PROBLEM,
     PROPOSAL,
@@ -46,6 +45,7 @@ def with_offers(
     lasting: Sequence[Lasting] = (),
     no_lasting: str | None = None,
     no_rule: bool = False,
+    covers_tool: bool = False,
     waives: str = "",
 ) -> replies.InboxItem:
     """Add the questions, the title, the summary and the actions to an item's row.
@@ -59,6 +59,7 @@ def with_offers(
         lasting: The agent's own lasting choices.
         no_lasting: The reason why this machine may allow it only once.
         no_rule: No rule can cover exactly its call.
+        covers_tool: An "always" allows all calls of its tool.
         waives: The folder in which deletions need no copy after an "always".
     """
     questions, rest = _questions(row, spans)
@@ -68,6 +69,8 @@ def with_offers(
         if waives:
             always["refused"] = no_yes
             always["warning"] = f"From now on, let agents delete what has no copy in {waives}, without asking?"
+        if covers_tool:
+            always["warning"] = "From now on, let this agent start any work in this project with this tool?"
         actions += [_also(choice, no_yes or no_lasting) for choice in lasting]
         always["refused"] = always["refused"] or (_NO_RULE if no_rule else no_lasting)
     asked = [_question_json(row, one) for one in questions]
@@ -206,7 +209,7 @@ def _mode_label(mode: str) -> str:
 def _always(row: replies.InboxItem, refused: str | None) -> replies.ItemAction:
     if row.get("modes") or row.get("wakes"):
         refused = refused or "a plan is approved only once"
-    elif row.get("why") or row.get("mode") == PASS:
+    elif row.get("why"):
         refused = refused or "a rule asks about this call, and no allow rule overrides that"
     if row["kind"] == "task":  # Its policy line names the person and the repository, but not the command.
         warning = (

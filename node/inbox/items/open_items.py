@@ -40,6 +40,7 @@ from node.base.peers.rights import RightSettings
 from node.base.system.terminal_input import input_of, is_typing
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.always_allow import exact_rule
+from node.hooks.mcp.tools import own_tool, starts_work
 from node.hooks.protocol import BY_OWN_RULES, NOT_SAVED
 from node.hooks.report import ELICITATION
 from node.inbox.history import answer_fields, item_fields
@@ -231,6 +232,8 @@ def _add_offers(item: OpenItem, event: HookEvent) -> None:
         item.change(waives=folder)
     if item.item.body.kind != PERMISSION or item.item.request.why:
         return
+    if starts_work(own_tool(event.tool), event.tool_input):
+        item.change(covers_tool=True, effect="allow --always covers every call of this tool in this project")
     try:
         item.rule("allow")
     except Refused:

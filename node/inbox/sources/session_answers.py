@@ -301,7 +301,7 @@ def _always(one: OpenItem, allowed: bool) -> str:
     request = one.item.request
     if allowed and request.waives:
         return folder_waiver(request.waives)
-    if allowed and (request.why or one.mode == PASS):
+    if allowed and request.why:
         raise Refused(
             "the gate asks about this call, and no allow line overrides that; answer without --always", reason="always"
         )

@@ -24,6 +24,7 @@ from node.hooks.protocol import ASK_AGAIN, COUNT, WAS_UNCOUNTED
 from node.hooks.report import ELICITATION
 from node.inbox.items.call_text import USER_INPUT_TOOL, call_text_untrusted
 from node.inbox.items.dialog import call_key, closes, has_run
+from node.inbox.items.digests import call_digest
 from node.inbox.items.open_items import LIFE_MS, OPEN_MAX, OpenItem, OpenItems
 from node.inbox.sources.recovery import Recovery
 from node.inbox.sources.repeat_call import RepeatRequests
@@ -108,6 +109,7 @@ class SessionInbox:
         self._rights = rights
         self._dialog_wait_s = dialog_wait_s
         self._call_ids: dict[int, str] = {}
+        self._passed: deque[int] = deque(maxlen=OPEN_MAX)
         self._sent_files: deque[tuple[str, str, str]] = deque(maxlen=FILES_MAX)
         self._items = items
         self._answers = AnswerHandler(self._items, directory, watcher, journal, rights)
@@ -329,6 +331,8 @@ class SessionInbox:
             return denial
         asked = await self._items.read(event, PASS, event.at_ms + LIFE_MS[PASS])
         if reply := await self._answers.use_pass(asked):
+            if reply.verdict == "allow" and event.call_id:
+                self._passed.append(call_key(event))
             return reply
         _explain_count(asked, event)
         asked.advise((await self.consider(event)).advice)
@@ -347,6 +351,28 @@ class SessionInbox:
             f"It waits in the inbox as {asked.short_id}. After a person has allowed it, exactly the same call passes "
             "once.",
         )
+
+    async def ask_and_wait(self, event: HookEvent, wait_s: float) -> HookReply:
+        """Ask in the same way about a call that has reached the node, but wait a while for the answer.
+
+        If cancelled: its item is closed.
+        """
+        if call_key(event) in self._passed:  # A rule has asked about it already.
+            self._passed.remove(call_key(event))
+            return HookReply("allow")
+        reply, bound = await self.ask_without_dialog(event), call_digest(event)
+        asked = next((one for one in self._items.of((event.agent, event.session), PASS) if one.bound == bound), None)
+        if asked is None:
+            return reply
+        try:
+            with trio.move_on_after(wait_s):
+                await asked.closed.wait()
+        except trio.Cancelled:
+            self._items.expire(asked, "withdrawn")
+            raise
+        if not asked.closed.is_set():
+            return reply
+        return await self._answers.use_pass(asked) or HookReply("deny", "Its request has ended without an answer.")
 
     def _drop_kept(self, closed: OpenItem, event: HookEvent) -> None:
         if closed.reply.verdict != ASK_AGAIN:

@@ -37,6 +37,7 @@ from node.jobs.state.events import Event
 from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
 from node.tasks.feature import TASKS
+from node.tasks.requester.caller_rights import check_caller
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.setup_script import blob_id
@@ -147,6 +148,7 @@ class ProfileHandlers:
     profiles: Profiles
     models: ModelHandlers
     recent_tasks: Callable[[], Iterable[Task]]
+    context: TaskContext
 
     async def show(self, call: Call) -> object:
         """Show the profile, after copying one from another machine if there is none."""
@@ -158,6 +160,8 @@ class ProfileHandlers:
 
     async def detect(self, call: Call) -> object:
         """Start a detection, and unless ``detach`` is given send a note for each step until its end."""
+        if call.agent is not None:
+            await check_caller(self.context, call.agent, "")
         self.profiles.detect(repository := await self._repository(call), by_agent=call.agent is not None)
         return await self._follow(call, repository)
 
@@ -216,4 +220,5 @@ def open_profiles(node: Node, nursery: Supervisor, work: Work) -> ProfileHandler
     around = _Surroundings(node, node.get(TASKS).context, work)
     profiles = Profiles(ProfileStore(os.fspath(node.home.profiles_file)), around, node.get(INBOX).questions, nursery)
     nursery.keep_running("profiles", profiles.open_cards)
-    return ProfileHandlers(profiles, ModelHandlers(node, profiles), partial(node.get(TASKS).listed, all_=True))
+    tasks = node.get(TASKS)
+    return ProfileHandlers(profiles, ModelHandlers(node, profiles), partial(tasks.listed, all_=True), tasks.context)

@@ -35,7 +35,7 @@ from node.jobs.service.copied_home import read_anchor
 from node.jobs.service.journal_rows import fields_of, notice_of, rows_of
 from node.jobs.service.run_action import ActionRunner, history_origin, remaining, site_of
 from node.jobs.service.runner import JobRun
-from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
+from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent, check_commands
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Origin, Stored, UnreadableJob
 from node.jobs.state.actions import Action, Ask, Record, RunAgent
 from node.jobs.state.events import Conditions, Event, Order
@@ -228,6 +228,7 @@ class Jobs:
         """
         async with self._starting:
             request = self._within_session_limit(request)
+            commands = await check_commands(self.ports.context, request)
             id_, base, notes = await self.prepare(request)
             try:
                 caller = base32(caller_id(self.ports.context, request.agent)) if request.agent else ""
@@ -240,6 +241,7 @@ class Jobs:
                     tag=request.tag,
                     stack=request.stack,
                     is_from_ref=bool(request.ref),
+                    commands=commands,
                 )
                 left_out = await self._left_out(id_, request.brief(), origin)
                 found = await self.create(id_, request.brief(), origin)

@@ -65,6 +65,7 @@ def site_of(job: Job, origin: Origin) -> JobSite:
         title=job.text.partition("\n")[0],
         by_agent=bool(origin.caller),
         address=origin.address,
+        commands=origin.commands,
         setup=job.profile.setup if job.profile else "",
         # A commit that was named may be the work of another job.
         base="" if origin.is_from_ref and origin.stack is None else job.base,

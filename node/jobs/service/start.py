@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -9,12 +10,14 @@ import msgspec
 from msgspec import Struct
 
 from mesh.base.errors import Refused
+from node.base.messages.steps import COMMANDS_BYTES_MAX
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.jobs.plan.plan import Plan
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.job import Settings
 from node.jobs.state.stack import Stack
 from node.tasks.requester.agent_limits import BUDGET_CENTS, OPEN_MAX, TIMEOUT_S
+from node.tasks.requester.caller_rights import check_caller
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
 
@@ -120,6 +123,30 @@ def check_agent(context: TaskContext, agent: CallingAgent, project: str | None, 
             reason="agent_limit",
             hint="wait for it or cancel it: hivemesh job list",
         )
+
+
+async def check_commands(context: TaskContext, request: StartRequest) -> str:
+    """Hold an agent's job to its session's rights; returns its commands as one line.
+
+    Raises:
+        Refused: The agent may not start it.
+    """
+    if request.agent is None:
+        return ""
+    commands = []
+    for step in request.plan.steps if request.plan else ():
+        commands += [step.run, *(check.text for check in step.verify if check.kind == "run")]
+    commands = list(dict.fromkeys(filter(None, commands)))
+    line = "; ".join(shlex.join(["sh", "-c", command]) for command in commands)
+    if len(line.encode()) > COMMANDS_BYTES_MAX:
+        raise Refused(
+            f"the commands of an agent's job may have {COMMANDS_BYTES_MAX >> 10} KiB in all",
+            reason="agent_limit",
+            hint="put them into a script",
+        )
+    # Only submit_task gives an address, and a hook has read its check.
+    await check_caller(context, request.agent, str(request.cwd), commands, is_unseen=not request.agent.address)
+    return line
 
 
 def within_agent_limits(action: RunAgent | RunCommand) -> RunAgent | RunCommand:

@@ -60,6 +60,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
         approval: The question that a person must answer before a job of another machine starts.
         stack: Its pull requests, if it is delivered so.
         is_from_ref: Its base is a commit that was named, not the work tree.
+        commands: The commands that its agent has chosen, as one line.
     """
 
     base: Base
@@ -72,6 +73,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
     approval: str = ""
     stack: Stack | None = None
     is_from_ref: bool = False
+    commands: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,7 @@ class JobSite:
         identity: Marks of the repository if another machine has it, and ``top`` is only a copy of its commits.
         is_auto: ``--auto`` is given.
         persons_words: What a person wrote of its prompts.
+        commands: The commands that its agent has chosen, as one line.
     """
 
     job: str
@@ -41,6 +42,7 @@ class JobSite:
     is_auto: bool = False
     identity: str = ""
     persons_words: str = ""
+    commands: str = ""
 
 
 @dataclass(frozen=True, slots=True)

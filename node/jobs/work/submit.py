@@ -158,6 +158,7 @@ class StepSubmitter:
             is_begun=action.is_begun,
             without_cache=action.without_cache,
             setups_of=action.setups_of,
+            commands=site.commands,
         )
         if isinstance(action, RunAgent):
             step = replace(step, letters=action.letters, read_only=action.read_only, drops_changes=action.read_only)

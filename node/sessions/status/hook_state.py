@@ -183,10 +183,12 @@ class HookLog:
 
     Attributes:
         cwd: The session's folder; Codex's tool events have that of the call instead.
+        mode: The latest permission mode of its own agent.
     """
 
     def __init__(self) -> None:
         self.cwd: str | None = None
+        self.mode, self._mode_ms = "", 0
         self.process: ProcessKey | None = None
         self.state = self._before = HookState()
         self._latest: list[Signal] = []
@@ -195,6 +197,8 @@ class HookLog:
         """Apply an event."""
         if event.cwd and (self.cwd is None or not (event.tool or event.subagent)):
             self.cwd = event.cwd
+        if event.mode and not event.subagent and event.at_ms >= self._mode_ms:
+            self.mode, self._mode_ms = event.mode, event.at_ms
         if event.at_ms >= self.state.started_ms:
             self.process = event.process or self.process
         self._add(_signal_of(event, redact))

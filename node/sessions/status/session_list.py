@@ -80,6 +80,7 @@ class RunningSession:
         started_ms: Time of its latest start or resumption; 0 without hooks.
         in_turn: It is not waiting for a prompt.
         threads: Ids of its sub-agents.
+        mode: Its permission mode; empty without hooks.
     """
 
     key: Key
@@ -89,6 +90,7 @@ class RunningSession:
     started_ms: int = 0
     in_turn: bool = False
     threads: frozenset[str] = frozenset()
+    mode: str = ""
 
 
 @dataclass(slots=True)
@@ -294,8 +296,9 @@ class Listing:
                     else status.word not in ("your_turn", "limited", "ended") and not status.background
                 )
                 threads = frozenset((*hooks.actors, *(sub.id for sub in (status.subagents if status else ())))) - {""}
+                mode = one.log.mode if one.log else ""
                 yield RunningSession(
-                    key, one.life.pid, one.folder or "", one.life.terminal_pid, hooks.started_ms, in_turn, threads
+                    key, one.life.pid, one.folder or "", one.life.terminal_pid, hooks.started_ms, in_turn, threads, mode
                 )
 
     def log(self, key: Key) -> HookLog | None:

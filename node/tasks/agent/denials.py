@@ -27,7 +27,7 @@ from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.repository import RulesInForce
 from node.tasks.agent.config_files import ProjectFiles
-from node.tasks.agent.logins import login_folder, logins_of
+from node.tasks.agent.logins import login_folders
 from node.tasks.state.context import TaskContext
 
 _CAUTION = ("deny", "ask")
@@ -66,7 +66,7 @@ def agent_lines(context: TaskContext, agent: str, origin: Origin) -> list[str]:
     if agent not in TASK_AGENTS:
         return []
     denials = []
-    for folder in dict.fromkeys((login_folder(context, agent, ""), *(one for _, one in logins_of(context, agent)))):
+    for folder in login_folders(context, agent):
         denials += read_denials(agent, replace(origin, folder=os.path.realpath(folder)))
     return portable_lines(denial_lines(task_part(agent).config().as_rules(denials)), origin)
 

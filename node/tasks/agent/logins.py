@@ -35,6 +35,11 @@ def usual_folder(agent: str, environment: Mapping[str, str], home: str) -> str:
     return os.path.join(home, known.folder)
 
 
+def login_folders(context: TaskContext, agent: str) -> list[str]:
+    """List the folders of all logins of an agent, the usual one first."""
+    return list(dict.fromkeys((login_folder(context, agent, ""), *(one for _, one in logins_of(context, agent)))))
+
+
 def logins_of(context: TaskContext, agent: str) -> list[tuple[str, Path]]:
     """List the names and folders of an agent's logins here."""
     folders = dict.fromkeys(context.settings.agent_folders.get(agent, ()))

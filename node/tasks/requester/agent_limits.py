@@ -8,6 +8,8 @@ permissions in advance, and the tasks of a chain of agents together stay within 
 from __future__ import annotations
 
 import dataclasses
+import os
+import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 
@@ -22,6 +24,7 @@ from node.base.messages.agents import AgentSpec
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent, ProcessKey
 from node.tasks.agent.conversations import earlier_usage
 from node.tasks.agent.monitor import MICRO_A_CENT, AgentMonitor, reserved_cents, submitted_cents
+from node.tasks.requester.caller_rights import check_caller, is_offline
 from node.tasks.requester.request import has_only_builds
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
@@ -73,6 +76,12 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     if option := "--with" if has_files else task.spec.access.shell_option:
         raise Refused(f"only a person can start a task with {option}", reason="agent_caller", hint=RUN_IT_YOURSELF)
     parent, caller = running_task(context, agent.task), caller_id(context, agent)
+    commands = [shlex.join(map(os.fsdecode, task.spec.argv))] if task.spec.argv and not task.spec.terminal else []
+    folder = os.fsdecode(task.origin)
+    await check_caller(context, agent, folder, commands)
+    if await trio.to_thread.run_sync(is_offline, context, agent, folder) or (parent and parent.spec.access.offline):
+        access = dataclasses.replace(task.spec.access, offline=True)
+        task = dataclasses.replace(task, spec=dataclasses.replace(task.spec, access=access))
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):
         depth = parent.agent_depth + 1 if parent else 1
         if depth > DEPTH_MAX:
@@ -140,7 +149,8 @@ def limits_note(task: Task) -> str:
     budget = (
         f" and ${task.spec.agent.budget_cents / 100:.2f}" if task.spec.agent and task.spec.agent.budget_cents else ""
     )
-    return f"limits of this task, because an agent started it: {duration_text(task.spec.timeout_s)}{budget}"
+    network = ", and only package sources, since its session is offline" if task.spec.access.offline else ""
+    return f"limits of this task, because an agent started it: {duration_text(task.spec.timeout_s)}{budget}{network}"
 
 
 def _refusal(message: str) -> Refused:

@@ -130,6 +130,8 @@ def waiting_body(
         )
         first = truncate(command, SHOWN_BYTES_MAX // 4) if task.spec.agent is None else task.spec.agent.agent
         command = escaped_exactly(f"{first}  # step {step.step}, the first there")
+        if step.commands:
+            command = escaped_exactly(f"{step.commands}  # the job's own commands; first there: {first}")
     clipped = (what, command) if full else (truncate(what, WHAT_BYTES_MAX), truncate(command, SHOWN_BYTES_MAX))
     return WaitingBody(
         kind="task",

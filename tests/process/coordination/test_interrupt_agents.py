@@ -19,7 +19,7 @@ from tests.process.jobs import kill_tasks
 from tests.process.nodes import Node, git, repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
-FREE = {"claude": ("--allowedTools", "Bash"), "codex": ()}
+FREE = {"claude": ("--allowedTools", "Bash,mcp__plugin_hivemesh_hivemesh__publish"), "codex": ()}
 
 
 @pytest.fixture(scope="module")

@@ -238,6 +238,51 @@ def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, sessi
     assert "git gc" in codex.tool("run", command="git gc --prune")["error"]
 
 
+def test_a_yes_starts_one_call_of_codex_and_a_rules_question_is_not_repeated(fleet: Fleet):
+    laptop = fleet.nodes[0]
+    [codex] = fleet.codex(laptop, repository(laptop, "asking"))
+
+    def answer(word: str) -> None:
+        [item] = until("it asks", lambda: [item for item in operate(laptop, "inbox") if item["mode"] == "pass"])
+        laptop.run(word, item["id"])
+
+    for word, key in (("allow", "result"), ("deny", "error")):
+        waiting = codex.begin_call("work.run", command="true", on="mini")
+        answer(word)
+        assert key in waiting.result(NEAR_S)
+
+    given = {"command": "git push --force origin main; echo ran", "on": "mini"}
+    call = {"tool_name": "mcp__hivemesh__run", "tool_input": given, "tool_use_id": "call-1"}
+    assert "waits in the inbox" in str(codex.hook("PreToolUse", **call))
+    answer("allow")
+    assert "deny" not in str(codex.hook("PreToolUse", **call))
+    assert "ran" in codex.call("work.run", **given)["output"]
+
+
+def test_the_sandbox_of_claude_code_keeps_its_tasks_offline(session: Session):
+    def is_offline() -> bool:
+        return "session is offline" in str(session.tool("run", command="true", on="mini")["notes"])
+
+    assert not is_offline()
+    (session.folder / ".claude").mkdir()
+    (session.folder / ".claude/settings.json").write_text(json.dumps({"sandbox": {"enabled": True}}))
+    git(session.node, session.folder, "add", "-A")
+    assert is_offline()
+
+
+def test_a_worker_that_asks_shows_the_commands_of_an_agents_job(fleet: Fleet, session: Session):
+    mini, check = fleet.nodes[1], f"echo {'long ' * 300}end"
+    mini.run("config", "set", "runs", "ask")
+    try:
+        job = submit(session, "pass", verify=check, on="mini")
+        [item] = until("it asks", lambda: [item for item in operate(mini, "inbox") if item["kind"] == "task"])
+        assert check in item["command"]
+        session.node.run("job", "cancel", job)
+        session.node.run("job", "discard", job, "--yes")
+    finally:
+        mini.run("config", "set", "runs", "mine")
+
+
 def test_a_follow_up_after_apply_gets_the_present_files(fleet: Fleet):
     laptop = fleet.nodes[0]
     shop = repository(laptop, "followed")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -50,6 +49,8 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
                 f"{node.name} sees the others",
                 lambda node=node: node.sees(*(other for other in fleet.nodes if other is not node)),
             )
+            node.run("rule", "add", 'allow tool="mcp__*hivemesh__submit_task"')
+        laptop.run("rule", "add", 'allow tool="mcp__hivemesh__run" agent=codex')
         laptop.run("init", "--yes")
         fleet.agents["laptop"].trust_hooks()
         yield fleet
@@ -92,27 +93,11 @@ def journal(node: Node, *ids: str) -> list[dict[str, Any]]:
 def test_codex_applies_a_result_only_if_its_sandbox_may_write(fleet: Fleet, sandbox: str):
     agents, there, prompt = fleet.agents["laptop"], fleet.nodes[-1], f"Add a file for {sandbox}"
     fleet.agents[there.name].models.scripts[prompt] = "WRITE new.txt text\nSAY added"
-    shop, known = (
-        repository(fleet.nodes[0], f"shop-{sandbox}"),
-        {row["task"] for row in operate(fleet.nodes[0], "tasks")},
-    )
-    steps = (
-        step("submit_task", prompt=prompt, on=there.name, agent="codex"),
-        f"HOLD {sandbox}",
-        step("task", id=r"<<id\W+([a-z2-7]+)\W+kind\W+task>>", part="apply").replace("\\\\", "\\"),
-        "SAY tried",
-    )
-    with ThreadPoolExecutor() as pool:
-        running = pool.submit(agents.headless, "codex", shop, "\n".join(steps), "--sandbox", sandbox)
-        until(
-            "the task is done",
-            lambda: [
-                row for row in operate(fleet.nodes[0], "tasks") if row["task"] not in known and row["state"] == "done"
-            ],
-            SLOW_S,
-        )
-        agents.models.release(sandbox)
-        assert running.result().out == "tried\n"
+    shop = repository(fleet.nodes[0], f"shop-{sandbox}")
+    task = fleet.nodes[0].ask("delegate", there.name, "--agent", "codex", "--detach", prompt, cwd=shop)["task"]
+    fleet.nodes[0].run("wait", task, timeout_s=SLOW_S)
+    steps = step("task", id=task, part="apply"), "SAY tried"
+    assert agents.headless("codex", shop, "\n".join(steps), "--sandbox", sandbox).out == "tried\n"
     assert (shop / "new.txt").exists() == (sandbox != "read-only")
     assert sandbox != "read-only" or agents.models.heard("your user can apply it: hivemesh apply")
 

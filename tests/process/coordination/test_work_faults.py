@@ -115,6 +115,7 @@ def test_apply_by_tool_has_the_rules_and_claims_of_its_own_session_in_a_server(t
         writer, reviewer = fleet.codex(laptop, *[repository(laptop)] * 2)
         operate(laptop, "role.bind", role="reviewer", session=reviewer.id)
         writer.run("claim", "a.txt", "--mode", "exclusive")
+        laptop.run("rule", "add", "allow tool=mcp__hivemesh__submit_task")
         said(writer, id_ := submit(writer, 'write("a.txt", "x")'))
         assert reviewer.refused("work.task", id=id_, part="apply")["reason"] in ("gate", "claimed")
         writer.call("work.task", id=id_, part="apply")

@@ -78,6 +78,11 @@ def denials(found: Collector) -> list[str]:
     return _rules(found, _layers(found), "deny")
 
 
+def is_offline(found: Collector) -> bool:
+    """Tell whether commands run in Claude Code's sandbox, which asks for each new host."""
+    return _merged(_layers(found), "sandbox").get("enabled") is True
+
+
 def collect(found: Collector) -> AgentConfig:
     """Gather everything but the denials."""
     origin, layers = found.origin, _layers(found)

@@ -58,7 +58,7 @@ def install(config: AgentConfig, target: Target) -> Installation:
     if any(one.name.startswith(".claude/skills/") for one in files):
         allow.append("Read(~/.claude/skills/**)")
     if target.is_auto:
-        allow += [*UNPROMPTED, *placed_rules(texts(settings.get("allow")), target.trees)]
+        allow += [*UNPROMPTED, "mcp__hivemesh", *placed_rules(texts(settings.get("allow")), target.trees)]
         fixed["ask"] = placed_rules(texts(settings.get("ask")), target.trees)
         if hooks := usable_hooks(settings.get("hooks")):
             files.append(_json_file(f"{_HOOKS_PLUGIN}/.claude-plugin/plugin.json", name="hivemesh-project"))

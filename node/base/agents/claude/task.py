@@ -67,7 +67,12 @@ class _Task(JobPart):
         from node.base.agents.denials import as_rules
 
         return ConfigFormat(
-            collect.denials, collect.collect, install.install, as_rules, unreadable_paths=permissions.unreadable_paths
+            collect.denials,
+            collect.collect,
+            install.install,
+            as_rules,
+            unreadable_paths=permissions.unreadable_paths,
+            is_offline=collect.is_offline,
         )
 
     def launch(self, launch: Launch) -> Command:
@@ -123,8 +128,6 @@ def _arguments(launch: Launch) -> list[str]:
         "disableAllHooks": False,
         "hooks": {event: [{"hooks": [dict(hook)]}] for event, hook in hooks.items()},
     }
-    if server:
-        settings["permissions"] = {**settings.get("permissions", {}), "allow": ["mcp__hivemesh"]}
     words = [
         "-p",
         "--output-format",

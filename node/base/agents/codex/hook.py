@@ -41,6 +41,7 @@ class _Hook(HookPart):
     join_command = "codex resume"
     reports_call_folder = True
     describes_reason = True
+    approves_our_tools = True
     way_out = "update_goal"
     wake_trouble = (
         "Codex did not take the wake-up; after an interruption it reads its queue only when its next turn ends."

@@ -168,7 +168,7 @@ def _copies(starts: Starts) -> tuple[str, str]:
 def _servers(starts: Starts) -> str:
     # Codex would give up a call after a minute, but one may queue for a claim.
     server = {**starts.server, "tool_timeout_sec": CALL_S}
-    # It would also ask before mail, claims and tasks, which the node holds to the session's rights, budget and sandbox.
+    # It would also ask before mail and claims. The node asks before a call starts work.
     server["default_tools_approval_mode"] = "approve"
     return json_text({"mcpServers": {"hivemesh": server}})
 

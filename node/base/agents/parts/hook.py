@@ -67,6 +67,8 @@ class HookPart:
     """The text of ``continue`` reaches the model as a hook's output. If not, it passes for the user's words."""
     reports_call_folder = False
     """An event's ``cwd`` is the folder that the model chose for the call, not the session's."""
+    approves_our_tools = False
+    """Its plugin approves all of HiveMesh's tools in advance, so the node asks before one starts work."""
     way_out = ""
     """Tool with which the model ends a loop that starts turns by itself; no pause or limit denies it."""
     hides_end_reason = False

@@ -13,3 +13,12 @@ def test_rules_and_dangers_hold_for_a_command_on_another_machine(gate: Gate, too
     assert in_shell == ["none", "deny", "deny", "ask"]
     assert [gate.verdict({"command": line, "on": "mini"}, tool) for line in lines] == in_shell
     assert gate.verdict({"command": "make", "on": "tower"}, tool) == "ask"
+
+
+def test_the_check_of_a_submitted_task_is_a_command_too(gate: Gate):
+    gate.set(
+        'deny command="make deploy"', 'allow command="hivemesh *"', 'allow command="sh *"', 'allow command="make*"'
+    )
+    lines = ["make", "make && make deploy", "git push --force origin main"]
+    verdicts = [gate.verdict({"prompt": "x", "verify": line}, "mcp__hivemesh__submit_task") for line in lines]
+    assert verdicts == ["none", "deny", "ask"]

@@ -17,7 +17,7 @@ from node.hooks.mcp.command import server_argv
 from node.hooks.mcp.probe import probe_server
 from node.hooks.mcp.protocol import MESSAGE_BYTES_MAX, Request, parse_answer_untrusted, parse_message_untrusted
 from node.hooks.mcp.server import CALLS_MAX
-from node.hooks.mcp.tools import OPERATIONS, TOOLS, is_harmless
+from node.hooks.mcp.tools import OPERATIONS, TOOLS, verdict_in_advance
 from node.hooks.plugins.content import plugin_files
 from node.hooks.rules_file import write_rules_file
 from tests.fakes.daemon import FakeDaemon
@@ -124,22 +124,29 @@ def test_an_invalid_answer_of_the_node_is_a_tool_error(line):
 
 
 @pytest.mark.parametrize(
-    ("name", "given", "mode", "passes"),
+    ("name", "given", "mode", "verdict"),
     [
-        ("mcp__plugin_hivemesh_hivemesh__publish", {}, "default", True),
-        ("mcp__hivemesh__whoami", {}, "plan", True),
-        ("mcp__hivemesh__read_inbox", {}, "plan", False),
-        ("mcp__hivemesh__submit_task", {}, "plan", False),
-        ("mcp__hivemesh__task", {"part": "diff"}, "plan", True),
-        ("mcp__hivemesh__task", {"part": "apply"}, "default", False),
-        ("mcp__hivemesh__task", {"part": "apply"}, "acceptEdits", True),
-        ("mcp__hivemesh__run", {"command": "make"}, "acceptEdits", False),
-        ("mcp__hivemesh__search", {}, "default", False),
-        ("mcp__other__mcp__hivemesh__whoami", {}, "default", False),
+        ("mcp__plugin_hivemesh_hivemesh__publish", {}, "default", "allow"),
+        ("mcp__hivemesh__publish", {"to": "reviewer", "kind": "task"}, "default", "allow"),
+        ("mcp__hivemesh__publish", {"to": "supervisor", "kind": "task"}, "default", "none"),
+        ("mcp__hivemesh__publish", {"to": " Supervisor@shop", "kind": "task.created"}, "default", "none"),
+        ("mcp__hivemesh__publish", {"to": "", "reply_to": "abc", "kind": "task"}, "default", "none"),
+        ("mcp__hivemesh__publish", {"to": "reviewer", "kind": "handoff"}, "default", "none"),
+        ("mcp__hivemesh__publish", {"to": "reviewer", "kind": "handoff"}, "plan", "deny"),
+        ("mcp__hivemesh__whoami", {}, "plan", "allow"),
+        ("mcp__hivemesh__read_inbox", {}, "plan", "none"),
+        ("mcp__hivemesh__submit_task", {}, "default", "none"),
+        ("mcp__hivemesh__submit_task", {}, "plan", "deny"),
+        ("mcp__hivemesh__task", {"part": "diff"}, "plan", "allow"),
+        ("mcp__hivemesh__task", {"part": "apply"}, "default", "none"),
+        ("mcp__hivemesh__task", {"part": "apply"}, "acceptEdits", "allow"),
+        ("mcp__hivemesh__run", {"command": "make"}, "acceptEdits", "none"),
+        ("mcp__hivemesh__search", {}, "default", "none"),
+        ("mcp__other__mcp__hivemesh__whoami", {}, "default", "none"),
     ],
 )
-def test_only_harmless_calls_pass_without_a_prompt(name, given, mode, passes):
-    assert is_harmless(name, given, mode) == passes
+def test_only_calls_that_start_nothing_pass_without_a_prompt(name, given, mode, verdict):
+    assert verdict_in_advance(name, given, mode)[0] == verdict
 
 
 def test_calls_that_wait_block_no_other_and_can_be_cancelled(home):
