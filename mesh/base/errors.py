@@ -11,7 +11,7 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import ClassVar
+    from typing import Any, ClassVar
 
 NOT_FOUND = "not_found"
 """Reason of an error: nothing has this name or id."""
@@ -31,6 +31,8 @@ class MeshError(Exception):
     """
 
     kind: ClassVar[str] = "failed"
+    question: Any = None
+    """The question, as JSON values, whose answer would lift the error."""
 
     def __init__(self, message: str, *, hint: str = "", reason: str = "") -> None:
         super().__init__(message)

@@ -53,6 +53,17 @@ def _is_unmistakable(c: str) -> bool:
     return c == " " or (unicodedata.category(c)[0] not in "CZ" and unicodedata.combining(c) == 0)
 
 
+def size(count: int | None) -> str:
+    """Format a number of bytes or tokens: ``812``, ``12k``, ``3.4M``; unknown is a dash."""
+    if count is None:
+        return "-"
+    for length, unit in ((1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")):
+        if count >= length:
+            value = count / length
+            return f"{value:.1f}{unit}" if value < 10 else f"{value:.0f}{unit}"
+    return str(count)
+
+
 def counted(count: int, one: str) -> str:
     """Format a number with its noun: ``1 machine``, ``3 machines``."""
     return f"{count} {one}" if count == 1 else f"{count} {one}s"

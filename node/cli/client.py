@@ -39,8 +39,11 @@ class NodeError(MeshError):
         reason: Fixed word for scripts, or empty.
     """
 
-    def __init__(self, message: str, *, kind: str, hint: str, exit_code: int, reason: str = "") -> None:
+    def __init__(
+        self, message: str, *, kind: str, hint: str, exit_code: int, reason: str = "", question: object = None
+    ) -> None:
         super().__init__(message, hint=hint, reason=reason)
+        self.question = question
         self.kind = kind  # type: ignore[misc]  # a class variable elsewhere; here it comes from the node
         self.exit_code = exit_code
 
@@ -270,6 +273,7 @@ def answered(found: Mapping[str, object]) -> NodeError:
         hint=str(found.get("hint", "")),
         exit_code=exit_code if isinstance(exit_code, int) and 0 < exit_code < 256 else 1,
         reason=str(found.get("reason") or ""),
+        question=found.get("question"),
     )
 
 

@@ -10,6 +10,7 @@ import sys
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import counted as counted
 from mesh.base.printable import escaped
+from mesh.base.printable import size as size
 from node.base.home.paths import find_home
 
 TYPE_CHECKING = False
@@ -87,17 +88,6 @@ def dollars(usd: float, *, at_least: bool = False) -> str:
     if at_least and usd < 0.005:
         return "unknown"
     return "<$0.01" if 0 < usd < 0.005 else f"${usd:,.2f}{'+' * at_least}"
-
-
-def size(count: int | None) -> str:
-    """Format a number of bytes or tokens: ``812``, ``12k``, ``3.4M``; unknown is a dash."""
-    if count is None:
-        return "-"
-    for length, unit in ((1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")):
-        if count >= length:
-            value = count / length
-            return f"{value:.1f}{unit}" if value < 10 else f"{value:.0f}{unit}"
-    return str(count)
 
 
 class Console:

@@ -139,8 +139,8 @@ JOBS: Feature[_Jobs] = Feature(
             agents="allowed",
             person_only={
                 "yes": "--yes",
-                "may_send": "--yes",
-                "may_set_up": "--yes",
+                "agreed": "--yes",
+                "answers": "--yes",
                 "on": "--on",
                 "deliver_pr": "--deliver pr",
                 "auto": "--auto",

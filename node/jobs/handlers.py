@@ -20,6 +20,7 @@ from node.base.features import Node
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.operations.questions import answers_of
 from node.base.operations.server import OperationHandler
 from node.base.peers.machine_names import find_machine
 from node.jobs.branch.branch import JobBranch, discarded_copy
@@ -98,8 +99,7 @@ class JobHandlers:
             _budget_usd(call),
             settings,
             agent=call.agent,
-            may_send=call.flag("may_send"),
-            may_set_up=call.flag("may_set_up"),
+            answers=answers_of(call),
             ref=call.optional_text("ref") or "",
         )
         home = self._machine(base32(gateway.node) if gateway else on)

@@ -30,17 +30,15 @@ from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.notifier import Notifier
 from node.tasks.result_handlers import EditGate
 from node.tasks.service import Tasks, open_tasks
+from node.tasks.space.declined import drop_everywhere
 from node.tasks.state.task import Task
 
 SUBMITTING = {
     "allow": "--allow",
     "env": "--env",
     "yes": "--yes",
-    "may_share": "--yes",
-    "may_send": "--yes",
-    "may_set_up": "--yes",
-    "may_install": "--ask-setup",
-    "must_not_install": "--ask-setup",
+    "agreed": "--yes",
+    "answers": "--yes",
     "ask_setup": "--ask-setup",
 }
 """Arguments with which a submitted task gains rights, and which only a person may pass."""
@@ -121,6 +119,7 @@ def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
     node.get(CALLERS).task_repository = lambda name: identity_of_task(tasks.task(name).spec)
     node.live.on_reload(tasks.queue.settings_changed.set)
     node.warnings.append(tasks.context.warnings)
+    tasks.context.space.drop_declined = partial(drop_everywhere, tasks.context)
     nursery.keep_running("notifications", notifier.run)
     given_up = GivenUpTasks(tasks.context, node.get(INBOX).questions, tasks.retry)
     tasks.context.store.on_state.append(given_up.observe)
@@ -138,8 +137,7 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
         Operation(replies.RUN_WITH_INPUT, "run_with_input", agents="allowed", person_only=RUNNING, shows_presence=True),
         Operation(replies.RUN_WITH_TTY, "run_with_tty", agents="allowed", person_only=RUNNING, shows_presence=True),
         Operation("run.machines", "machines", agents="unchecked"),
-        Operation("run.offers", "offers", agents="refused"),
-        Operation("run.answer", "answer", agents="refused"),
+        Operation(replies.TASK_FILES, "files", agents="refused"),
         Operation("input", "input", agents="allowed"),
         Operation(
             replies.DELEGATE, "delegate", agents="allowed", person_only=STARTING_AGENT | WIDENING, shows_presence=True

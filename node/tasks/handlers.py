@@ -6,12 +6,11 @@ import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 
 import trio
 
 from mesh.base.errors import Refused, Usage
-from mesh.base.names import NodeId, base32, unbase32
+from mesh.base.names import base32
 from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
@@ -28,16 +27,15 @@ from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec, TtyState
 from node.base.messages.terminals import CELLS_MAX
 from node.base.operations.call import Call
-from node.base.operations.protocol import TREE_QUESTIONS
+from node.base.operations.questions import answers_of
 from node.base.operations.task_command import why_moved
-from node.base.peers.machine_names import find_other, title
+from node.base.peers.machine_names import find_other
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.policy import TOO_LONG
 from node.tasks.requester.agent_builds import lacking_note
-from node.tasks.requester.auto_setup import AutoSetupChoice
-from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions, LaterOption
-from node.tasks.requester.clone_question import offers_json, store_sent
+from node.tasks.requester.change_answer import show_or_change
+from node.tasks.requester.clone_question import as_me_question
 from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.live_runs import LiveRuns
 from node.tasks.requester.notifier import Notifier
@@ -49,10 +47,10 @@ from node.tasks.requester.run_notes import RunNotes
 from node.tasks.requester.sent_list import list_sent
 from node.tasks.requester.told_notes import ToldNotes
 from node.tasks.requester.tracker import CANCEL_WAIT_S
+from node.tasks.requester.tree_consent import check_strangers
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change
 from node.tasks.service import Tasks, may_read_task
-from node.tasks.space.declined import drop_everywhere
 from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, last_agent
 from node.tasks.state.install_end import find_notice_end
 from node.tasks.state.output_reader import Frame, Gap
@@ -126,28 +124,9 @@ class TaskHandlers:
         """List the names of the owner's other machines that can run tasks."""
         return sorted(one.name for one in self.replica.members() if one.is_in_fleet and not one.is_mere_relay)
 
-    async def offers(self, call: Call) -> object:
-        """List the files and ports that the question for a clone names."""
-        cwd = Path(call.text("cwd", bytes_max=8192))
-        context, typed, is_first = self.tasks.context, _with_paths(call), not call.flag("later")
-        return await offers_json(
-            context, cwd, typed, with_folder=call.flag("typed"), is_first=is_first, has_failed=call.flag("failed")
-        )
-
-    async def answer(self, call: Call) -> list[str]:
-        """Store which of the offered files a person has agreed to send, or with ``folder`` which machines get all.
-
-        Returns notes about the copies of the files that the answer declines.
-        """
-        cwd = Path(call.text("cwd", bytes_max=8192))
-        ids = call.texts("folder", count_max=1024, bytes_max=1 << 16)
-        workers = [NodeId(unbase32(id_)) for id_ in ids] if "folder" in call.args else None
-        agreed = call.texts("send", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
-        toggled = call.texts("toggle", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
-        declining = await store_sent(self.tasks.context, cwd, _with_paths(call), agreed, workers, toggled)
-        if declining is None:
-            return []
-        return await drop_everywhere(self.tasks.context, declining.project, declining.repository_id)
+    async def files(self, call: Call) -> replies.CloneFiles:
+        """Show or change the answer of a clone."""
+        return await show_or_change(self.tasks.context, call, folder_of_call(call))
 
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent
@@ -173,9 +152,7 @@ class TaskHandlers:
             agent, why = last_agent(project, self.used_agents())
             if option := next((one for one in ("allow", "budget_usd") if call.args.get(one)), None):
                 agent, why = agent_taking("--" + option.replace("_", "-"), agent, why)
-            answers = ("may_install", "must_not_install", *(flag for flag, _ in TREE_QUESTIONS.values()))
-            # Else the same command has printed it before its question.
-            if not any(map(call.flag, answers)) and {"auto_answer", "builds_yes", "builds_no"}.isdisjoint(call.args):
+            if not call.args.get("answers"):  # Else the same command has printed it before its question.
                 await call.event(
                     {"kind": "note", "text": f"agent: {agent} ({why})", "hint": "to use another, add --agent"}
                 )
@@ -205,11 +182,10 @@ class TaskHandlers:
             rules,
             call.agent,
             _workspace(call),
-            confirmed=[reason for reason, (flag, _) in TREE_QUESTIONS.items() if has_agreed or call.flag(flag)],
-            may_ask=call.flag("may_ask"),
+            yes=has_agreed,
+            answers=answers_of(call),
             note=notes.append,
             detach=call.flag("detach"),
-            takes_builds=call.flag("builds") and call.agent is None,
         )
         task = await self.tasks.say(self._task(call), follow_up)
         for note in notes:
@@ -229,7 +205,7 @@ class TaskHandlers:
         name = call.text("node", bytes_max=256)
         with self.tasks.placement.choosing(id(call)):
             member, cluster = await self.find_worker(call, name, agent, takes_input=takes_input, is_counted=True)
-            check_strangers(call, [member], agent)
+            check_owners(call, [member], agent)
             wanted = request_of(call, argv, member, cluster, agent)
             if id(call) in self.tasks.placement.chosen and not takes_input:
                 wanted = replace(wanted, where=tuple(call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256)))
@@ -259,7 +235,9 @@ class TaskHandlers:
             )
         notes = self.notes(call).at_start(begun)
         if begun.declined:
-            notes.append(f"not sent, as you answered: {some_paths(begun.declined)}; --ask-setup asks again")
+            notes.append(
+                f"not sent, as you answered: {some_paths(begun.declined)}; to change that: hivemesh task files"
+            )
         for note in (*notes, *await self.notes(call).of_variables(begun.task)):
             await call.note(note)
 
@@ -385,9 +363,9 @@ class TaskHandlers:
         if builds and not hint and "notes" in shown:
             shown["notes"].append(lacking_note(builds, task.spec.folder, may_advise=True))
         # A run with input cannot be repeated, and one of another commit would not get the option.
-        may_offer = call.operation == "run" and call.flag("may_ask_as_me") and not call.args.get("ref")
+        may_offer = call.operation == "run" and answers_of(call).may_offer("as_me") and not call.args.get("ref")
         if may_offer and not hint and await take_as_me_offer(self.tasks.context, task):
-            shown["offers_as_me"] = True
+            shown["question"] = as_me_question().question
         if call.flag("live") and (tip := await sandbox_tip(self.tasks.context, task)):
             hint = f"{hint}; also, {tip}" if hint else tip
         return shown | {"hint": hint or None}
@@ -683,16 +661,19 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         tree=call.flag("tree"),
         ref=call.optional_text("ref", bytes_max=1024) or "",
         setup=not call.flag("no_setup"),
-        setup_yes=call.flag("yes") or call.flag("may_set_up"),
+        setup_yes=call.flag("yes"),
         timeout_s=_timeout_s(call),
-        yes=call.flag("yes") or call.flag("may_send"),
+        yes=call.flag("yes"),
         detach=call.flag("detach"),
         env=_lent(call),
         agent=agent,
         artifacts=tuple(call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
         calling_agent=call.agent,
         cluster=cluster,
-        auto_setup=auto_setup_choice(call),
+        auto_setup=call.flag("auto_setup"),
+        asks_again=call.flag("ask_setup"),
+        ignored=call.flag("ignored") if "ignored" in call.args else None,
+        answers=answers_of(call),
         workspace=_workspace(call),
         history=checked_history(call.optional_text("history")),
         access=_access(call),
@@ -701,21 +682,9 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         umask=call.optional_integer("umask", low=0, high=0o777) or USUAL_UMASK,
         shard=(1, 1) if call.flag("split") else None,
         compares=call.flag("compare"),
-        may_offer=call.flag("may_offer") and agent is None,
-        may_offer_auto=call.flag("may_offer") and agent is not None,
-        is_typed=call.flag("typed") and agent is None and call.agent is None,
-        takes_builds=call.flag("builds") and agent is not None and call.agent is None,
-        build_answers=_build_answers(call),
-        declines=call.flag("must_not_send"),
         without_folder=IN_TOP if agent else _without_folder(call),
         shell=dict(pair.partition("=")[::2] for pair in call.texts("shell", count_max=16, bytes_max=ARGV_BYTES_MAX)),
     )
-
-
-def _build_answers(call: Call) -> dict[str, bool]:
-    agreed = call.texts("builds_yes", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
-    declined = call.texts("builds_no", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
-    return dict.fromkeys(agreed, True) | dict.fromkeys(declined, False)
 
 
 def _without_folder(call: Call) -> int:
@@ -744,23 +713,18 @@ def _lent(call: Call) -> dict[str, bytes]:
     return {name: os.fsencode(value) for name, _, value in pairs}
 
 
-def check_strangers(call: Call, workers: Iterable[Member], agent: AgentSpec | None = None) -> None:
+def check_owners(call: Call, workers: list[Member], agent: AgentSpec | None = None) -> None:
     """Require a confirmation before files of a repository are sent to another person's machine.
 
     Raises:
         Refused: The directory is in a repository, or the request names files to send.
     """
     cwd, names_files = folder_of_call(call), bool(call.args.get("with"))
-    strangers = dict.fromkeys(f"{title(one)} belongs to {one.owner_name}" for one in workers if not one.mine)
     sends_files = call.flag("tree") or (agent is not None and names_files)
-    if not strangers or not sends_files or cwd is None or any(map(call.flag, ("yes", "may_send", "may_share"))):
+    if not sends_files or cwd is None or call.flag("yes") or all(one.mine for one in workers):
         return
     if names_files or any((folder / ".git").exists() for folder in (cwd, *cwd.parents)):
-        raise Refused(
-            f"{', '.join(strangers)}, and this would send your files there.",
-            reason="needs_yes",
-            hint="to confirm, add --yes; to send no files, add --no-tree",
-        )
+        check_strangers(workers, answers_of(call), "to confirm, add --yes; to send no files, add --no-tree")
 
 
 def busy(tasks: Tasks) -> Callable[[], int]:
@@ -777,20 +741,3 @@ def _access(call: Call) -> Access:
 
 def _workspace(call: Call) -> str:
     return next((option for option in ("fresh", "warm") if call.flag(option)), "")
-
-
-def auto_setup_choice(call: Call) -> AutoSetupChoice:
-    """Read the arguments of a call that concern automatic setup; an agent is never asked."""
-    answer = True if call.flag("may_install") else False if call.flag("must_not_install") else None
-    may_ask = call.flag("may_ask") and call.agent is None
-    paths = call.texts("always_with", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
-    options = CloneOptions(
-        keep_dirty=True,
-        as_me=call.flag("always_as_me"),
-        auto=call.flag("always_auto"),
-        paths=tuple(map(os.fsencode, paths)),
-        ports=checked_ports(call.texts("always_reach", count_max=ARGV_MAX)),
-    )
-    answers: dict[LaterOption, str] = {"auto": "auto_answer", "as_me": "as_me_answer"}
-    later = {option: call.flag(name) for option, name in answers.items() if name in call.args and call.agent is None}
-    return AutoSetupChoice(call.flag("auto_setup"), may_ask, call.flag("ask_setup"), answer, options, later)

@@ -25,8 +25,9 @@ from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.operations.questions import answers_of
 from node.base.peers.machine_names import find_machine
-from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of
+from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, tty_of
 from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
@@ -178,12 +179,14 @@ class NewHandler:
             ref=ref,
             setup=not call.flag("no_setup"),
             umask=call.optional_integer("umask", low=0, high=0o777) or USUAL_UMASK,
-            setup_yes=call.flag("yes") or call.flag("may_set_up"),
-            yes=call.flag("yes") or call.flag("may_send"),
+            setup_yes=call.flag("yes"),
+            yes=call.flag("yes"),
             calling_agent=call.agent,
             tty=tty_of(call),
             terminal=spec,
-            auto_setup=auto_setup_choice(call),
+            auto_setup=call.flag("auto_setup"),
+            asks_again=call.flag("ask_setup"),
+            answers=answers_of(call),
             access=Access(isolated=isolated, auto=call.flag("auto")),
         )
         return await self._wait_opened(call, await self.tasks.start(wanted), name)

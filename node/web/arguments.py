@@ -15,6 +15,7 @@ from mesh.base.printable import one_line
 _TRUTH = {"1": True, "true": True, "": True, "0": False, "false": False}
 _WORDS: Mapping[type, str] = {
     str: "text",
+    dict: "an object",
     int: "a whole number",
     float: "a number",
     bool: "true or false",

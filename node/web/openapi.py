@@ -16,6 +16,7 @@ _FIELDS: dict[type, dict[str, Any]] = {
     float: {"type": "number"},
     bool: {"type": "boolean"},
     list: {"type": "array", "items": {"type": "string"}},
+    dict: {"type": "object"},
 }
 _MEDIA = {"Events": "text/event-stream", "Text": "text/plain"}
 _SHAPES = {

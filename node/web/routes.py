@@ -30,7 +30,7 @@ from node.web.message_routes import message_routes
 from node.web.phone_routes import phone_routes
 from node.web.ports import WebParts
 from node.web.route import Raw, Request, Route, Stream, pass_on
-from node.web.start_arguments import START_FIELDS, start_arguments
+from node.web.start_arguments import START_FIELDS, callers_limit, start_arguments
 from node.web.start_routes import sandboxed_answer, start_routes
 from node.web.stop_routes import stop_routes
 from node.web.terminal_routes import terminal_routes
@@ -49,7 +49,7 @@ EARLIER_PARTS_MAX = 1_000
 
 async def _say_to_task(request: Request) -> object:
     # A person is shown why their present files cannot be sent; a script's agent goes on without them.
-    args = {**request.args, "detach": True, "may_ask": "answer" in request.rights}
+    args = {**request.args, "detach": True, "asks": "answer" in request.rights} | callers_limit(request)
     return with_task_actions(await request.call(replies.SAY, args))
 
 

@@ -387,8 +387,8 @@ def _reply(status: int, found: object, more: Mapping[str, str] | None = None) ->
 
 
 def _error(status: int, error: MeshError) -> quart.Response:
-    reason = {"reason": error.reason} if error.reason else {}
-    found = {"error": {"kind": error.kind, "message": error.message, "hint": error.hint, **reason}}
+    more = {name: value for name, value in (("reason", error.reason), ("question", error.question)) if value}
+    found = {"error": {"kind": error.kind, "message": error.message, "hint": error.hint, **more}}
     return _reply(status, found, {"www-authenticate": "Bearer"} if status == 401 else None)
 
 

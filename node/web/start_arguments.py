@@ -9,13 +9,13 @@ from typing import Any
 import trio
 
 from mesh.base.errors import Refused, Usage
+from node.base import replies
+from node.base.messages.auto_setup import AUTO_SETUP
 from node.web.route import Request
 
-_AGREEMENTS = {"needs_yes": "may_share", "untracked": "may_send", "setup": "may_set_up"}
-"""By the reason of a refusal, the argument that confirms just that."""
-_INSTALL = {"ask": ["may_ask"], "again": ["may_ask", "ask_setup"], "yes": ["may_install"], "no": ["must_not_install"]}
-"""By the value of ``install``, the arguments that ask or answer the question about a clone's dependencies."""
-START_FIELDS = {"project": str, "folder": str, "agreed": list}
+_INSTALL = {"ask": None, "again": "ask", "yes": "yes", "no": "no"}
+"""By the value of ``install``, what becomes of the clone's answer about its dependencies."""
+START_FIELDS = {"project": str, "folder": str, "agreed": list, "asks": bool, "answers": dict}
 
 
 async def start_arguments(request: Request) -> dict[str, Any]:
@@ -28,8 +28,6 @@ async def start_arguments(request: Request) -> dict[str, Any]:
         if "terminal" not in request.rights:
             raise Refused(f"only the dashboard on this machine may give the field {name}", reason="rights")
         request.operations.refuse_agents(f"the field {name}", request.pids)
-    if not set(agreed := args.pop("agreed", ())) <= _AGREEMENTS.keys():
-        raise Usage(f"agreed takes the reasons {', '.join(_AGREEMENTS)}")
     if (install := args.pop("install", None)) not in (None, *_INSTALL):
         raise Usage(f"install is one of {', '.join(_INSTALL)}")
     if "project" in args and "folder" in args:
@@ -38,7 +36,16 @@ async def start_arguments(request: Request) -> dict[str, Any]:
         args["cwd"] = await _project_folder(request, args.pop("project"))
     elif "folder" in args:
         args["cwd"] = await trio.to_thread.run_sync(_typed_folder, args.pop("folder"))
-    return args | {_AGREEMENTS[reason]: True for reason in agreed} | dict.fromkeys(_INSTALL.get(install, ()), True)
+    if _INSTALL.get(install) and "cwd" in args:
+        await request.call(replies.TASK_FILES, {"cwd": args["cwd"], "install": _INSTALL[install]})
+    if install in ("ask", "again") and not args.get("asks"):
+        args |= {"asks": True, "asks_only": AUTO_SETUP}
+    return args | callers_limit(request)
+
+
+def callers_limit(request: Request) -> dict[str, bool]:
+    """Return the argument that keeps ignored files and lasting answers from a caller that cannot read files here."""
+    return {"limited": "terminal" not in request.rights}
 
 
 def _typed_folder(typed: str) -> str:

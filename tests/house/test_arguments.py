@@ -14,10 +14,12 @@ from node.base.replies.requests import ApplyArgs, TaskArgs
 
 ROOT = Path(__file__).parents[2]
 SOURCES = [*sorted((ROOT / "node/tasks").rglob("*.py")), ROOT / "node/terminals/reach/watched_port.py"]
+SOURCES.append(ROOT / "node/base/operations/questions.py")
 READERS = ("flag", "text", "texts", "optional_text", "integer", "optional_integer", "args.get")
 OF_OTHER_OPERATIONS = {
     "cluster_handlers.py": {"add", "remove"},
-    "handlers.py": {"offers", "answer", "input", "say", "logs", "wait", "task", "list_tasks"},
+    "handlers.py": {"input", "say", "logs", "wait", "task", "list_tasks"},
+    "requester/change_answer.py": {"show_or_change"},
     "result_handlers.py": {"apply_artifacts", "_write_received"},
     "several/handlers.py": {"follow"},
     "step/step_socket.py": {"run_step_socket"},

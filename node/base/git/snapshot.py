@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import accumulate
 from pathlib import Path
 
 import trio
@@ -43,6 +44,7 @@ from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
 from node.base.git.untracked import UNTRACKED_LIMIT, FindReceived, UntrackedFile, check_new_untracked
 from node.base.messages.place import ENVIRONMENTS_MAX, PLACE_PATH_BYTES_MAX
 from node.base.messages.tasks import SETUP_PATH
+from node.base.operations.questions import NO_ANSWERS, Answers
 
 SNAPSHOT_MESSAGE = b"the work tree as it was sent"
 """Message of the commit that holds uncommitted changes."""
@@ -126,6 +128,7 @@ async def take_snapshot(
     with_layout: bool = False,
     is_environment: Callable[[str], bool] | None = None,
     declined: Collection[str] = (),
+    answers: Answers = NO_ANSWERS,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -143,7 +146,8 @@ async def take_snapshot(
         find_received: Names the files that need no yes, because the receiver has their content.
         with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
         is_environment: Tells by its absolute path whether an untracked folder is left out.
-        declined: Untracked files that are left out.
+        declined: Untracked files and folders that are left out.
+        answers: The caller's answers about the others.
 
     Returns:
         The snapshot.
@@ -169,11 +173,11 @@ async def take_snapshot(
             async with storing_tree_refs(git, repository, parent, sent):
                 await stage.prepare()
                 environments = stage.leave_out(is_environment) if is_environment else ()
-                left_out = tuple(map(os.fsdecode, stage.decline(set(map(os.fsencode, declined)))))
+                left_out = tuple(map(os.fsdecode, stage.decline(set(map(os.fsencode, declined))))) if declined else ()
                 untracked = () if commit else stage.list_untracked()
                 local = stage.list_local()
                 if not yes:
-                    await check_new_untracked(untracked, local, find_received)
+                    await check_new_untracked(untracked, local, find_received, answers)
                 await stage.add()
                 write = partial(stage.commit, with_history=parent is not None)
                 made, (checkouts, of_files) = await run_both(write, partial(stage.describe, keep_dirty=keep_dirty))
@@ -545,13 +549,16 @@ class _Stage:
         self._others = [path for path in self._others if not path.startswith(starts)]
         return tuple(left_out)
 
-    def decline(self, paths: set[bytes]) -> list[bytes]:
-        """Drop some untracked files of this repository and its submodules, and return those that it had."""
-        dropped = [path for path in self._others if path in paths]
-        self._others = [path for path in self._others if path not in paths]
+    def decline(self, paths: set[bytes], above: bytes = b"") -> list[bytes]:
+        """Drop the untracked files at or below some paths, also in submodules, and return them."""
+
+        def is_declined(path: bytes) -> bool:
+            return not paths.isdisjoint(accumulate((above + path).split(b"/"), os.path.join))
+
+        dropped = [above + path for path in self._others if is_declined(path)]
+        self._others = [path for path in self._others if not is_declined(path)]
         for folder, stage in self._below.items():
-            inner = {path.removeprefix(folder + b"/") for path in paths if path.startswith(folder + b"/")}
-            dropped += [folder + b"/" + path for path in stage.decline(inner)]
+            dropped += stage.decline(paths, above + folder + b"/")
         return dropped
 
     def list_untracked(self) -> tuple[UntrackedFile, ...]:

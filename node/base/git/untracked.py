@@ -8,12 +8,14 @@ import operator
 import re
 import shlex
 from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import accumulate
 
 from mesh.base.errors import Refused
 from mesh.base.known_secrets import is_home_secret, is_secret_name
 from mesh.base.printable import escaped_exactly, first_few
+from node.base.operations.questions import NO_ANSWERS, YES, Answers, Question
 
 UNTRACKED_FILES_MAX = 50
 """Number of untracked files that are sent without asking. With more a terminal asks; without a terminal the task is
@@ -49,12 +51,12 @@ class UntrackedFile:
     size_bytes: int
 
 
-class NeedsYes(Refused):
-    """Untracked files need a yes; ``declined`` are those that a no would leave out."""
+class Declined(Refused):
+    """A person has said no to untracked files; without ``paths``, the others need no yes."""
 
-    def __init__(self, message: str, hint: str, declined: Iterable[str]) -> None:
-        super().__init__(message, reason="untracked", hint=hint)
-        self.declined = list(declined)
+    def __init__(self, question: Question, paths: Iterable[str]) -> None:
+        super().__init__(question.message, reason=question.reason, hint=question.hint)
+        self.paths = list(paths)
 
 
 class ReportedFiles:
@@ -105,12 +107,15 @@ def is_script_of_secrets(name: str) -> bool:
     return bool(_SCRIPT_OF_SECRETS.fullmatch(name))
 
 
-def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...] = ()) -> None:
+def check_untracked(
+    files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...] = (), answers: Answers = NO_ANSWERS
+) -> None:
     """Refuse to send untracked files that need a yes from the user.
 
     Args:
         files: All files that are neither tracked nor ignored.
         local: Tracked files whose content on disk git does not record; only their names are checked.
+        answers: The caller's answers.
 
     Raises:
         Refused: Reason ``untracked``; the message names the files or counts them. ``--yes`` sends them.
@@ -132,27 +137,37 @@ def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile
                 f".gitignore does not hold for tracked files; to keep them here, run `{untrack}` and add them to "
                 f".gitignore; else {otherwise}"
             )
-        raise NeedsYes(f"local files that look like secrets would be sent: {names}", hint, () if tracked else secret)
+        message = f"local files that look like secrets would be sent: {names}"
+        _confirm(answers, message, hint, ["secret", *secret], () if tracked else secret)
     if len(files) > UNTRACKED_FILES_MAX or total > UNTRACKED_BYTES_MAX:
         by_size = sorted(files, key=lambda file: -file.size_bytes)
         totals = accumulate((file.size_bytes for file in by_size), operator.sub, initial=total)
-        raise NeedsYes(
+        _confirm(
+            answers,
             f"{len(files)} untracked files ({_size(total)}) would be sent; "
             f"the largest is {escaped_exactly(by_size[0].path)}",
             hint,
+            ["all", *(file.path for file in files)],
             (file.path for file, rest in zip(by_size, totals, strict=False) if rest > UNTRACKED_BYTES_MAX),
         )
 
 
+def _confirm(answers: Answers, message: str, hint: str, about: list[str], declined: Iterable[str]) -> None:
+    question = Question(message, "Send it?", reason="untracked", hint=hint, about=about)
+    if answers.require(question).choice != YES:
+        raise Declined(question, declined)
+
+
 async def check_new_untracked(
-    files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...], find_received: FindReceived | None
+    files: tuple[UntrackedFile, ...],
+    local: tuple[UntrackedFile, ...],
+    find_received: FindReceived | None,
+    answers: Answers = NO_ANSWERS,
 ) -> None:
     """Do as :func:`check_untracked`, without the files that the receiver has already."""
-    try:
-        check_untracked(files, local)
-    except Refused:
-        if find_received is None:
-            raise
-        # Only now, because comparing contents takes time.
-        known = await find_received([file.path for file in (*files, *local)])
-        check_untracked(*(tuple(file for file in kind if file.path not in known) for kind in (files, local)))
+    with suppress(Refused):
+        return check_untracked(files, local)
+    # Only now, because comparing contents takes time.
+    known = await find_received([file.path for file in (*files, *local)]) if find_received else set()
+    new_files, new_local = (tuple(file for file in kind if file.path not in known) for kind in (files, local))
+    return check_untracked(new_files, new_local, answers)

@@ -386,6 +386,8 @@ def error_line(error: MeshError) -> dict[str, object]:
     }
     if error.reason:
         found["reason"] = error.reason
+    if error.question:
+        found["question"] = error.question
     return {"error": found}
 
 

@@ -35,12 +35,6 @@ FINAL = frozenset({"done", "failed", "cancelled", "timed_out", "refused", "lost"
 """Final states of a task."""
 INSTALL_FAILED = "hivemesh: that install ended with"
 """In a task's output, the words that follow an automatic install that has failed."""
-TREE_QUESTIONS = {
-    "untracked": ("may_send", "Send it?"),
-    "needs_yes": ("may_share", "Send it?"),
-    "setup": ("may_set_up", "Run it?"),
-}
-"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
 DATA_BYTES_MAX = 64 * 1024
 """Bytes of one piece of data that a command sends; after a longer one the connection is closed."""
 OUTPUT_BYTES_MAX = 256 * 1024

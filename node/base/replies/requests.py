@@ -11,6 +11,13 @@ from typing import TypedDict
 _Keywords = TypedDict("_Keywords", {"with": list[str]}, total=False)
 
 
+class QuestionAnswer(TypedDict):
+    """The answer to a question: one of its choices, and for ``choose`` the picked paths."""
+
+    choice: str
+    paths: list[str]
+
+
 class TaskArgs(_Keywords, total=False):
     """The arguments of a call that starts a task. Most are named after their option."""
 
@@ -22,7 +29,6 @@ class TaskArgs(_Keywords, total=False):
     yes: bool
     # A command, and the place in which it was typed.
     argv: list[str]
-    typed: bool
     shell: list[str]
     variables: list[str]
     umask: int
@@ -40,6 +46,7 @@ class TaskArgs(_Keywords, total=False):
     auto: bool
     # Files and access.
     tree: bool
+    ignored: bool
     ref: str | None
     history: str
     artifacts: list[str]
@@ -62,28 +69,14 @@ class TaskArgs(_Keywords, total=False):
     port: int | None
     local_port: int
     later_part: bool
-    # The questions that the caller can ask, and the answers.
-    may_ask: bool
-    may_offer: bool
-    may_ask_as_me: bool
-    may_install: bool
-    must_not_install: bool
-    may_send: bool
-    must_not_send: bool
-    may_share: bool
-    may_set_up: bool
+    # Questions; see `node.base.operations.questions`.
+    asks: bool
+    asks_only: str
+    limited: bool
+    answers: dict[str, QuestionAnswer]
+    agreed: list[str]
     send_anyway: bool
     empty_folder: bool
-    always_with: list[str]
-    always_reach: list[str]
-    auto_answer: bool
-    as_me_answer: bool
-    builds: bool
-    builds_yes: list[str]
-    builds_no: list[str]
-    # Only the command of an earlier version sends these.
-    always_auto: bool
-    always_as_me: bool
     # The notes and events that the caller shows.
     compare: bool
     python_environment: str

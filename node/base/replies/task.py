@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, NotRequired, TypedDict
+from typing import Annotated, Any, Literal, NotRequired, TypedDict
 
 from node.base.replies.action import Action
 
@@ -30,6 +30,41 @@ class SentPath(TypedDict):
 
     path: Annotated[str, "Its path relative to the project root. That of a folder ends with `/`."]
     files: Annotated[int, "The number of files."]
+
+
+class Question(TypedDict):
+    """A question that a refusal asks. To answer it, repeat the request with `answers`."""
+
+    id: Annotated[str, "Its kind, which is also the reason of the refusal."]
+    text: Annotated[str, "The whole question."]
+    choices: Annotated[list[str], "`yes`, `no` and perhaps `choose`."]
+    default: Annotated[str, "The choice that Enter gives."]
+    digest: Annotated[str, "Names it in an answer. It changes with what the question is about."]
+    paths: Annotated[list[SentPath], "The files that it is about."]
+    pick: Annotated[
+        Literal["send", "keep"] | None,
+        "What the `paths` of the answer `choose` mean: only they are sent, or they stay here. Null if `choose` takes "
+        "none, and asks for each part of the question.",
+    ]
+
+
+class MachineFiles(TypedDict):
+    """Whether commands on a machine get the folder as it is. Null means that nobody has answered."""
+
+    name: Annotated[str, "The name of the machine."]
+    commands: Annotated[bool | None, "For your own commands."]
+    agents: Annotated[bool | None, "For the commands of your agents."]
+
+
+class CloneFiles(TypedDict):
+    """The answer of a clone. Paths begin at the project root."""
+
+    machines: Annotated[list[MachineFiles], "Your machines that can get ignored files."]
+    sent: Annotated[list[str], "The agreed secrets and local packages."]
+    kept: Annotated[list[str], "The files and folders that stay here."]
+    builds: Annotated[dict[str, bool], "Whether delegated agents get each build."]
+    install: Annotated[bool | None, "Whether tasks get automatic setup. Null if nobody has answered."]
+    notes: Annotated[list[str], "What became of the sent copies of declined files."]
 
 
 class Result(TypedDict, total=False):
@@ -262,7 +297,7 @@ class Task(_With, total=False):
         ]
     ]
     notes: NotRequired[list[str]]
-    offers_as_me: NotRequired[bool]
+    question: NotRequired[Question]
     run_cancelled: NotRequired[bool]
 
 

@@ -117,6 +117,7 @@ COMMANDS = {
     "inbox dismiss": "commands.inbox.results",
     "machine trust": "commands.machine.trust",
     "hive memory": "commands.lesson.memory",
+    "task files": "commands.task_files",
     "self disk": "commands.self.disk",
     "self uninstall": "commands.self.uninstall",
     "spend limit": "commands.spend.limit",

@@ -448,7 +448,7 @@ class Actions(TaskActions, StopActions):
                 "node": None if values["node"] == here else machine(machines[values["node"]]),
                 "there": values["there"].startswith("that"),
             }
-            args |= {"cwd": self._path(values["cwd"]), "may_ask": True, "cols": cols, "rows": rows}
+            args |= {"cwd": self._path(values["cwd"]), "asks": True, "cols": cols, "rows": rows}
             self._app.tell(f"opening a terminal on {values['node']}")
             self._call("terminal.new", args, created, form=("new", values))
 

@@ -9,7 +9,6 @@ from typing import Any, Protocol
 
 from mesh.base.errors import MeshError
 from node.base import replies
-from node.base.operations.protocol import TREE_QUESTIONS
 from node.cli.client import NodeError
 from node.cli.console import counted, shown
 from node.cli.tui.client import NodeClient
@@ -116,7 +115,7 @@ class Calls:
         operation: replies.Name[replies.Reply],
         args: Mapping[str, object],
         then: str | Callable[[replies.Reply, int], object],
-        questions: Questions = TREE_QUESTIONS,
+        questions: Questions | None = None,
         form: tuple[str, Mapping[str, str]] | None = None,
     ) -> None:
         """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's
@@ -131,7 +130,7 @@ class Calls:
             except (MeshError, OSError) as error:
                 if form:
                     self._failed[form[0]] = form[1]
-                asked = _question(error, args, plan, questions) if isinstance(error, NodeError) else None
+                asked = _question(error, args, plan, questions or {}) if isinstance(error, NodeError) else None
                 # A question must not appear under the fingers of someone who has gone on typing.
                 if asked and app.inputs == inputs:
                     await app.ask(
@@ -175,10 +174,11 @@ def _question(
 ) -> tuple[Confirmation, dict[bool, dict[str, object]]] | None:
     """Return the question for a refusal, with the arguments that each answer adds; None if no answer mends it."""
     text = str(refusal).rstrip(".")
-    if refusal.reason == "auto_setup" and args.get("may_ask"):
-        dialog = Confirmation("Dependencies", f"{text[:1].upper()}{text[1:]}. Do that from now on?", takes_no=True)
-        return dialog, {
-            yes: {"may_ask": False, "may_install" if yes else "must_not_install": True} for yes in (True, False)
+    if refusal.question:
+        given: Any = args.get("answers", {})
+        return Confirmation("Confirm", refusal.question["text"], takes_no=True), {
+            yes: {"answers": given | {refusal.question["digest"]: {"choice": "yes" if yes else "no"}}}
+            for yes in (True, False)
         }
     name, question = questions.get(refusal.reason, ("", ""))
     # A yes to a merge holds only for the changes that were shown.

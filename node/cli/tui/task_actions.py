@@ -85,10 +85,10 @@ class TaskActions(Calls):
 
         def start(values: dict[str, str]) -> None:
             args: replies.TaskArgs = {"node": machines[values["node"]], "cwd": self._path(values["cwd"])}
-            args |= {"tree": values["tree"] != "none", "detach": True, "may_ask": True}
+            args |= {"tree": values["tree"] != "none", "detach": True, "asks": True}
             args |= {"ref": "HEAD"} if values["tree"] == "committed only" else {}
             if operation == "run":
-                args |= {"argv": command_words(values["text"]), "typed": True}
+                args |= {"argv": command_words(values["text"])}
             else:
                 args |= {"prompt": values["text"], "model": values["model"] or None}
                 args |= {} if values["agent"] == LAST_USED else {"agent": values["agent"]}
@@ -120,7 +120,7 @@ class TaskActions(Calls):
                 self._app.tell(f"the task needs {some(missing)}; export it and open the screen again", error=True)
             else:
                 lent = [f"{name}={os.environ[name]}" for name in task.get("env") or ()]
-                args = {"task": id_, "text": text, "detach": True, "env": lent, "may_ask": True}
+                args = {"task": id_, "text": text, "detach": True, "env": lent, "asks": True}
                 self._call(replies.SAY, args, partial(self._started, id_))
 
         def sent(found: Row, _: int) -> None:

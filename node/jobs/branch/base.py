@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
@@ -17,6 +18,7 @@ from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.repository import NO_TREE, Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
+from node.base.operations.questions import NO_ANSWERS, Answers
 from node.base.projects.identity import identity_of_roots, joined, quick_identity, valid_marks
 from node.base.projects.work_tree import TreeFinder, resolved
 from node.jobs.branch.refs import JobRefs
@@ -24,6 +26,7 @@ from node.jobs.state.job import Job
 from node.tasks.apply.merge import MERGE_SINCE
 from node.tasks.apply.objects import open_scratch
 from node.tasks.requester.received_objects import copy_missing
+from node.tasks.requester.tree_consent import agreed_snapshot, check_setup
 from node.tasks.state.context import TaskContext
 
 NAMED_MAX = 8
@@ -69,7 +72,14 @@ class TakenBase:
 
 
 async def take_base(
-    context: TaskContext, job: str, cwd: Path, *, yes: bool = False, setup_yes: bool | None = False, ref: str = ""
+    context: TaskContext,
+    job: str,
+    cwd: Path,
+    *,
+    yes: bool = False,
+    setup_yes: bool | None = False,
+    ref: str = "",
+    answers: Answers = NO_ANSWERS,
 ) -> TakenBase:
     """Record the work tree around a folder, and start a job's branch at it.
 
@@ -80,6 +90,7 @@ async def take_base(
         yes: Take untracked files without asking, whatever their number and names.
         setup_yes: The user agrees to the content of the setup script; None to neither require nor record that.
         ref: Commit to take instead of the work tree, or empty.
+        answers: The caller's answers to questions.
 
     Raises:
         Refused: Reason ``no_repository``, ``old_git``, ``untracked`` or ``setup``, or git cannot read the tree.
@@ -88,8 +99,10 @@ async def take_base(
     try:
         repository = await _repository(context.own_git, cwd)
         async with open_scratch(context) as scratch:
-            snapshot = await take_snapshot(context.own_git, repository, scratch / "sent", yes=yes, ref=ref)
-            await _check_setup(context, snapshot.setup, is_agreed=setup_yes)
+            take = partial(take_snapshot, context.own_git, repository, scratch / "sent", yes=yes, ref=ref)
+            snapshot = await agreed_snapshot(context, repository, scratch / "sent", answers, take)
+            if setup_yes is not None:
+                await check_setup(context, snapshot.setup, answers, yes=setup_yes)
             if snapshot.commit != repository.head:
                 revisions = [snapshot.commit, "--not", f"{snapshot.commit}^@"]
                 await copy_missing(context.isolated_git, context.own_git, scratch / "sent", repository.top, revisions)
@@ -98,10 +111,12 @@ async def take_base(
         branch = await current_branch(context.own_git, repository.top)
     except Refused as refused:
         # A job always has a tree.
-        hint = re.sub(
-            f"[,;] {NO_TREE}", "", refused.hint.replace(", send everything", ", or send everything")
-        ).removesuffix(", or use --no-tree")
-        raise Refused(refused.message, reason=refused.reason, hint=hint) from None
+        refused.hint = (
+            re.sub(f"[,;] {NO_TREE}", "", refused.hint.replace(", send everything", ", or send everything"))
+            .removesuffix(", or use --no-tree")
+            .removesuffix("; --no-setup skips the script")
+        )
+        raise
     except GitFailed as failed:
         raise Refused(
             f"git cannot store the start of the job: {last_line(failed.text)}", reason="git", hint="see git status"
@@ -162,20 +177,6 @@ async def _repository(git: Git, cwd: Path) -> Repository:
     if not (str(repository.top) + str(repository.objects)).isprintable():
         raise Refused("this repository's path is not printable text", reason="path", hint="move the repository")
     return repository
-
-
-async def _check_setup(context: TaskContext, setup: bytes, *, is_agreed: bool | None) -> None:
-    if not setup or is_agreed is None or context.store.has_agreed_setup(setup):
-        return
-    if not is_agreed:
-        message = (
-            "this tree's setup script .hivemesh/setup would run before each step, and nobody on this machine has "
-            "agreed to its content yet"
-        )
-        raise Refused(
-            message, reason="setup", hint="read the script, then add --yes, which is needed once for each content"
-        )
-    await context.store.agree_setup(setup)
 
 
 def _base(snapshot: Snapshot, branch: str, cwd: Path, at_s: int) -> Base:

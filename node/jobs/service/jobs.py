@@ -299,12 +299,7 @@ class Jobs:
         id_ = base32(context.entropy(16))
         try:
             taken = await take_base(
-                context,
-                id_,
-                request.cwd,
-                yes=yes or request.may_send,
-                setup_yes=yes or request.may_set_up,
-                ref=request.ref,
+                context, id_, request.cwd, yes=yes, setup_yes=yes, answers=request.answers, ref=request.ref
             )
         except trio.Cancelled:
             with trio.CancelScope(shield=True):

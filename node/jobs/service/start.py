@@ -12,6 +12,7 @@ from msgspec import Struct
 from mesh.base.errors import Refused
 from node.base.messages.steps import COMMANDS_BYTES_MAX
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
+from node.base.operations.questions import NO_ANSWERS, Answers
 from node.jobs.plan.plan import Plan
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.job import Settings
@@ -57,7 +58,7 @@ class StartRequest:
         text: The goal, if there is no plan.
         tag: Stored for ``Jobs.hold_by``.
         agent: The agent that asks; None for a person.
-        may_send: With ``may_set_up``, a yes to only the untracked files or the set-up, which opens no gate.
+        answers: Those about untracked files and the setup script, which open no gate.
         ref: Commit to start from instead of the work tree, or empty.
         stack: The empty stack of a job that is delivered as pull requests.
     """
@@ -71,8 +72,7 @@ class StartRequest:
     settings: Settings = field(default_factory=Settings)
     tag: str = ""
     agent: CallingAgent | None = None
-    may_send: bool = False
-    may_set_up: bool = False
+    answers: Answers = NO_ANSWERS
     ref: str = ""
     stack: Stack | None = None
 

@@ -11,7 +11,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import Access
 from node.jobs.work.ports import JobSite
 from node.tasks.requester.agent_config import ConfigSource, collect_config, with_agent_config
-from node.tasks.requester.clone_answer import stored_options
+from node.tasks.requester.clone_answer import load_answer
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -23,7 +23,7 @@ _EACH_ITS_OWN = (
 
 def _is_auto(context: TaskContext, site: JobSite, repository: Repository) -> bool:
     """Check for ``--auto``, or for the clone's answer, which holds only for the person's own tree."""
-    return not site.by_agent and (site.is_auto or (bool(site.base) and stored_options(context.store, repository).auto))
+    return not site.by_agent and (site.is_auto or bool(site.base and load_answer(context.store, repository).auto))
 
 
 async def with_step_config(context: TaskContext, site: JobSite, repository: Repository, task: Task) -> Task:

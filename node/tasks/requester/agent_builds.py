@@ -11,11 +11,11 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from trio.to_thread import run_sync
 
-from mesh.base.errors import Refused
 from mesh.base.known_secrets import TEMPLATE_ENDINGS
 from mesh.base.printable import escaped_exactly, first_few, truncate
 from node.base.agents.catalog import task_part
@@ -23,11 +23,20 @@ from node.base.git.snapshot import Snapshot
 from node.base.messages.agents import LACKING_BYTES_MAX
 from node.base.messages.extra_files import EXTRA_PATHS_MAX
 from node.base.messages.tasks import TaskSpec
+from node.base.operations.questions import NO, YES, Question
 from node.tasks.requester.agent_config import ConfigSource, collect_config
-from node.tasks.requester.clone_answer import build_answers, store_build_answer
-from node.tasks.requester.clone_question import folder_for, search_folder, takes_folder
+from node.tasks.requester.clone_answer import (
+    BUILD_DESPITE_DENIAL,
+    BUILD_NO,
+    BUILD_YES,
+    after_no,
+    changing_answer,
+    load_answer,
+)
 from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.file_rule import ANY_FOLDER, Kind, Use, goes, takes_folder
 from node.tasks.requester.folder_notes import is_among, reason_of
+from node.tasks.requester.folder_search import folder_for, search_folder
 from node.tasks.requester.ignored_here import list_files
 from node.tasks.requester.request import Builds, RunRequest, folder_in
 from node.tasks.requester.whole_folder import is_build_folder, why_not_tools
@@ -37,8 +46,6 @@ from node.tasks.state.context import TaskContext
 PATTERNS_MAX = 4
 """Folders, or patterns for them, that one question names; the next task asks about the others."""
 NAMED_MAX = 20
-_ANY = "**/"
-_NO, _YES, _DESPITE_DENIAL = "n", "y", "d"
 
 
 async def choose_builds(context: TaskContext, request: RunRequest, snapshot: Snapshot) -> Builds:
@@ -48,8 +55,8 @@ async def choose_builds(context: TaskContext, request: RunRequest, snapshot: Sna
         return Builds()
     names = checked_names(context, top, request.cwd, (*request.with_paths, *request.agreed_paths))
     builds = Builds(await run_sync(_find_builds, top, snapshot.ignored, names))
-    is_plain = not (request.cluster or request.access.isolated or len(names) == EXTRA_PATHS_MAX)
-    if builds.lacking and request.takes_builds and is_plain and takes_folder(context.directory.member(request.node)):
+    may_get = request.use is Use.DELEGATE and takes_folder(context.directory.member(request.node))
+    if builds.lacking and may_get and len(names) < EXTRA_PATHS_MAX:
         await _add_agreed(context, request, snapshot, names, builds)
     return builds
 
@@ -70,10 +77,11 @@ def _find_builds(top: Path, ignored: Sequence[str], names: Collection[str]) -> d
 async def _add_agreed(
     context: TaskContext, request: RunRequest, snapshot: Snapshot, names: Collection[str], builds: Builds
 ) -> None:
-    """Move the builds that have a yes from the lacking ones to the sent ones, or prepare the question."""
-    repository, store = snapshot.repository, context.store
-    answers = build_answers(store, repository)
-    if set(answers.values()) == {_NO} or not (answers or request.may_offer_auto):
+    """Move the builds that have a yes from the lacking ones to the sent ones; raises the question about others."""
+    repository, member = snapshot.repository, context.directory.member(request.node)
+    answer = load_answer(context.store, repository)
+    may_offer = request.answers.may_offer("builds")
+    if set(answer.builds.values()) == {BUILD_NO} or not (answer.builds or may_offer):
         return
     start = folder_in(repository.top, request.cwd or repository.top)
     parts = await search_folder(context, repository, snapshot.ignored or (), names)
@@ -83,27 +91,22 @@ async def _add_agreed(
     builds.lacking |= {part.root: part.cause for part in of_builds if part.cause}
     offered = [part for part in whole.parts if not builds.lacking[part.root]]
     denied = await _denied_source(context, request, snapshot, names, start) if offered else ""
-    yes = _DESPITE_DENIAL if denied else _YES
-    unanswered = []
+    is_sent = partial(goes, kind=Kind.IGNORED, use=Use.DELEGATE, member=member, has_denials=bool(denied))
+    unanswered = [part.root for part in offered if is_sent(answer, part.root) is None]
+    if unanswered and may_offer:
+        patterns = _patterns(unanswered)[:PATTERNS_MAX]
+        letter = BUILD_DESPITE_DENIAL if denied else BUILD_YES
+        if request.answers.require(_question(patterns, denied)).choice == NO:
+            letter = BUILD_NO
+        async with changing_answer(context, repository) as answer:
+            answer.builds |= dict.fromkeys(patterns, letter)
+        if letter == BUILD_NO:
+            await request.answers.tell(await after_no(context, repository))
     for part in offered:
-        given = {answer for pattern, answer in answers.items() if _matches(pattern, part.root)}
-        if given.isdisjoint((_NO, yes, _DESPITE_DENIAL)):
-            unanswered.append(part.root)
-        elif _NO not in given:
+        if is_sent(answer, part.root):
             builds.files |= part.files
             builds.has_native |= bool(part.native)
             del builds.lacking[part.root]
-    if not (unanswered and request.may_offer_auto):
-        return
-    patterns = _patterns(unanswered)[:PATTERNS_MAX]
-    question = _question(patterns, denied)
-    # The answer names its question, so that it cannot apply to a folder that has appeared since.
-    if question.message not in request.build_answers:
-        builds.question = question
-        return
-    answer = yes if request.build_answers[question.message] else _NO
-    await store_build_answer(store, repository, patterns, answer)
-    await _add_agreed(context, replace(request, may_offer_auto=False), snapshot, names, builds)
 
 
 def _patterns(roots: Sequence[str]) -> list[str]:
@@ -119,23 +122,18 @@ def _patterns(roots: Sequence[str]) -> list[str]:
             patterns += same
         else:
             above = os.path.commonpath([os.path.dirname(root.removesuffix("/")) for root in same])
-            patterns.append(os.path.join(above, f"{_ANY}{name}/"))
+            patterns.append(os.path.join(above, f"{ANY_FOLDER}{name}/"))
     return patterns
 
 
-def _matches(pattern: str, root: str) -> bool:
-    above, has_wildcard, name = pattern.partition(_ANY)
-    if has_wildcard:
-        return root.startswith(above) and f"/{root}".endswith(f"/{name}")
-    return root == pattern
-
-
-def _question(patterns: Sequence[str], denied: str) -> Refused:
-    named = ", ".join(map(escaped_exactly, patterns))
-    text = f"Tests may need your builds in {named}. The agent's model could read them"
+def _question(patterns: Sequence[str], denied: str) -> Question:
+    text = (
+        f"Tests may need your builds in {', '.join(map(escaped_exactly, patterns))}. The agent's model could read them"
+    )
     if denied:
-        return Refused(f"{text}, and they may contain the denied {escaped_exactly(denied)}", reason="denied_builds")
-    return Refused(text, reason="builds")
+        text += f", and they may contain the denied {escaped_exactly(denied)}"
+    prompt = "Send them when you delegate to your own machines from now on?"
+    return Question(text, prompt, reason="builds", about=[text], default=NO if denied else YES, is_lasting=True)
 
 
 async def _denied_source(

@@ -10,8 +10,8 @@ from node.base.git.snapshot import Snapshot
 from node.base.git.unpack import list_tree
 from node.base.git.untracked import FindReceived, check_new_untracked, looks_secret
 from node.base.messages.extra_files import shown_path
-from node.tasks.requester.clone_answer import folder_answer
-from node.tasks.requester.clone_question import takes_folder
+from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.file_rule import Kind, goes, takes_folder
 from node.tasks.requester.request import Draft
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.state.context import TaskContext
@@ -33,17 +33,22 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
     own = [member.node for member in context.directory.members() if member.is_in_fleet]
     covered = [node for node in own if await _is_covered(context, draft, snapshot, node)]
     # A machine that joins later has got no yes either.
-    if draft.whole or draft.builds.files or not (request.yes or await _needs_no_yes(snapshot, None)):
+    if (
+        draft.whole
+        or draft.builds.files
+        or request.agreed_paths
+        or not (request.yes or await _needs_no_yes(snapshot, None))
+    ):
         terms = replace(terms, only=tuple(covered[:COVERED_MAX]))
     return replace(task, any_machine=terms)
 
 
 async def _is_covered(context: TaskContext, draft: Draft, snapshot: Snapshot, node: NodeId) -> bool:
-    if draft.builds.files and not takes_folder(context.directory.member(node)):
+    if (draft.builds.files or draft.request.agreed_paths) and not takes_folder(context.directory.member(node)):
         return False
     if draft.whole:
         member = context.directory.member(node)
-        if not (takes_folder(member) and folder_answer(context.store, snapshot.repository, node)):
+        if not goes(load_answer(context.store, snapshot.repository), "", Kind.IGNORED, draft.request.use, member):
             return False
     sent = SentFiles(context, node, "", snapshot.repository.top)
     return draft.request.yes or await _needs_no_yes(snapshot, sent.in_trees)

@@ -1,59 +1,31 @@
-"""Decides whether a task gets automatic setup: by its option, or by the answer that a person gave for the clone."""
+"""Plans the automatic setup of a task."""
 
 from __future__ import annotations
 
 import os
 import posixpath
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import MeshError, Refused
-from mesh.base.names import NodeId
+from mesh.base.errors import Refused
 from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
-from node.base.messages.auto_setup import AUTO_SETUP, INSTALL_BYTES_MAX, AutoSetup, Install
+from node.base.messages.auto_setup import INSTALL_BYTES_MAX, AutoSetup, Install
 from node.base.messages.extra_files import some_paths
-from node.base.messages.tasks import KIND_RUN, AskCapacity
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
 from node.tasks.environment.further_files import counted_files, unused_locks
 from node.tasks.environment.installers import INSTALLERS, PYTHON
-from node.tasks.requester.clone_answer import CloneOptions, LaterOption, stored_answer, stored_options
-from node.tasks.requester.placement import request_capacity
 from node.tasks.state.context import TaskContext
 
-ASK_S = 3.0
-"""Time for a worker to tell whether it has a sandbox; without an answer, the question says nothing about one."""
 MANIFEST_BYTES_MAX = 64 << 20
 """Largest manifest or `yarn.lock` that is read to choose an install's options; a larger one counts as empty."""
 _VENV_VERSION = re.compile(rb"(?m)^version(?:_info)? *= *(3\.\d{1,2})\b")
-
-
-@dataclass(frozen=True, slots=True)
-class AutoSetupChoice:
-    """A request's part in that decision.
-
-    Attributes:
-        is_forced: ``--auto-setup`` is given.
-        may_ask: A person at a terminal can answer.
-        asks_again: The stored answer is forgotten first.
-        answer: That person's answer, which is stored; None without one.
-        options: The options that a yes includes.
-        later: That person's answers to the later questions of a clone.
-    """
-
-    is_forced: bool = False
-    may_ask: bool = False
-    asks_again: bool = False
-    answer: bool | None = None
-    options: CloneOptions = field(default_factory=CloneOptions)
-    later: Mapping[LaterOption, bool] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,64 +36,15 @@ class FurtherFiles:
     paths: Sequence[str]
 
 
-async def decide_auto_setup(
-    context: TaskContext,
-    choice: AutoSetupChoice,
-    worker: NodeId,
-    snapshot: Snapshot,
-    sent: Path,
-    start: str,
-    further_paths: Sequence[str],
-) -> tuple[AutoSetup | None, tuple[str, ...]]:
-    """Decide on automatic setup for a tree.
-
-    Args:
-        context: Shared dependencies of the task code.
-        choice: What the request says.
-        worker: Machine that runs the task.
-        snapshot: The tree.
-        sent: Repository that holds it.
-        start: Folder in which the command starts.
-        further_paths: Files that are sent beside the tree.
-
-    Returns:
-        The setup, or None if the task runs without; and notes for the user.
-
-    Raises:
-        Refused: A person must be asked first (``auto_setup``).
-    """
-    stored = stored_answer(context.store, snapshot.repository)
-    member = context.directory.member(worker)
-
-    if choice.is_forced or stored:
-        further = FurtherFiles(snapshot.repository.top, further_paths)
-        installs, notes = (
-            ((), ()) if snapshot.setup else await plan_setup(context, snapshot.commit, sent, start, further)
-        )
-        # Scripts and the answers of 0.3.0 keep the Python that they had.
-        is_new_answer = stored_options(context.store, snapshot.repository) != CloneOptions()
-        if is_new_answer:
-            return AutoSetup(installs, local_python(snapshot.repository.top, installs)), notes
-        return AutoSetup(installs), notes
-    if stored is None and choice.may_ask:
-        what = "use the tools" if snapshot.setup else "install its dependencies"
-        name, start = member.name if member else "that machine", "tasks"
-        if await lacks_sandbox(context, worker):
-            start = f"there is no sandbox on {name}, so tasks have your whole account there. Tasks"
-        raise Refused(
-            f"{start} of this clone can {what} on {name}, and keep their build output there for the next run",
-            reason=AUTO_SETUP,
-            hint="add --auto-setup or --no-setup",
-        )
-    return None, ()
-
-
-async def lacks_sandbox(context: TaskContext, worker: NodeId) -> bool:
-    """Ask a machine whether it would run a command without a sandbox. Another person's never does."""
-    with trio.move_on_after(ASK_S), suppress(MeshError):
-        capacity = await request_capacity(context, worker, AskCapacity(KIND_RUN, None, 1, ""))
-        return bool(capacity.platform) and not capacity.has_sandbox
-    return False
+async def auto_setup_for(
+    context: TaskContext, snapshot: Snapshot, sent: Path, start: str, further_paths: Sequence[str]
+) -> tuple[AutoSetup, tuple[str, ...]]:
+    """Plan the automatic setup of a snapshot in the repository ``sent``; also returns notes for the user."""
+    top = snapshot.repository.top
+    if snapshot.setup:
+        return AutoSetup(()), ()
+    installs, notes = await plan_setup(context, snapshot.commit, sent, start, FurtherFiles(top, further_paths))
+    return AutoSetup(installs, local_python(top, installs)), notes
 
 
 def local_python(top: Path, installs: Iterable[Install]) -> str:

@@ -9,19 +9,28 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from node.base.git.repository import Repository
 from node.base.git.snapshot import Snapshot
 from node.base.messages.agent_config import ConfigFile
 from node.base.messages.extra_files import EXTRA_PATHS_MAX, ExtraFiles
-from node.base.messages.tasks import is_from_plain_folder
 from node.tasks.requester.agent_builds import choose_builds
-from node.tasks.requester.clone_answer import awaits_failure, folder_answer
-from node.tasks.requester.clone_options import is_at_home, would_send_offers
-from node.tasks.requester.clone_question import folder_for, new_offers, search_folder
-from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, prepare_extra_files, split_attached
+from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.clone_options import agreed_paths
+from node.tasks.requester.clone_question import CloneQuestions
+from node.tasks.requester.extra_files import (
+    beyond_tree,
+    checked_names,
+    git_for,
+    is_plain_folder,
+    prepare_extra_files,
+    split_attached,
+)
+from node.tasks.requester.file_rule import Kind, goes
+from node.tasks.requester.folder_search import folder_for
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
 from node.tasks.requester.request import Draft, RunRequest, folder_in
+from node.tasks.requester.whole_folder import Part
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -37,18 +46,28 @@ async def take_attached(
     return dataclasses.replace(request, with_paths=paths), files
 
 
-async def choose_folder(context: TaskContext, draft: Draft, snapshot: Snapshot) -> None:
-    """Add the ignored files to a draft whose clone sends its folder as it is; to another one, its builds."""
+async def choose_ignored(context: TaskContext, draft: Draft, snapshot: Snapshot) -> None:
+    """Add to a draft the ignored files that the clone's answer sends; raises the questions that are open."""
     request, repository = draft.request, snapshot.repository
-    if not (request.cwd and is_at_home(context, request) and folder_answer(context.store, repository, request.node)):
-        if request.agent is not None or request.compares:
-            draft.builds = await choose_builds(context, request, snapshot)
-        return
-    names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
-    if "." not in names and len(names) < EXTRA_PATHS_MAX:
-        draft.parts = await search_folder(context, repository, snapshot.ignored or (), names)
-        start = folder_in(repository.top, request.cwd)
-        draft.whole = await folder_for(context, request.node, draft.parts, request.artifacts, start)
+    member, questions = context.directory.member(request.node), CloneQuestions(context, request, repository)
+    answer = load_answer(context.store, repository)
+    parts: list[Part] = []
+    is_command = request.agent is None and snapshot.ignored and not is_plain_folder(context, repository)
+    if is_command and (goes(answer, "", Kind.IGNORED, request.use, member) is not False or questions.may_offer_paths()):
+        parts = await questions.search(snapshot.ignored)
+        await questions.about_files(parts)
+        before, answer = answer, load_answer(context.store, repository)
+        if (before.paths, before.withheld) != (answer.paths, answer.withheld):
+            parts = await questions.search(snapshot.ignored)
+    agreed, link_notes = agreed_paths(context, request, answer, repository.top)
+    draft.request = request = dataclasses.replace(request, agreed_paths=tuple(agreed))
+    draft.notes += link_notes
+    has_room = len(request.with_paths) + len(agreed) < EXTRA_PATHS_MAX
+    if is_command and has_room and goes(answer, "", Kind.IGNORED, request.use, member):
+        start = folder_in(repository.top, request.cwd or repository.top)
+        draft.whole = await folder_for(context, request.node, parts, request.artifacts, start)
+    elif request.agent is not None or request.compares:
+        draft.builds = await choose_builds(context, request, snapshot)
 
 
 async def extra_files_for(
@@ -74,6 +93,7 @@ async def extra_files_for(
         names,
         folder,
         yes=request.yes,
+        answers=request.answers,
         worker=request.node,
         agreed=agreed,
         of_folder=of_folder or None,
@@ -83,7 +103,7 @@ async def extra_files_for(
 async def list_unsent(
     context: TaskContext, draft: Draft, task: Task, repository: Repository, ignored: list[str] | None
 ) -> None:
-    """Add to a draft the ignored files that its task does not get; raises Refused if a person is to be asked."""
+    """Add to a draft the ignored files that its task does not get."""
     extra = task.spec.extra_files
     if ignored is None:
         ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
@@ -92,17 +112,3 @@ async def list_unsent(
         sent.remove(".")
     listed = list(draft.whole.left_out) if draft.whole else ignored
     draft.unsent = await find_unsent(repository.top, listed, context.ignored_hashes, sent)
-    request = draft.request
-    if (
-        not (request.may_offer and would_send_offers(context, request))
-        or "." in sent
-        or is_from_plain_folder(task.spec)
-    ):
-        return
-    parts = await search_folder(context, repository, ignored, sent) if draft.parts is None else draft.parts
-    is_open = is_at_home(context, request) and folder_answer(context.store, repository, request.node) is None
-    is_open = is_open and not awaits_failure(context.store, repository)
-    if await new_offers(context, repository, parts) or (
-        is_open and (await folder_for(context, request.node, parts)).parts
-    ):
-        raise Refused("git ignores files that the command may need", reason="ignored", hint="add --with PATH")

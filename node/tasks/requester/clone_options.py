@@ -1,105 +1,72 @@
-"""Adds the answers that are stored for a clone to a request, as far as they apply to it."""
+"""Adds the options that are stored for a clone to a request, as far as they apply to it."""
 
 from __future__ import annotations
 
-import dataclasses
 import os
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
 
-from node.base.git.repository import Repository
+from node.base.messages.extra_files import some_paths
 from node.base.messages.terminals import SHELL
-from node.tasks.requester.clone_answer import (
-    CloneOptions,
-    agreed_paths,
-    applicable_options,
-    forget_file_answers,
-    is_unanswered,
-    store_answer,
-    store_later_answer,
-    stored_answer,
-    stored_options,
-    usable_paths,
-)
-from node.tasks.requester.clone_question import takes_folder
+from node.tasks.requester.clone_answer import CloneAnswer
+from node.tasks.requester.file_rule import Kind, goes
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import TaskContext
 
 
-async def with_answer(
-    context: TaskContext, request: RunRequest, repository: Repository | None
-) -> tuple[RunRequest, tuple[str, ...]]:
-    """Store a new answer for the clone, and add the stored options to a request; also returns notes."""
-    choice = request.auto_setup
-    if repository is None:
-        return request, ()
-    if choice.asks_again:
-        await forget_file_answers(context.store, repository)
-    if choice.asks_again or choice.answer is not None:
-        await store_answer(context.store, repository, choice.answer, choice.options)
-    for option, yes in choice.later.items():
-        await store_later_answer(context.store, repository, option, yes=yes)
-    stored, terminal = stored_options(context.store, repository), request.terminal
+def with_answer(context: TaskContext, request: RunRequest, answer: CloneAnswer) -> tuple[RunRequest, tuple[str, ...]]:
+    """Return a request with the stored options, and a note about those that it does not get."""
+    access, terminal = request.access, request.terminal
     has_agent = request.agent is not None or (terminal is not None and terminal.agent != SHELL)
-    auto = stored.auto and has_agent and not request.access.auto
-    agreed = tuple(map(os.fsencode, agreed_paths(context.store, repository)))
-    options, notes = _applicable(
-        context, request, CloneOptions(auto=auto) if terminal else dataclasses.replace(stored, auto=auto, paths=agreed)
-    )
-    as_me = request.access.as_me or options.as_me
-    paths, link_notes = usable_paths(repository.top, map(os.fsdecode, options.paths))
-    request = dataclasses.replace(
-        request,
-        access=dataclasses.replace(
-            request.access, as_me=as_me, optional_ports=() if as_me else options.ports, optional_auto=options.auto
-        ),
-        agreed_paths=tuple(paths),
-        keep_dirty=request.keep_dirty or options.keep_dirty or (as_me and not request.ref),
-    )
-    return request, (*notes, *link_notes)
+    auto = bool(answer.auto) and has_agent and not access.auto
+    as_me = bool(answer.as_me) and not (has_agent or terminal or access.as_me or access.isolated)
+    ports = () if terminal or as_me or access.as_me else tuple(answer.ports or ())
+    notes: tuple[str, ...] = ()
+    if why := why_without_options(context, request):
+        wanted = {"--as-me": as_me, "--reach": ports, "--auto": auto}
+        if left_out := [flag for flag, value in wanted.items() if value]:
+            notes = (f"the task runs without this clone's usual {', '.join(left_out)}, because {why}",)
+        auto, as_me, ports = False, False, ()
+    access = replace(access, as_me=access.as_me or as_me, optional_ports=ports, optional_auto=auto)
+    is_dirty = (access.as_me or (answer.keep_dirty and not terminal)) and not request.ref
+    return replace(request, access=access, keep_dirty=request.keep_dirty or is_dirty), notes
 
 
-def _applicable(
-    context: TaskContext, request: RunRequest, stored: CloneOptions
-) -> tuple[CloneOptions, tuple[str, ...]]:
-    return applicable_options(
-        stored,
-        context.directory.member(request.node) or context.directory.me,
-        by_agent=request.calling_agent is not None,
-        is_command=request.agent is None and not request.access.as_me,
-        ref=request.ref,
-        cluster=request.cluster,
-        isolated=request.access.isolated,
-    )
+def why_without_options(context: TaskContext, request: RunRequest) -> str:
+    """Say why a task does not get the stored options that give it more rights; empty if it does."""
+    worker = context.directory.member(request.node) or context.directory.me
+    if request.calling_agent:
+        return "an agent started it"
+    if not worker.mine:
+        return f"{worker.label} is another person's"
+    if request.cluster:
+        return f"{request.cluster} is a cluster"
+    if request.ref:
+        return "it gets a commit and not the work tree"
+    return "--isolated is given" if request.access.isolated else ""
 
 
-def would_send_offers(context: TaskContext, request: RunRequest) -> bool:
-    """Check whether a task would get the files that a person agrees to for the clone."""
-    return request.terminal is None and bool(_applicable(context, request, CloneOptions(paths=(b"any",)))[0].paths)
+def agreed_paths(
+    context: TaskContext, request: RunRequest, answer: CloneAnswer, top: Path
+) -> tuple[list[str], tuple[str, ...]]:
+    """List the secrets and local packages that a task gets by the answer; see :func:`usable_paths`."""
+    member = context.directory.member(request.node)
+    return usable_paths(top, [path for path in answer.paths if goes(answer, path, Kind.PRIVATE, request.use, member)])
 
 
-def would_offer_auto(context: TaskContext, request: RunRequest, repository: Repository) -> bool:
-    """Check whether the person is to be asked about ``--auto`` before this task."""
-    if not request.may_offer_auto or request.access.wants_auto:
-        return False
-    would_apply = _applicable(context, request, CloneOptions(auto=True))[0].auto
-    return would_apply and is_unanswered(context.store, repository, "auto")
+def usable_paths(top: Path, names: Iterable[str]) -> tuple[list[str], tuple[str, ...]]:
+    """List the agreed paths that a work tree has now, as absolute ones, with a note about those that became links.
 
-
-def lacks_stored_access(context: TaskContext, request: RunRequest, repository: Repository | None) -> bool:
-    """Check for a run of another commit, which must leave no code for the runs that get files and ports."""
-    if not request.ref or repository is None:
-        return False
-    store = context.store
-    return bool(agreed_paths(store, repository) or stored_options(store, repository).ports)
-
-
-def is_at_home(context: TaskContext, request: RunRequest) -> bool:
-    """Check for a typed run of the work tree on one of the person's own lasting machines."""
-    is_plain = not (request.cluster or request.ref or request.access.isolated or request.terminal)
-    return request.is_typed and is_plain and takes_folder(context.directory.member(request.node))
-
-
-def may_install(context: TaskContext, request: RunRequest, repository: Repository) -> bool:
-    """Check whether a task gets automatic setup, or is refused until a person has decided on that."""
-    stored = stored_answer(context.store, repository)
-    is_agreed = request.auto_setup.may_ask if stored is None else stored
-    return request.setup and (request.auto_setup.is_forced or is_agreed)
+    An agent or a branch can put a link to any file in the place of one that the person agreed to.
+    """
+    usable, linked = [], []
+    for name in names:
+        if not os.path.exists(path := os.path.normpath(top / name)):
+            continue
+        real = Path(os.path.realpath(path))
+        if real == Path(path) or (real.is_relative_to(top) and real.name.startswith(".env")):
+            usable.append(path)
+        else:
+            linked.append(name)
+    return usable, (f"links are sent only if --with names them: {some_paths(linked)}",) if linked else ()

@@ -1,12 +1,13 @@
-"""Collects the files, machines and ports that the questions about a clone name, and stores the answers."""
+"""Asks the questions that a clone has once, and stores their answers."""
 
 from __future__ import annotations
 
 import os
-import sys
+import shlex
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path, PurePath
 
 import trio
@@ -15,230 +16,358 @@ from trio.to_thread import run_sync
 from mesh.base.errors import MeshError, Usage
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
-from mesh.base.printable import escaped_exactly
-from node.base.config.sandbox_paths import is_below
-from node.base.git.repository import Repository, find_repository
+from mesh.base.printable import counted, escaped_exactly, size
+from node.base.git.repository import Repository
 from node.base.messages.access import REACHED_PORTS_MAX
-from node.base.messages.tasks import ONLY_LOOK
+from node.base.messages.auto_setup import AUTO_SETUP
+from node.base.messages.tasks import KIND_RUN, SETUP_PATH, AskCapacity
+from node.base.operations.questions import CHOOSE, NO, YES, Question
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
-from node.tasks.requester.clone_answer import (
-    agreed_paths,
-    all_declined,
-    awaits_failure,
-    folder_answer,
-    kept_paths,
-    store_file_answer,
-    store_folder_answer,
-    store_kept,
-    unasked,
-    usable_paths,
-)
-from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.clone_answer import CloneAnswer, after_no, asked_id, changing_answer, load_answer
+from node.tasks.requester.clone_options import agreed_paths, why_without_options
+from node.tasks.requester.extra_files import checked_names, git_for, is_plain_folder
 from node.tasks.requester.extra_listing import Listing
+from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
 from node.tasks.requester.folder_notes import first_sent
-from node.tasks.requester.ignored_here import OfferedPath, artifact_test, list_ignored, settings_first
+from node.tasks.requester.folder_search import can_be_sent, folder_for, search_folder
+from node.tasks.requester.ignored_here import list_files, list_ignored, settings_first
 from node.tasks.requester.path_dependencies import find_dependencies
-from node.tasks.requester.placement import answer_s, request_capacity
+from node.tasks.requester.placement import request_capacity
+from node.tasks.requester.request import RunRequest
 from node.tasks.requester.sent_list import fold_paths
-from node.tasks.requester.tracked_files import tracked_lister
-from node.tasks.requester.whole_folder import (
-    DECLINED,
-    FOLDER_BYTES_MAX,
-    Part,
-    WholeFolder,
-    choose_parts,
-    find_clashing,
-    find_parts,
-)
+from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, Part
 from node.tasks.requester.withheld_copies import SECRET
 from node.tasks.state.context import TaskContext
 
 OFFERS_MAX = 12
-"""Secrets and local packages that the questions of one run offer; others are named, and need ``--with``."""
+"""Secrets or local packages that one question offers; others are named, and need ``--with``."""
 AGREED_MAX = 24
 """Paths of a clone beyond which none is offered, which leaves room for those of ``--with``."""
+ASKED_MAX = 2_000
+"""Ignored paths of a clone whose question is remembered; beyond that, new ones are only named."""
+ASK_S = 3.0
+"""Time for a worker to tell whether it has a sandbox; without an answer, the question says nothing about one."""
 _SETTINGS_BYTES_MAX = 256 << 10
+_FROM_NOW_ON = "Do that from now on?"
+_OF_PATHS = {
+    "dependency": "The project needs {}, which git does not send",
+    "secret": "Git ignores {}, which may hold secrets or private data that tasks could read",
+}
 
 
-def takes_folder(member: Member | None) -> bool:
-    """Check for one of the owner's lasting members, which can get a folder as it is."""
-    if member is None or not (member.is_in_fleet and "member" in member.roles):
-        return False
-    return not member.is_ephemeral
-
-
-async def search_folder(
-    context: TaskContext, repository: Repository, ignored: Sequence[str], sent: Collection[str]
-) -> list[Part]:
-    """Search the ignored files of a work tree, but for those that are sent by their names or were declined."""
-    if not ignored or not _can_be_sent(context, repository.top, "."):
-        return []
-    declined = all_declined(context.store, repository)
-    return await run_sync(find_parts, repository.top, ignored, sent, declined, tracked_lister(context, repository))
-
-
-async def folder_for(
-    context: TaskContext, worker: NodeId, parts: list[Part], artifacts: Sequence[str] = (), start: bytes = b""
-) -> WholeFolder:
-    """Choose what one machine gets of some parts, for a command that starts in a folder and returns some files."""
-    is_same = not any(part.native for part in parts) or await _has_this_system(context, worker)
-    if clashing := find_clashing(parts):
-        await _has_this_system(context, worker)
-    if context.platforms.get(worker, "").startswith("linux"):
-        clashing = set()
-    return choose_parts(
-        parts, is_same_system=is_same, is_rebuilt=artifact_test({}, artifacts, start), clashing=clashing
+def as_me_question() -> Question:
+    """Return the question that follows a failure which only ``--as-me`` mends."""
+    return Question(
+        "Commands of this clone can run as ssh would (--as-me): with your home and services there, and no sandbox",
+        "Run this one again that way, and all from now on?",
+        reason="as_me",
+        is_lasting=True,
     )
 
 
-async def _has_this_system(context: TaskContext, worker: NodeId) -> bool:
-    """Ask a machine once for its system and processor. One that does not answer may have others."""
-    member = context.directory.member(worker)
-    if member is not None and worker not in context.platforms:
-        with trio.move_on_after(answer_s(member)), suppress(MeshError):
-            if platform := (await request_capacity(context, worker, ONLY_LOOK)).platform:
-                context.platforms[worker] = platform
-    system = "macos" if sys.platform == "darwin" else sys.platform
-    return context.platforms.get(worker) == f"{system}-{os.uname().machine}"
+@dataclass(frozen=True, slots=True)
+class _FolderOffer:
+    """What a yes to the folder would give, and to which machines."""
+
+    parts: list[Part]
+    machines: list[Member]
+    for_person: bool
+    for_agents: bool
+
+    def question(self, before: str = "") -> Question:
+        """Word it; ``before`` is the sentence of the clone's first question, which it then joins."""
+        sizes = Counter[str]()
+        for part in self.parts:
+            sizes[part.root[: part.root.rfind("/") + 1]] += part.size_bytes
+        largest = ", ".join([_named(path, total) for path, total in sizes.most_common(4) if path][:3])
+        rows = fold_paths(path for part in self.parts for path in part.files)
+        files = f"{counted(sum(row['files'] for row in rows), 'ignored file')} ({size(sizes.total())}B)"
+        among = f", such as {largest}," if largest else ""
+        who = "Commands that you, your scripts or your agents run"
+        if not self.for_agents:
+            who = "Commands that you or your scripts run"
+        elif not self.for_person:
+            who = "Commands that your agents run"
+        names = ", ".join(member.unique_name for member in self.machines)
+        return Question(
+            f"{before}{who} on {names} can get the folder as it is, with its {files}{among} and later ones",
+            _FROM_NOW_ON,
+            reason=AUTO_SETUP if before else "ignored",
+            hint="nobody has answered that yet; add --send-ignored for a yes, or --no-ignored to run without them",
+            about=[before, who, names, *(row["path"] for row in rows)],
+            default=YES,
+            is_lasting=True,
+            paths=rows,
+            pick=None if before else "keep",
+            has_parts=bool(before),
+        )
+
+    async def store(self, context: TaskContext, repository: Repository, *, is_agreed: bool) -> list[str]:
+        """Store the answer; returns notes for the person."""
+        async with changing_answer(context, repository) as answer:
+            for machines, is_asked in ((answer.folder, self.for_person), (answer.agents_folder, self.for_agents)):
+                if is_asked and is_agreed:
+                    machines.agreed = sorted({*machines.agreed, *(base32(member.node) for member in self.machines)})
+                elif is_asked:
+                    machines.is_closed = True
+        if not is_agreed:
+            return await after_no(context, repository)
+        await first_sent(context.store, repository, self.parts)  # The question has counted them.
+        return []
 
 
-async def offers_json(
-    context: TaskContext, cwd: Path, typed: Sequence[str], *, with_folder: bool, is_first: bool, has_failed: bool
-) -> dict[str, object]:
-    """List what the questions in a folder offer.
+@dataclass(frozen=True, slots=True)
+class CloneQuestions:
+    """The questions about one request in a clone. Each method raises the next open one."""
 
-    Args:
-        context: Shared dependencies of the task code.
-        cwd: The folder.
-        typed: The command's paths of ``--with``.
-        with_folder: They are for a typed run, which can get the folder as it is.
-        is_first: They are for the clone's first question, and not for a later one.
-        has_failed: A run has failed. Only then is the folder offered to a clone that has answered the old list.
+    context: TaskContext
+    request: RunRequest
+    repository: Repository
+
+    @property
+    def _answer(self) -> CloneAnswer:
+        return load_answer(self.context.store, self.repository)
+
+    @property
+    def _member(self) -> Member | None:
+        return self.context.directory.member(self.request.node)
+
+    async def before_snapshot(self) -> None:
+        """Ask what decides on the options of the task, and with that on its snapshot."""
+        context, request, answers = self.context, self.request, self.request.answers
+        # A call with answers is a repeated one, and must not forget those that it has stored.
+        if request.asks_again and answers.may_store and not answers.given:
+            async with changing_answer(context, self.repository, forgets=True):
+                pass
+        if as_me := answers.find(as_me_question()):
+            async with changing_answer(context, self.repository) as answer:
+                answer.as_me = as_me.choice == YES
+        if not answers.may_offer(AUTO_SETUP):
+            return
+        if self._answer.install is None and request.setup and not request.auto_setup:
+            await self._ask_first()
+        if self._answer.install and self._answer.ports is None and self.may_offer_paths():
+            await self._ask_about_project()
+        may_get_auto = request.agent and not request.access.auto and not why_without_options(context, request)
+        if may_get_auto and self._answer.auto is None and answers.may_offer("auto"):
+            await self._ask_about_auto()
+
+    async def search(self, ignored: Sequence[str] | None = None) -> list[Part]:
+        """Search the ignored files that the task does not get by their names."""
+        context, request, top = self.context, self.request, self.repository.top
+        if ignored is None:
+            ignored = await list_ignored(git_for(context, self.repository), context.own_git, top)
+        agreed, _ = agreed_paths(context, request, self._answer, top)
+        names = checked_names(context, top, request.cwd or top, (*request.with_paths, *agreed))
+        return [] if "." in names else await search_folder(context, self.repository, ignored, names)
+
+    async def about_files(self, parts: list[Part]) -> None:
+        """Ask about the folder as it is, and about new secrets."""
+        if offer := await self._folder_offer(parts):
+            await self._ask_about_folder(offer)
+        if self.may_offer_paths():
+            await self._ask_about_secrets(parts)
+
+    async def _ask_first(self) -> None:
+        context, request = self.context, self.request
+        what = "use the tools" if (self.repository.top / SETUP_PATH).exists() else "install its dependencies"
+        name = self._member.name if self._member else "that machine"
+        sentence = f"Tasks of this clone can {what} on {name}, and keep their build output there for the next run"
+        if await _lacks_sandbox(context, request.node):
+            sentence = f"There is no sandbox on {name}, so tasks have your whole account there. {sentence}"
+        choice = CHOOSE
+        is_open = goes(self._answer, "", Kind.IGNORED, request.use, self._member) is None and request.ignored is None
+        if is_open and request.use is Use.COMMAND and request.answers.may_offer("ignored"):
+            if offer := await self._folder_offer(await self.search()):
+                choice = request.answers.require(offer.question(f"{sentence}. ")).choice
+            if offer and choice != CHOOSE:
+                await self.request.answers.tell(await offer.store(context, self.repository, is_agreed=choice == YES))
+        if choice == CHOOSE:
+            question = Question(
+                sentence,
+                _FROM_NOW_ON,
+                reason=AUTO_SETUP,
+                hint="add --auto-setup or --no-setup",
+                about=[sentence],
+                default=YES,
+                is_lasting=True,
+            )
+            choice = request.answers.require(question).choice
+        async with changing_answer(context, self.repository) as answer:
+            answer.install = answer.keep_dirty = choice == YES
+        if choice == NO:
+            await self.request.answers.tell(["to be asked again, add --ask-setup"])
+
+    async def _ask_about_project(self) -> None:
+        """Ask what follows a yes to the first question."""
+        top, parts = self.repository.top, await self.search()
+        if offer := await self._folder_offer(parts):
+            await self._ask_about_folder(offer)
+        dependencies = {one.path: one.size_bytes for one in await find_dependencies(self.context.own_git, top)}
+        await self._ask_about_paths("dependency", {path: dependencies[path] for path in self._open(dependencies)}, ())
+        await self._ask_about_secrets(parts)
+        ports = await run_sync(_find_ports, top, self.request.cwd or top, [*secrets_in(parts), *self._answer.paths])
+        if ports:
+            named = ", ".join(map(str, ports))
+            question = Question(
+                f"The project uses {'port' if len(ports) == 1 else 'ports'} {named}",
+                f"Let tasks reach {_it_or_them(ports)} on your own machines from now on?",
+                reason="ports",
+                about=ports,
+                is_lasting=True,
+            )
+            if self.request.answers.require(question).choice == NO:
+                ports = []
+        async with changing_answer(self.context, self.repository) as answer:
+            answer.ports = ports
+
+    async def _ask_about_auto(self) -> None:
+        limits = "The agent asks before commands, or they reach only package sources"
+        if await _lacks_sandbox(self.context, self.request.node):
+            limits = "That machine has no sandbox, so commands can have your whole account there"
+        prompt = (
+            "Let this clone's agents run commands, hooks and MCP servers without prompts and with the internet from "
+            "now on, on machines that have a sandbox (--auto)? Your rules still hold."
+        )
+        question = Question(limits, prompt, reason="auto", hint="add --auto", about=[limits], is_lasting=True)
+        choice = self.request.answers.require(question).choice
+        async with changing_answer(self.context, self.repository) as answer:
+            answer.auto = choice == YES
+
+    async def _folder_offer(self, parts: list[Part]) -> _FolderOffer | None:
+        """Describe the question about the folder, if it is open for this command and a yes would send something."""
+        answer, request = self._answer, self.request
+
+        def is_open(use: Use, member: Member | None) -> bool:
+            return goes(answer, "", Kind.IGNORED, use, member) is None
+
+        if request.agent is not None or request.use is Use.OTHER or is_plain_folder(self.context, self.repository):
+            return None
+        for_person = is_open(Use.COMMAND, self._member)
+        for_agents = is_open(Use.AGENTS_COMMAND, self._member)
+        if not (is_open(request.use, self._member) or (for_agents and request.answers.may_offer("ignored"))):
+            return None
+        sendable = (await folder_for(self.context, request.node, parts)).parts
+        use = Use.COMMAND if for_person else Use.AGENTS_COMMAND
+        machines = [member for member in self.context.directory.members() if is_open(use, member)]
+        if not for_person:
+            machines = [member for member in machines if not is_open(Use.COMMAND, member)]
+        return _FolderOffer(sendable, machines, for_person, for_agents) if sendable else None
+
+    async def _ask_about_folder(self, offer: _FolderOffer) -> None:
+        context, request = self.context, self.request
+        if request.ignored:
+            # The flag shows nobody the question, so it gives no more than this command needs.
+            if offer.for_person and self._member and request.answers.may_store:
+                only = _FolderOffer([], [self._member], for_person=True, for_agents=False)
+                await only.store(context, self.repository, is_agreed=True)
+            return
+        question = offer.question()
+        answer = request.answers.require(question)
+        if answer.choice == CHOOSE:
+            try:
+                await self.request.answers.tell(await keep_paths(context, self.repository, answer.paths))
+            except Usage as mistake:
+                await self.request.answers.tell([mistake.message])
+                raise question from None
+        await self.request.answers.tell(await offer.store(context, self.repository, is_agreed=answer.choice != NO))
+
+    def may_offer_paths(self) -> bool:
+        """Check whether the person is asked about secrets and local packages."""
+        may_get = self.request.use in (Use.COMMAND, Use.DELEGATE) and takes_folder(self._member)
+        return may_get and self.request.answers.may_offer("secret")
+
+    def _open(self, paths: Collection[str]) -> list[str]:
+        answer = self._answer
+        if len(answer.asked) >= ASKED_MAX:
+            return []
+        return [path for path in paths if goes(answer, path, Kind.PRIVATE, self.request.use, self._member) is None]
+
+    async def _ask_about_secrets(self, parts: list[Part]) -> None:
+        secrets, sizes = self._open(secrets_in(parts)), {}
+        for path in secrets[:OFFERS_MAX]:
+            with suppress(MeshError, OSError):
+                listing = Listing(self.repository.top)
+                await listing.add(self.context.own_git, path)
+                if listing.size_bytes <= FOLDER_BYTES_MAX:
+                    sizes[path] = listing.size_bytes
+        await self._ask_about_paths("secret", sizes, secrets[:ASKED_MAX])
+
+    async def _ask_about_paths(self, kind: str, sizes: Mapping[str, int], others: Collection[str]) -> None:
+        """Offer some paths, as far as the answer has room. After it, the ``others`` are not offered either."""
+        room = max(0, min(OFFERS_MAX, AGREED_MAX - len(self._answer.paths)))
+        paths = [path for path in sizes if can_be_sent(self.context, self.repository.top, path)][:room]
+        if not paths:
+            return
+        question = Question(
+            _OF_PATHS[kind].format(", ".join(_named(path, sizes[path]) for path in paths)),
+            f"Send {_it_or_them(paths)} to your own machines from now on?",
+            reason=kind,
+            hint="add --with PATH",
+            about=paths,
+            is_lasting=True,
+            paths=[{"path": path, "files": 1} for path in paths],
+            pick="send" if len(paths) > 1 else None,
+        )
+        given = self.request.answers.require(question)
+        agreed = [path for path in paths if given.choice == YES or (given.choice == CHOOSE and path in given.paths)]
+        async with changing_answer(self.context, self.repository) as answer:
+            answer.paths = list(dict.fromkeys([*answer.paths, *agreed]))
+            answer.asked = sorted({*answer.asked, *map(asked_id, (*paths, *others))})
+        if agreed != paths:
+            await self.request.answers.tell(await after_no(self.context, self.repository))
+
+
+async def keep_paths(context: TaskContext, repository: Repository, typed: Sequence[str]) -> list[str]:
+    """Keep some paths here from now on; returns notes for the person.
+
+    Raises:
+        Usage: One is missing or tracked. The others are kept all the same.
     """
-    repository = await find_repository(context.own_git, cwd)
-    is_waiting = repository is not None and awaits_failure(context.store, repository)
-    if repository is None or (has_failed and not is_waiting):
-        return {"paths": [], "ports": [], "folder": None}
-    top = repository.top
-    parts = await _unsent(context, repository, checked_names(context, top, cwd, typed))
-    dependencies = await find_dependencies(context.own_git, top) if is_first else []
-    offers = await new_offers(context, repository, parts, dependencies)
-    return {
-        "paths": [{"path": offer.path, "kind": offer.kind, "bytes": offer.size_bytes} for offer in offers],
-        "ports": await run_sync(_find_ports, top, cwd, offers) if is_first else [],
-        "folder": _folder_json(context, repository, parts) if with_folder and has_failed == is_waiting else None,
-    }
+    paths = [str(PurePath(path)) for path in typed]
+    tracked = set(await list_files(git_for(context, repository), repository.top, "--recurse-submodules"))
+    wrong = [path for path in paths if path in tracked or not _is_inside(repository.top, path)]
+    kept = set(paths).difference(wrong)
+    notes = []
+    if kept:
+        async with changing_answer(context, repository) as answer:
+            answer.kept = sorted(kept.union(answer.kept))
+        notes = await after_no(context, repository)
+    if wrong:
+        raise Usage(f"{escaped_exactly(wrong[0])} is no ignored or untracked path")
+    return notes
 
 
-def _folder_json(context: TaskContext, repository: Repository, parts: list[Part]) -> dict[str, object] | None:
-    """Describe the most that a machine can get, and the machines that no question has named yet."""
-    own = filter(takes_folder, context.directory.members())
-    named = [member for member in own if folder_answer(context.store, repository, member.node) is None]
-    folder = choose_parts(parts, is_same_system=True, is_rebuilt=lambda path: False)
-    if not (named and (folder.parts or DECLINED in folder.left_out.values())):
-        return None
-    sizes = Counter[str]()
-    for part in folder.parts:
-        sizes[part.root if part.root.endswith("/") else part.root[: part.root.rfind("/") + 1]] += part.size_bytes
-    return {
-        "files": len(folder.files),
-        "bytes": sizes.total(),
-        "largest": [{"path": path, "bytes": size_bytes} for path, size_bytes in sizes.most_common(4) if path][:3],
-        "paths": fold_paths(folder.files),
-        "kept": kept_paths(context.store, repository),
-        "machines": {base32(member.node): member.unique_name for member in named},
-    }
-
-
-async def store_sent(
-    context: TaskContext,
-    cwd: Path,
-    typed: Sequence[str],
-    agreed: Sequence[str],
-    workers: Sequence[NodeId] | None,
-    toggled: Sequence[str] = (),
-) -> Repository | None:
-    """Store a person's yes to some paths from the top of a clone; its other secrets are not offered again.
-
-    With ``workers``, the answer is about the folder instead: a yes for these machines, or without any a no.
-    The ``toggled`` paths are kept out of that folder from now on, or are no longer.
-
-    Returns:
-        The repository, if the answer declines files that may have been sent.
-    """
-    repository = await find_repository(context.own_git, cwd)
-    if repository is None:
-        raise Usage("this folder is not in a git repository")
-    names = checked_names(context, repository.top, repository.top, agreed)
-    before = set(kept_paths(context.store, repository))
-    kept = before ^ {await _checked_choice(context, repository, path, before) for path in toggled}
-    if kept != before:
-        await store_kept(context.store, repository, kept)
-    parts = await _unsent(context, repository, checked_names(context, repository.top, cwd, typed))
-    if workers is None:
-        await store_file_answer(context.store, repository, names, _secrets(parts))
-        return None
-    await store_folder_answer(context.store, repository, workers)
-    await first_sent(context.store, repository, parts)  # The question has counted them.
-    if kept - before or not workers:
-        return repository
-    return None
-
-
-async def _checked_choice(context: TaskContext, repository: Repository, typed: str, kept: Collection[str]) -> str:
-    """Return a path that a person has typed as one from the top; raises Usage unless it has ignored files."""
-    path = str(PurePath(typed))
-    if path in kept:
-        return path
-    ignored = await list_ignored(context.own_git, context.own_git, repository.top)
-    is_ignored = any(is_below(path, root.rstrip("/")) or is_below(root, path) for root in ignored)
-    if ".." in path.split("/") or not (
-        is_ignored and await trio.to_thread.run_sync(os.path.lexists, repository.top / path)
-    ):
-        raise Usage(f"{escaped_exactly(typed)} is no ignored path", hint="type it as it is listed")
-    return path
-
-
-async def _unsent(context: TaskContext, repository: Repository, sent: Collection[str]) -> list[Part]:
-    listed = await list_ignored(context.own_git, context.own_git, repository.top)
-    return await search_folder(context, repository, listed, [*sent, *agreed_paths(context.store, repository)])
-
-
-def _secrets(parts: Sequence[Part]) -> list[str]:
+def secrets_in(parts: Sequence[Part]) -> list[str]:
+    """List the private files and folders, the most likely settings first."""
     paths = (path.removesuffix("/") for part in parts for path, why in part.left_out.items() if why == SECRET)
     return sorted(paths, key=settings_first)
 
 
-async def new_offers(
-    context: TaskContext, repository: Repository, parts: Sequence[Part], dependencies: Sequence[OfferedPath] = ()
-) -> list[OfferedPath]:
-    """Choose the local packages, and the secrets that nobody was asked about, as far as an answer has room."""
-    secrets = unasked(context.store, repository, _secrets(parts))
-    if not (secrets or dependencies):
-        return []
-    room = min(OFFERS_MAX, AGREED_MAX - len(agreed_paths(context.store, repository)))
-    offers = list(dependencies)
-    for path in secrets[:OFFERS_MAX]:
-        with suppress(MeshError, OSError):
-            listing = Listing(repository.top)
-            await listing.add(context.own_git, path)
-            if listing.size_bytes <= FOLDER_BYTES_MAX:
-                offers.append(OfferedPath(path, "secret", listing.size_bytes))
-    return [offer for offer in offers if _can_be_sent(context, repository.top, offer.path)][: max(0, room)]
+def _is_inside(top: Path, path: str) -> bool:
+    return {"", ".", ".."}.isdisjoint(path.split("/")) and os.path.lexists(top / path)
 
 
-def _can_be_sent(context: TaskContext, top: Path, path: str) -> bool:
-    """Check that a yes would neither send a link's target nor make every later task fail."""
-    try:
-        return bool(checked_names(context, top, top, usable_paths(top, [path])[0]))
-    except MeshError:
-        return False
+def _named(path: str, size_bytes: int) -> str:
+    return f"{escaped_exactly(shlex.quote(path))} ({size(size_bytes)}B)"
 
 
-def _find_ports(top: Path, cwd: Path, offers: Sequence[OfferedPath]) -> list[int]:
-    folders = {"", *(os.path.dirname(offer.path) for offer in offers if offer.kind == "secret")}
+def _it_or_them(things: Collection[object]) -> str:
+    return "it" if len(things) == 1 else "them"
+
+
+async def _lacks_sandbox(context: TaskContext, worker: NodeId) -> bool:
+    """Ask a machine whether it would run a command without a sandbox. Another person's never does."""
+    with trio.move_on_after(ASK_S), suppress(MeshError):
+        capacity = await request_capacity(context, worker, AskCapacity(KIND_RUN, None, 1, ""))
+        return bool(capacity.platform) and not capacity.has_sandbox
+    return False
+
+
+def _find_ports(top: Path, cwd: Path, secrets: Sequence[str]) -> list[int]:
+    folders = {"", *(os.path.dirname(path) for path in secrets[:AGREED_MAX] if not path.startswith("../"))}
     if cwd.resolve().is_relative_to(top):
         folders.update(upwards(os.path.relpath(cwd.resolve(), top)))
     files = {top / folder / name for folder in folders for name in SERVICE_FILES}

@@ -28,6 +28,8 @@ from node.base.git.unpack import list_tree
 from node.base.git.untracked import check_new_untracked
 from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
+from node.base.operations.questions import Answers
+from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import find_stored, store_files
 from node.tasks.requester.ignored_here import has_secret_name
@@ -62,7 +64,7 @@ async def open_plain_folder(context: TaskContext, cwd: Path, typed: Sequence[str
 
 def git_for(context: TaskContext, repository: Repository) -> Git:
     """Return the git that works in a repository, which may be the private one of a folder."""
-    if _is_plain_folder(context, repository):
+    if is_plain_folder(context, repository):
         return context.own_git.for_folder(repository.top, repository.git_dir)
     return context.own_git
 
@@ -77,7 +79,7 @@ def checked_names(context: TaskContext, top: Path, cwd: Path, typed: Sequence[st
 
 def beyond_tree(context: TaskContext, repository: Repository, names: Sequence[str]) -> list[str]:
     """Leave out the name of a folder without git, which is sent as the tree."""
-    return [name for name in names if not (name == "." and _is_plain_folder(context, repository))]
+    return [name for name in names if not (name == "." and is_plain_folder(context, repository))]
 
 
 def split_attached(
@@ -121,6 +123,7 @@ async def prepare_extra_files(
     folder: Path,
     *,
     yes: bool,
+    answers: Answers,
     worker: NodeId,
     agreed: Collection[str] = (),
     of_folder: Mapping[str, os.stat_result] | None = None,
@@ -133,6 +136,7 @@ async def prepare_extra_files(
         names: From :func:`checked_names`.
         folder: The task's folder, with the snapshot.
         yes: Untracked files of sibling repositories are sent without asking.
+        answers: The caller's answers about them.
         worker: The machine that gets them.
         agreed: Those of the names that only the clone's answer sends.
         of_folder: The ignored files of a folder that is sent as it is, or None.
@@ -141,7 +145,7 @@ async def prepare_extra_files(
         Usage, Refused: The files are too large, need a yes, or cannot be read or stored.
     """
     repository, tree, sent = snapshot.repository, snapshot.commit, folder / "sent"
-    is_plain, git = _is_plain_folder(context, repository), context.isolated_git
+    is_plain, git = is_plain_folder(context, repository), context.isolated_git
     all_names = [*names, "."] if of_folder is not None else names
     lasting = tuple(number for number, name in enumerate(all_names) if name in agreed or name not in names)
     extra = ExtraFiles(tuple(map(os.fsencode, all_names)), _source(context, repository.top), is_plain_folder=is_plain)
@@ -154,7 +158,7 @@ async def prepare_extra_files(
         for name in names:
             _check_no_link_in_the_way(listing, name)
             await listing.add(context.own_git, name)
-        withheld = _withhold_secrets(listing, names, agreed)
+        withheld = _withhold_secrets(listing, names, agreed, load_answer(context.store, repository).withheld)
         optional = {path: state for path, state in (of_folder or {}).items() if path not in in_tree}
         listing.files |= optional
         listing.optional = set(optional)
@@ -173,7 +177,7 @@ async def prepare_extra_files(
                     find_received = partial(
                         SentFiles(context, worker, "", repository.top).in_extra_files, mirror.folder
                     )
-                    await check_new_untracked(tuple(listing.untracked), (), find_received)
+                    await check_new_untracked(tuple(listing.untracked), (), find_received, answers)
                 stored = await trio.to_thread.run_sync(find_stored, mirror, listing, extra.names)
                 commit, changed_times = stored or (await store_files(git, mirror, listing, extra.names, folder), b"")
                 extra = replace(extra, commit=commit, changed_times=changed_times)
@@ -210,16 +214,20 @@ async def list_again(context: TaskContext, top: Path, extra: ExtraFiles | None) 
     return list(listing.files)
 
 
-def _withhold_secrets(listing: Listing, names: Collection[str], agreed: Collection[str]) -> list[str]:
-    """Take files that look secret out of the agreed folders, since the yes to a folder was none to them."""
+def _withhold_secrets(
+    listing: Listing, names: Collection[str], agreed: Collection[str], declined: Collection[str]
+) -> list[str]:
+    """Take declined files and those that look secret out of the agreed folders, since the yes was none to them."""
     folders = {name for name in agreed if not (name.startswith("../") or has_secret_name(name))}
+    named = set(names).difference(agreed)
     others = set(names) - folders
-    if not folders or "." in others:
+    if not agreed or "." in named:
         return []
     withheld = []
     for path in list(listing.files):
         around = {path, *parents(path)}
-        if not around.isdisjoint(folders) and around.isdisjoint(others) and has_secret_name(path):
+        is_declined = around.isdisjoint(named) and not around.isdisjoint(declined)
+        if is_declined or (not around.isdisjoint(folders) and around.isdisjoint(others) and has_secret_name(path)):
             del listing.files[path]
             withheld.append(path)
     return sorted(withheld)
@@ -246,7 +254,8 @@ def _source(context: TaskContext, top: Path) -> bytes:
     return digest(os.fsencode(top), size=16, key=context.signing_key.seed, person=b"hivemesh-with")
 
 
-def _is_plain_folder(context: TaskContext, repository: Repository) -> bool:
+def is_plain_folder(context: TaskContext, repository: Repository) -> bool:
+    """Check for the private repository of a folder without git."""
     return repository.repository_id == _source(context, repository.top)
 
 

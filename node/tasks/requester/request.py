@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.git.history import History
 from node.base.git.snapshot import Snapshot
@@ -20,8 +19,9 @@ from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import FOLDER_BYTES_MAX, TaskSpec, TtySpec
 from node.base.messages.terminals import TerminalSpec
 from node.base.operations.caller import CallingAgent
-from node.tasks.requester.auto_setup import AutoSetupChoice
-from node.tasks.requester.whole_folder import Part, WholeFolder
+from node.base.operations.questions import NO_ANSWERS, Answers
+from node.tasks.requester.file_rule import Use
+from node.tasks.requester.whole_folder import WholeFolder
 from node.tasks.state.differences import Files
 from node.tasks.state.task import Key, Task
 
@@ -49,7 +49,10 @@ class RunRequest:
         tty: Gives a command that takes input a pseudo-terminal.
         terminal: Terminal to open; without ``tree``, the repository of ``cwd`` is only named.
         cluster: Name of the cluster of ``node`` that runs it, or empty.
-        auto_setup: The request's part in the decision on automatic setup.
+        auto_setup: ``--auto-setup`` is given.
+        asks_again: The clone's answer is forgotten first.
+        ignored: True for ``--send-ignored``, False for no ignored files, None to follow the clone's answer.
+        answers: The caller's answers to questions.
         workspace: ``warm``, ``fresh``, or empty to follow the answer stored for the clone.
         history: How much history goes with the tree.
         access: The task's access to the worker.
@@ -59,14 +62,8 @@ class RunRequest:
         shard: With ``--split``, the number of this part, from 1, and the count of parts.
         agreed_paths: Further files and folders that the clone's answers send, as absolute paths.
         compares: The ignored files that are not sent are listed.
-        may_offer: A person at a terminal can be asked about new ones.
-        may_offer_auto: That person can be asked whether the clone's agents run with ``--auto``.
-        is_typed: A person typed the command, and no script reads its answer.
-        takes_builds: A person typed it for an agent, which gets the builds that they have agreed to.
-        build_answers: Their answers about builds, by the question.
         is_repeated: Several tasks follow each other on the machine, so they get a kept workspace without an option.
         without_folder: Where the command starts if the worker lacks its folder.
-        declines: That person has said no to the untracked files that need a yes.
         where: The requirements, if ``node`` was chosen for ``any`` and the task may move; else None.
         shell: Those of the caller's variables that describe its place.
     """
@@ -89,7 +86,10 @@ class RunRequest:
     tty: TtySpec | None = None
     terminal: TerminalSpec | None = None
     cluster: str = ""
-    auto_setup: AutoSetupChoice = field(default_factory=AutoSetupChoice)
+    auto_setup: bool = False
+    asks_again: bool = False
+    ignored: bool | None = False
+    answers: Answers = NO_ANSWERS
     workspace: str = ""
     history: History = "auto"
     access: Access = DEFAULT_ACCESS
@@ -99,16 +99,18 @@ class RunRequest:
     shard: tuple[int, int] | None = None
     agreed_paths: tuple[str, ...] = ()
     compares: bool = False
-    may_offer: bool = False
-    may_offer_auto: bool = False
-    is_typed: bool = False
-    takes_builds: bool = False
-    build_answers: Mapping[str, bool] = field(default_factory=dict)
     is_repeated: bool = False
-    declines: bool = False
     without_folder: int = IN_TOP
     shell: Mapping[str, str] = field(default_factory=dict)
     where: tuple[str, ...] | None = None
+
+    @property
+    def use(self) -> Use:
+        """The kind of its task."""
+        is_plain = not (self.cluster or self.ref or self.access.isolated or self.terminal)
+        if not is_plain or self.ignored is False or self.answers.is_limited or self.calling_agent:
+            return Use.OTHER
+        return Use.DELEGATE if self.agent else Use.COMMAND
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,13 +147,11 @@ class Builds:
         lacking: The folders that it does not get, each with the reason if there is a special one.
         files: The files of the others.
         has_native: Some of these are machine code.
-        question: The refusal that makes the command ask the person about some of them.
     """
 
     lacking: dict[str, str] = field(default_factory=dict)
     files: dict[str, os.stat_result] = field(default_factory=dict)
     has_native: bool = False
-    question: Refused | None = None
 
 
 @dataclass(slots=True)
@@ -160,8 +160,7 @@ class Draft:
 
     Attributes:
         task: The task, once it is prepared. It has a folder, and is not recorded.
-        parts: The ignored files of a typed run, if they were searched.
-        whole: Those that it gets, if it gets its folder as it is.
+        whole: The ignored files that it gets, if it gets its folder as it is.
     """
 
     request: RunRequest
@@ -173,7 +172,6 @@ class Draft:
     unsent: Files | None = None
     snapshot: Snapshot | None = None
     task: Task | None = None
-    parts: list[Part] | None = None
     whole: WholeFolder | None = None
     builds: Builds = field(default_factory=Builds)
 

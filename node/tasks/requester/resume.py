@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -26,18 +26,20 @@ from node.base.messages.extra_files import some_paths
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
+from node.base.operations.questions import NO_ANSWERS, Answers
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
-from node.tasks.requester.auto_setup import AutoSetupChoice, FurtherFiles, plan_setup
-from node.tasks.requester.clone_answer import usable_paths
+from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
+from node.tasks.requester.clone_options import usable_paths
 from node.tasks.requester.extra_files import list_again
 from node.tasks.requester.request import RunRequest, has_only_builds
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
+from node.tasks.requester.tree_consent import check_strangers
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request
 from node.tasks.state.context import TaskContext
@@ -57,11 +59,10 @@ class FollowUp:
         calling_agent: Agent that makes the request, whose limits apply; None for a user.
         workspace: ``warm``, ``fresh``, or empty to keep a workspace if the earlier task did.
         applied_in: The work tree that has the agent's last changes, or None.
-        confirmed: The reasons of the refusals to send that tree which the user has overruled.
-        may_ask: Such a refusal is raised. A script cannot answer it, so its agent continues in its own tree.
+        yes: That tree is sent without a question.
+        answers: The caller's answers. Unless a person is there, the agent continues in its own tree after a refusal.
         note: Gets a line for the user about the tree.
         detach: Wait for the machine for days instead of ten seconds.
-        takes_builds: A person typed it, so the work tree goes with the builds that they have agreed to.
     """
 
     prompt: str
@@ -70,11 +71,10 @@ class FollowUp:
     calling_agent: CallingAgent | None = None
     workspace: str = ""
     applied_in: Path | None = None
-    confirmed: Collection[str] = ()
-    may_ask: bool = False
+    yes: bool = False
+    answers: Answers = NO_ANSWERS
     note: Callable[[str], None] = field(default=lambda _: None)
     detach: bool = False
-    takes_builds: bool = False
 
 
 def newest_task(context: TaskContext, task: Task) -> Task:
@@ -217,21 +217,24 @@ async def _with_present_tree(
         cwd=top,
         agent=spec.agent,
         access=spec.access,
-        takes_builds=follow_up.takes_builds,
-        yes="untracked" in follow_up.confirmed,
-        setup_yes="setup" in follow_up.confirmed,
+        calling_agent=follow_up.calling_agent,
+        ignored=None,
+        answers=dataclasses.replace(follow_up.answers, asks=False),
+        yes=follow_up.yes,
+        setup_yes=follow_up.yes,
         history=await _history_as_before(context, before, top),
         with_paths=tuple(path for path in paths if path not in agreed),
-        agreed_paths=tuple(agreed),
         keep_dirty=bool(spec.git_state),
         setup=spec.auto_setup is not None,
-        auto_setup=AutoSetupChoice(is_forced=True),
+        auto_setup=True,
     )
     try:
-        _check_owner(context, before, follow_up)
-        present, snapshot = await submitter.with_present_tree(spec, request, folder)
+        worker = context.directory.member(before.worker)
+        if worker is not None and not follow_up.yes:
+            check_strangers([worker], follow_up.answers, "to confirm, add --yes")
+        present, snapshot = await submitter.with_present_tree(spec, request, folder, agreed)
     except (Refused, Usage) as refusal:
-        if follow_up.may_ask:
+        if follow_up.answers.asks:
             raise
         await remove_folder(folder)
         make_folder(folder)
@@ -256,16 +259,6 @@ async def _edits_note(context: TaskContext, before: Task, tree: str, sent: Path)
     if not changed:
         return ""
     return f"\n\nHiveMesh: your user applied your work and edited it. Read again before you edit: {some_paths(changed)}"
-
-
-def _check_owner(context: TaskContext, before: Task, follow_up: FollowUp) -> None:
-    worker = context.directory.member(before.worker)
-    if worker is not None and not worker.mine and "needs_yes" not in follow_up.confirmed:
-        raise Refused(
-            f"{worker.label} belongs to {worker.owner_name}, and this would send your present files there.",
-            reason="needs_yes",
-            hint="to confirm, add --yes",
-        )
 
 
 async def _history_as_before(context: TaskContext, before: Task, top: Path) -> History:

@@ -18,7 +18,6 @@ from node.base.messages.tasks import STATES, Hop
 from node.base.operations.task_command import shard_prefix
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
-from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask
 from node.tasks.requester.submit import TaskSubmitter, copy_snapshot, make_folder
 from node.tasks.state.context import TaskContext
@@ -61,8 +60,8 @@ class Series:
 
     async def add(self, request: RunRequest) -> Draft:
         """Prepare for a machine that has come late; raises Usage or Refused, also where a person would be asked."""
-        choice = AutoSetupChoice(is_forced=request.auto_setup.is_forced)
-        draft = await self._submitter.prepare_like(replace(request, auto_setup=choice, may_offer=False), self.drafts[0])
+        answers = replace(request.answers, asks=False)
+        draft = await self._submitter.prepare_like(replace(request, answers=answers, asks_again=False), self.drafts[0])
         self.take(draft)
         return draft
 

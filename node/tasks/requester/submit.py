@@ -19,8 +19,9 @@ from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_bare
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
-from node.base.git.untracked import NeedsYes, check_new_untracked
+from node.base.git.untracked import check_new_untracked
 from node.base.messages.agents import AgentSpec
+from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.place import IN_TOP, Place
 from node.base.messages.tasks import (
     FOLDER_BYTES_MAX,
@@ -45,16 +46,11 @@ from node.tasks.requester.agent_builds import choose_builds, with_lacking
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.any_machine import with_any_machine
-from node.tasks.requester.auto_setup import lacks_sandbox, with_own_package
-from node.tasks.requester.choose_files import choose_folder, extra_files_for, list_unsent, take_attached
-from node.tasks.requester.clone_answer import declined_paths, store_declined, stored_answer
-from node.tasks.requester.clone_options import (
-    is_at_home,
-    lacks_stored_access,
-    may_install,
-    with_answer,
-    would_offer_auto,
-)
+from node.tasks.requester.auto_setup import auto_setup_for, with_own_package
+from node.tasks.requester.choose_files import choose_ignored, extra_files_for, list_unsent, take_attached
+from node.tasks.requester.clone_answer import CloneAnswer, load_answer
+from node.tasks.requester.clone_options import agreed_paths, with_answer
+from node.tasks.requester.clone_question import CloneQuestions
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.folder_notes import first_notes
 from node.tasks.requester.place import own_place, start_rule, zoned_place
@@ -63,8 +59,8 @@ from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folde
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
-from node.tasks.requester.setup_consent import agree_on_setup, check_setup
 from node.tasks.requester.tracker import TaskTracker
+from node.tasks.requester.tree_consent import agreed_snapshot, check_setup
 from node.tasks.requester.tree_layout import with_tree_layout
 from node.tasks.requester.validate import (
     check_variables,
@@ -132,8 +128,8 @@ class TaskSubmitter:
 
         Raises:
             Usage: The command or the machine is invalid.
-            Refused: The tree cannot be sent or needs a yes (reason ``untracked``, ``setup``, ``auto_setup`` or
-                ``ignored``); an agent has no tree (``no_repository``); too many tasks; the disk is full.
+            Refused: The tree cannot be sent or a question is open; an agent has no tree (``no_repository``); too
+                many tasks; the disk is full.
             OurFault: The disk cannot be written.
 
         If cancelled: nothing is recorded, or the task is and continues.
@@ -183,7 +179,7 @@ class TaskSubmitter:
                 await copy_snapshot(context.folder_of(first.key), folder)
             if snapshot is not None and not request.yes:
                 sent_files = SentFiles(context, request.node, request.cluster, snapshot.repository.top)
-                await check_new_untracked(snapshot.untracked, snapshot.local, sent_files.in_trees)
+                await check_new_untracked(snapshot.untracked, snapshot.local, sent_files.in_trees, request.answers)
             await self._prepare_all([draft], snapshot)
         return draft
 
@@ -217,7 +213,7 @@ class TaskSubmitter:
             draft.snapshot = snapshot
             draft.task = await with_any_machine(self._context, draft, await self._prepare(draft, snapshot))
         for draft in drafts:
-            if draft.task is not None and snapshot is not None and (draft.request.compares or draft.request.may_offer):
+            if draft.task is not None and snapshot is not None and draft.request.compares:
                 await list_unsent(self._context, draft, draft.task, snapshot.repository, snapshot.ignored)
 
     async def sources_of(self, requests: Sequence[RunRequest]) -> tuple[Repository | None, list[str]]:
@@ -227,10 +223,33 @@ class TaskSubmitter:
             return None, []
         paths: list[str] = []
         for request in requests:
-            answered, _ = await with_answer(self._context, request, repository)
-            paths += (*answered.with_paths, *answered.agreed_paths)
+            agreed, _ = agreed_paths(self._context, request, self._answer(repository), repository.top)
+            paths += (*request.with_paths, *agreed)
         names = checked_names(self._context, repository.top, cwd, paths)
         return repository, beyond_tree(self._context, repository, names)
+
+    def _answer(self, repository: Repository | None) -> CloneAnswer:
+        return load_answer(self._context.store, repository) if repository else CloneAnswer()
+
+    def _installs(self, request: RunRequest, repository: Repository) -> bool:
+        return request.setup and bool(request.auto_setup or self._answer(repository).install)
+
+    async def _set_up(self, draft: Draft, snapshot: Snapshot, further: Collection[str]) -> AutoSetup | None:
+        """Check the consent to a setup script, and plan the automatic setup if the task gets it."""
+        context, request, top = self._context, draft.request, snapshot.repository.top
+        if request.setup:
+            await check_setup(context, snapshot.setup, request.answers, yes=request.setup_yes)
+        if not self._installs(request, snapshot.repository):
+            return None
+        start = os.fsdecode(folder_in(top, request.cwd or top))
+        sent = context.folder_of(draft.key) / "sent"
+        auto_setup, notes = await auto_setup_for(context, snapshot, sent, start, list(further))
+        draft.notes = (*notes, *draft.notes)
+        if request.agent or request.terminal:
+            return auto_setup
+        return dataclasses.replace(
+            auto_setup, installs=tuple(with_own_package(top, one) for one in auto_setup.installs)
+        )
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> Draft:
         context = self._context
@@ -242,7 +261,15 @@ class TaskSubmitter:
             default_s = min(context.settings.own_timeout_s, TIMEOUT_S_MAX)  # An agent's run is cut when it is recorded.
         timeout_s = checked_seconds(request.timeout_s, default_s)
         request, attached = await take_attached(context, request, repository)
-        request, notes = await with_answer(context, request, repository)
+        if (request.auto_setup or request.asks_again) and not (repository and request.setup):
+            raise Usage(
+                "there is nothing to set up, because no files are sent",
+                hint="--auto-setup and --ask-setup need a git repository whose files go along",
+            )
+        notes: tuple[str, ...] = ()
+        if repository is not None:
+            await CloneQuestions(context, request, repository).before_snapshot()
+            request, notes = with_answer(context, request, self._answer(repository))
         check_variables(request.env, as_me=request.access.as_me)
         command = with_assignments(command, as_me=request.access.as_me)
         if request.shard is not None:
@@ -253,24 +280,15 @@ class TaskSubmitter:
 
     async def _prepare(self, draft: Draft, snapshot: Snapshot | None) -> Task:
         """Make the task of a draft, and add to the draft's notes."""
-        context, request = self._context, draft.request
+        context = self._context
         folder, repository = context.folder_of(draft.key), snapshot.repository if snapshot else None
         # These come first, since a lock file among them decides the install.
         if snapshot is not None:
-            await choose_folder(context, draft, snapshot)
+            await choose_ignored(context, draft, snapshot)
+        request = draft.request
         of_folder = draft.whole.files if draft.whole else draft.builds.files
         extra_files, further, extra_notes = await extra_files_for(context, request, snapshot, folder, of_folder)
-        auto_setup, setup_notes = await agree_on_setup(context, request, snapshot, folder, list(further))
-        if auto_setup is not None and repository is not None and is_at_home(context, request):
-            installs = tuple(with_own_package(repository.top, install) for install in auto_setup.installs)
-            auto_setup = dataclasses.replace(auto_setup, installs=installs)
-        if draft.builds.question is not None:
-            raise draft.builds.question
-        if repository is not None and would_offer_auto(context, request, repository):
-            limits = "The agent asks before commands, or they reach only package sources"
-            if await lacks_sandbox(context, request.node):
-                limits = "That machine has no sandbox, so commands can have your whole account there"
-            raise Refused(limits, reason="auto", hint="add --auto")
+        auto_setup = await self._set_up(draft, snapshot, further) if snapshot else None
         if snapshot and request.detach and not self._is_linked(request.node):
             await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
         spec = dataclasses.replace(
@@ -295,15 +313,16 @@ class TaskSubmitter:
             spec = await self._with_place(request, spec, snapshot, folder)
             spec, layout_notes = await self._with_layout(request, spec, snapshot, further)
             draft.notes += tuple(layout_notes)
-        is_agreed = request.access.as_me or request.is_repeated
+        answer = self._answer(repository)
         task, workspace_notes = with_workspace(
             context,
             self._new_task(draft.key, request, spec, snapshot),
             request.workspace,
-            is_agreed=bool(repository and (is_agreed or stored_answer(context.store, repository))),
-            is_apart=lacks_stored_access(context, request, repository),
+            is_agreed=bool(repository and (request.access.as_me or request.is_repeated or answer.install)),
+            # A run of another commit must leave no code for the runs that get files and ports.
+            is_apart=bool(request.ref and (answer.paths or answer.ports)),
         )
-        draft.notes = (*snapshot.notes, *extra_notes, *setup_notes, *draft.notes, *workspace_notes) if snapshot else ()
+        draft.notes = (*snapshot.notes, *extra_notes, *draft.notes, *workspace_notes) if snapshot else ()
         return task
 
     async def _record(self, draft: Draft, task: Task, snapshot: Snapshot | None) -> SubmittedTask:
@@ -339,8 +358,12 @@ class TaskSubmitter:
             draft.builds.lacking,
         )
 
-    async def with_present_tree(self, spec: TaskSpec, request: RunRequest, folder: Path) -> tuple[TaskSpec, Snapshot]:
+    async def with_present_tree(
+        self, spec: TaskSpec, request: RunRequest, folder: Path, agreed: Collection[str]
+    ) -> tuple[TaskSpec, Snapshot]:
         """Give the specification of an earlier task the files of its work tree as they are now.
+
+        Of the paths that were ``agreed`` for it, it gets those that still are.
 
         Raises:
             Refused, Usage: They cannot be sent, or need a yes.
@@ -349,8 +372,11 @@ class TaskSubmitter:
         if snapshot is None or snapshot.repository.repository_id != spec.repository:
             raise Refused(f"the repository of that task is no longer at {request.cwd}", reason="no_repository")
         setup = snapshot.setup if spec.setup else b""
-        if setup:
-            await check_setup(self._context, setup, request)
+        await check_setup(self._context, setup, request.answers, yes=request.setup_yes)
+        present_paths, _ = agreed_paths(
+            self._context, request, self._answer(snapshot.repository), snapshot.repository.top
+        )
+        request = dataclasses.replace(request, agreed_paths=tuple(path for path in present_paths if path in agreed))
         builds = await choose_builds(self._context, request, snapshot)
         extra_files, further, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
         present = dataclasses.replace(
@@ -476,7 +502,6 @@ class TaskSubmitter:
                 received &= await SentFiles(self._context, one.node, one.cluster, repository.top).in_trees(paths)
             return received
 
-        may_decline = all(is_at_home(self._context, request) for request in requests)
         take = partial(
             take_snapshot,
             git_for(self._context, repository),
@@ -490,17 +515,9 @@ class TaskSubmitter:
             find_received=find_received,
             keep_dirty=run_request.keep_dirty,
             with_layout=True,
-            is_environment=is_environment if may_install(self._context, run_request, repository) else None,
+            is_environment=is_environment if self._installs(run_request, repository) else None,
         )
-        declined = declined_paths(self._context.store, repository) if may_decline else []
-        try:
-            snapshot = await take(declined=declined)
-        except NeedsYes as refusal:
-            if not (may_decline and run_request.declines and refusal.declined):
-                raise
-            await store_declined(self._context.store, repository, refusal.declined)
-            await remove_folder(sent)
-            snapshot = await take(declined=[*declined, *refusal.declined])
+        snapshot = await agreed_snapshot(self._context, repository, sent, run_request.answers, take)
         put_newest(self._sent, repository.top, sent, REPOSITORIES_MAX)
         return snapshot
 

@@ -19,7 +19,7 @@ from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
 from node.tasks.environment.detect import upwards
 from node.tasks.requester.agent_builds import lacking_note
-from node.tasks.requester.clone_answer import is_first_note, is_unanswered, store_later_answer
+from node.tasks.requester.clone_answer import changing_answer, is_first_note, load_answer
 from node.tasks.requester.folder_notes import is_among, mentioned_hint
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
 from node.tasks.requester.path_dependencies import find_dependencies
@@ -112,8 +112,9 @@ async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
         return False
     with suppress(MeshError):  # The task's own result must reach the person, with or without an offer.
         repository = await find_repository(context.own_git, Path(os.fsdecode(task.origin)))
-        if repository is not None and is_unanswered(context.store, repository, "as_me"):
-            await store_later_answer(context.store, repository, "as_me", yes=False)
+        if repository is not None and load_answer(context.store, repository).as_me is None:
+            async with changing_answer(context, repository) as answer:
+                answer.as_me = False
             return True
     return False
 

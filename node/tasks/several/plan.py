@@ -12,7 +12,7 @@ from mesh.base.errors import Usage
 from mesh.base.ports import Member
 from node.base.operations.call import Call
 from node.base.peers.machine_names import NoSuchMachine, find_machine
-from node.tasks.handlers import ANY, ARGV_BYTES_MAX, ARGV_MAX, TaskHandlers, check_strangers, request_of
+from node.tasks.handlers import ANY, ARGV_BYTES_MAX, ARGV_MAX, TaskHandlers, check_owners, request_of
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.parts import Part, PartsFollower
 
@@ -55,7 +55,7 @@ async def make_plan(commands: TaskHandlers, call: Call) -> Plan:
         raise Usage(f"a run has at most {MACHINES_MAX} machines, and this one would have {len(workers)}")
     if not splits and len({(member.node, cluster) for member, cluster in workers}) < len(workers):
         raise Usage("a machine is named twice", hint="name it once, or add --split to give it two parts")
-    check_strangers(call, [member for member, _ in workers])
+    check_owners(call, [member for member, _ in workers])
     plan = Plan([], [])
     for number, (member, cluster) in enumerate(workers, 1):
         shard = (number, len(workers)) if splits else None

@@ -9,9 +9,8 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base.operations.call import Call
-from node.base.operations.protocol import TREE_QUESTIONS
+from node.base.operations.questions import Question
 from node.tasks.handlers import TaskHandlers
-from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.parts import PartsFollower
 from node.tasks.several.plan import Plan, start_plan
@@ -35,17 +34,17 @@ async def run_watch(commands: TaskHandlers, call: Call, plan: Plan) -> NoReturn:
     watcher, superseded = TreeWatcher(context, repository, names), SupersededRuns(commands.tasks, call)
     await watcher.scan()
     follower = await start_plan(commands, call, plan)
-    plan = replace(plan, requests=[_repeated(one, yes=call.flag("yes")) for one in plan.requests])
+    plan = replace(plan, requests=[_repeated(one) for one in plan.requests])
     while True:
         await _follow_until_change(call, follower, watcher, superseded)
         superseded.add(follower.keys)
         follower = await _start_again(commands, call, plan, watcher)
 
 
-def _repeated(request: RunRequest, *, yes: bool) -> RunRequest:
+def _repeated(request: RunRequest) -> RunRequest:
     """Return the request for later runs. An answer to a question counts only for the files that it was about."""
-    choice = AutoSetupChoice(is_forced=request.auto_setup.is_forced)
-    return replace(request, yes=yes, setup_yes=yes, auto_setup=choice, workspace="warm", may_offer=False)
+    answers = replace(request.answers, given={}, agreed=(), asks=False)
+    return replace(request, answers=answers, asks_again=False, workspace="warm")
 
 
 async def _follow_until_change(
@@ -76,7 +75,7 @@ async def _start_again(commands: TaskHandlers, call: Call, plan: Plan, watcher: 
         try:
             return await start_plan(commands, call, plan)
         except (Refused, Usage) as error:
-            if error.reason in TREE_QUESTIONS:
+            if isinstance(error, Question):
                 raise
             await call.event({"kind": "not_started", "message": error.message, "hint": error.hint})
         await _wait_for_change(call, watcher)

@@ -28,6 +28,7 @@ class SpaceSignals:
         forecast: Adds to the report of a task what the budget will do to its output.
         untold: Set when a notice of deleted output waits to be sent.
         declined: Set when the deletion of declined files must be tried again.
+        drop_declined: Deletes the sent copies of a project's and repository's files, and returns notes.
         news: A sentence about deleted output, for the user of the next task.
         removable: On a full disk, what only a person deletes, each with its size and the command.
         sessions: The agents here that have a workspace, by its worker and its ``caller``.
@@ -41,6 +42,7 @@ class SpaceSignals:
     forecast: Callable[[Task, LeftOutput], Awaitable[LeftOutput]] | None = None
     untold: Wakeup = field(default_factory=Wakeup)
     declined: Wakeup = field(default_factory=Wakeup)
+    drop_declined: Callable[[str, bytes | None], Awaitable[list[str]]] | None = None
     news: str = ""
     removable: list[tuple[str, str]] = field(default_factory=list)
     sessions: dict[tuple[NodeId, bytes], CallingAgent] = field(default_factory=dict)

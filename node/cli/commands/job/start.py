@@ -27,12 +27,11 @@ from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.names.resolve import run_instead
 from node.cli.parser import GlobalOptions
+from node.cli.tree_questions import add_answer
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import PARALLEL_MAX
 
 EXIT_OF_ANTHREX_WITHOUT_PROFILE = 3
-_QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
-"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
 
 
 def run(arguments: argparse.Namespace, console: Console) -> int:
@@ -163,16 +162,7 @@ def _call_with_questions(args: dict[str, object], data: bytes | None, console: C
                     raise
                 args["asks_remote"] = False
                 continue
-            agreed, question = _QUESTIONS.get(refusal.reason, ("", ""))
-            if (
-                not agreed
-                or agreed in args
-                or console.yes
-                or not console.may_ask()
-                or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}")
-            ):
-                raise
-            args[agreed] = True
+            add_answer(refusal, args, console)
 
 
 def offer_plan(arguments: argparse.Namespace, console: Console, job: replies.Job) -> int:

@@ -14,14 +14,7 @@ from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.parser import ArgumentParser
 from node.cli.shared.tasks.status_line import NO_FILES, LiveLine
-from node.cli.tree_questions import (
-    add_setup_options,
-    agrees_to_as_me,
-    agrees_to_empty_folder,
-    agrees_to_folder,
-    ask_until_started,
-    with_questions,
-)
+from node.cli.tree_questions import add_setup_options, agrees_to_empty_folder, ask, ask_until_started, with_questions
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -64,6 +57,21 @@ def register(name: str, parser: ArgumentParser) -> None:
         "--port", metavar="N", type=_port, help="with --watch, keep the command's server on this port at localhost here"
     )
     add_options(parser)
+    ignored = parser.add_mutually_exclusive_group()
+    ignored.add_argument(
+        "--send-ignored",
+        action="store_const",
+        const=True,
+        dest="ignored",
+        help="if this clone's question about ignored files is open, answer yes for MACHINE",
+    )
+    ignored.add_argument(
+        "--no-ignored",
+        action="store_const",
+        const=False,
+        dest="ignored",
+        help="send no ignored files but those of --with",
+    )
     parser.add_argument(
         "--apply",
         action="store_true",
@@ -302,6 +310,7 @@ def start(
         return _end_or_detach(task, console, args)
 
     task = with_questions(submit, args, arguments, console)
+    args.pop("ask_setup", None)
     # The input of -i is used up by now.
     if task.get("reason") == "no_folder" and operation != replies.RUN_WITH_INPUT and console.may_ask():
         if not agrees_to_empty_folder(task, args, console):
@@ -312,9 +321,7 @@ def start(
         args.pop("auto_setup", None)
         args["no_setup"] = True
         return finish(ask_until_started(submit, args, console))
-    if task["state"] == "failed" and operation == replies.RUN and agrees_to_folder(task, args, console):
-        return finish(ask_until_started(submit, args, console))
-    if task.get("offers_as_me") and agrees_to_as_me(args, console):
+    if "question" in task and ask(task["question"], args, console):
         return finish(ask_until_started(submit, args, console))
     return code
 
@@ -335,10 +342,8 @@ def _task_arguments(work: replies.TaskArgs, arguments: argparse.Namespace, conso
         "yes": console.yes,
         **note_arguments(console),
     }
-    if "argv" in work and not console.as_json and console.is_typed():
-        args["typed"] = True
-    if "prompt" in work and not console.as_json and console.is_typed():
-        args["builds"] = True
+    if getattr(arguments, "ignored", None) is not None:
+        args["ignored"] = arguments.ignored
     if "argv" in work:
         args["shell"] = [f"{name}={console.environ[name]}" for name in _OF_PLACE if name in console.environ]
         args["variables"] = [name for name in console.environ if len(name) < 64 and name.isidentifier()][:_NAMES_MAX]

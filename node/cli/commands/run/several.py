@@ -17,7 +17,7 @@ from node.cli.commands.run.schedule_view import ScheduleView
 from node.cli.console import Console, OutputLost, shown
 from node.cli.shared.tasks.status_line import LiveLine
 
-_FOR_ONE_RUN = ("may_send", "may_set_up", "may_install", "must_not_install", "ask_setup", "may_offer", "fresh")
+_FOR_ONE_RUN = ("answers", "ask_setup", "fresh")
 """Arguments that must not count again when a watch is resumed after a question."""
 
 

@@ -73,9 +73,6 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
     args |= variables_of(target.id, console)
     if console.yes:
         args["send_anyway"] = True
-    elif console.may_ask_person():
-        args["may_ask"] = True
-        args["builds"] = True
     return ask_until_started(lambda: begin(console, replies.SAY, args), args, console)
 
 

@@ -1,0 +1,161 @@
+"""Questions as data.
+
+An operation that needs a decision raises a :class:`Question`. The client shows it, and repeats its call with the answer
+in the argument ``answers``. The node remembers nothing in between: an answer names its question by a digest, so it
+counts only while the same question would be asked.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+import msgspec
+
+from mesh.base.crypto import content_id
+from mesh.base.errors import Refused, Usage
+from node.base import replies
+from node.base.operations.call import Call
+
+YES, NO, CHOOSE = "yes", "no", "choose"
+CONFIRMATIONS = ("needs_yes", "untracked", "setup")
+"""The questions that ``--yes`` answers, and that the argument ``agreed`` can name."""
+
+
+class Question(Refused):
+    """A refusal that an answer lifts. Its reason is the question's id.
+
+    Args:
+        message: The facts, which a caller without a person prints with the hint.
+        prompt: The sentence that asks.
+        about: The facts that an answer is for. Sizes are left out, since they change while the person reads.
+        is_lasting: The answer is stored for the clone.
+        paths: The files that it is about.
+        pick: What the paths of the choice ``choose`` mean: they alone are sent, or they stay here.
+        has_parts: The choice ``choose`` asks for each of its parts.
+    """
+
+    def __init__(
+        self,
+        message: str,
+        prompt: str,
+        *,
+        reason: str,
+        hint: str = "",
+        about: Sequence[object] = (),
+        default: str = NO,
+        is_lasting: bool = False,
+        paths: Sequence[replies.SentPath] = (),
+        pick: Literal["send", "keep"] | None = None,
+        has_parts: bool = False,
+    ) -> None:
+        super().__init__(message, reason=reason, hint=hint)
+        self.is_lasting = is_lasting
+        self.question: replies.Question = {
+            "id": reason,
+            "text": f"{message.rstrip('.')}. {prompt}",
+            "choices": [YES, NO, CHOOSE] if pick or has_parts else [YES, NO],
+            "default": default,
+            "digest": content_id(json.dumps([reason, *about]).encode(), size=16).hex(),
+            "paths": list(paths),
+            "pick": pick,
+        }
+
+    def as_refusal(self) -> Refused:
+        """Return the same refusal without the question."""
+        return Refused(self.message, reason=self.reason, hint=self.hint)
+
+
+class Answer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A choice, with the picked paths."""
+
+    choice: str
+    paths: Sequence[str] = ()
+
+
+async def _tell_nobody(_: str) -> None:
+    pass
+
+
+@dataclass(frozen=True, slots=True)
+class Answers:
+    """The answers that come with a call, and what its caller may answer. By default that is nothing.
+
+    Attributes:
+        given: By the digest of their question.
+        agreed: Ids of confirmations that count as given, whatever they show.
+        is_person: The caller is no agent.
+        is_limited: It is a phone or a token that may not read the files here, and gives no lasting answer.
+        asks: A person is there, so a question is worth asking although it has a safe answer.
+        asks_only: The id of the only such question that the client knows, if it does not know all.
+        note: Shows a note to the caller.
+    """
+
+    given: Mapping[str, Answer] = field(default_factory=dict)
+    agreed: Collection[str] = ()
+    is_person: bool = False
+    is_limited: bool = False
+    asks: bool = False
+    asks_only: str = ""
+    note: Callable[[str], Awaitable[None]] = _tell_nobody
+
+    @property
+    def may_store(self) -> bool:
+        """True if the caller may give lasting answers."""
+        return self.is_person and not self.is_limited
+
+    async def tell(self, notes: Sequence[str]) -> None:
+        """Show some notes at once, since a further question may end the call."""
+        for note in notes:
+            await self.note(note)
+
+    def may_offer(self, id_: str) -> bool:
+        """Check whether a lasting question that has a safe answer is asked."""
+        return self.may_store and self.asks and self.asks_only in ("", id_)
+
+    def find(self, question: Question) -> Answer | None:
+        """Return the answer that the call brings for a question, if it counts."""
+        if not (self.may_store if question.is_lasting else self.is_person):
+            return None
+        if question.reason in self.agreed:
+            return Answer(YES)
+        answer = self.given.get(question.question["digest"])
+        return answer if answer and answer.choice in question.question["choices"] else None
+
+    def require(self, question: Question) -> Answer:
+        """Return the answer; without one, raise the question, or a plain refusal for a caller that may not answer."""
+        if answer := self.find(question):
+            return answer
+        if self.may_store if question.is_lasting else self.is_person:
+            raise question
+        raise question.as_refusal()
+
+    def confirm(self, question: Question) -> None:
+        """Require a yes."""
+        if self.require(question).choice != YES:
+            raise question.as_refusal()
+
+
+NO_ANSWERS = Answers()
+
+
+def answers_of(call: Call) -> Answers:
+    """Read the arguments of a call that concern questions; raises Usage."""
+    try:
+        given = msgspec.convert(call.args.get("answers", {}), dict[str, Answer])
+    except msgspec.ValidationError as error:
+        raise Usage(f"answers has an object with choice and paths for each digest: {error}") from None
+    agreed = call.texts("agreed", count_max=len(CONFIRMATIONS) * 2)
+    if not set(agreed) <= set(CONFIRMATIONS):
+        raise Usage(f"agreed takes the reasons {', '.join(CONFIRMATIONS)}")
+    return Answers(
+        given,
+        agreed,
+        is_person=call.agent is None,
+        is_limited=call.flag("limited"),
+        asks=call.flag("asks"),
+        asks_only=call.optional_text("asks_only") or "",
+        note=call.note,
+    )

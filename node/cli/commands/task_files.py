@@ -1,0 +1,45 @@
+"""``task files``: shows and changes which files the tasks of a clone get."""
+
+from __future__ import annotations
+
+import argparse
+
+from node.base import replies
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.folder import current_folder
+
+_WORDS = {True: "yes", False: "no", None: "not asked yet"}
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``task files``."""
+    yes_no = ("yes", "no")
+    parser.add_argument("--ignored", choices=yes_no, help="whether your commands get the ignored files")
+    parser.add_argument("--agents", choices=yes_no, help="whether the commands of your agents get them too")
+    parser.add_argument(
+        "--keep", metavar="PATH", action="append", default=[], help="keep this file or folder here; repeatable"
+    )
+    parser.add_argument(
+        "--send", metavar="PATH", action="append", default=[], help="send this kept or private path; repeatable"
+    )
+    parser.set_defaults(act=_files)
+
+
+def _files(arguments: argparse.Namespace, console: Console) -> int:
+    args = {name: getattr(arguments, name) for name in ("ignored", "agents", "keep", "send")}
+    return console.show(
+        call(console.home, replies.TASK_FILES, args | {"cwd": current_folder()}, timeout_s=None), _print
+    )
+
+
+def _print(console: Console, found: replies.CloneFiles) -> None:
+    for note in found["notes"]:
+        console.warn(shown(note))
+    for machine in found["machines"]:
+        answers = f"{_WORDS[machine['commands']]}; for your agents' commands: {_WORDS[machine['agents']]}"
+        console.line(f"ignored files on {shown(machine['name'])}: {answers}")
+    builds = [path for path, is_sent in found["builds"].items() if is_sent]
+    lists = {"secrets and packages": found["sent"], "builds for delegated agents": builds, "kept here": found["kept"]}
+    for title, paths in lists.items():
+        console.line(f"{title}: {shown(', '.join(paths)) or 'none'}")

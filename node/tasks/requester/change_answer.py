@@ -1,0 +1,94 @@
+"""Shows and changes a clone's answer without a task: ``hivemesh task files``."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from mesh.base.errors import Usage
+from mesh.base.names import base32
+from mesh.base.printable import escaped_exactly
+from node.base import replies
+from node.base.config.sandbox_paths import is_below
+from node.base.git.repository import Repository, find_repository
+from node.base.operations.call import Call
+from node.tasks.requester.clone_answer import BUILD_NO, Machines, after_no, changing_answer, load_answer
+from node.tasks.requester.clone_question import AGREED_MAX, keep_paths, secrets_in
+from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
+from node.tasks.requester.folder_search import search_folder
+from node.tasks.requester.ignored_here import list_ignored
+from node.tasks.state.context import TaskContext
+
+PATHS_MAX = 1_000
+
+
+async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> replies.CloneFiles:
+    """Apply the changes that a call names to the answer of the clone around a folder, and return that answer."""
+    repository = await find_repository(context.own_git, cwd) if cwd else None
+    if repository is None or cwd is None:
+        raise Usage("this folder is not in a git repository")
+    send, keep = (_from_top(call, name, cwd, repository.top) for name in ("send", "keep"))
+    ignored, agents, install = (call.optional_text(name) for name in ("ignored", "agents", "install"))
+    if send:
+        await _send_paths(context, repository, send)
+    own = [member for member in context.directory.members() if takes_folder(member)]
+    if ignored or agents or install:
+        async with changing_answer(context, repository) as answer:
+            if ignored == "yes":
+                answer.folder = Machines([base32(member.node) for member in own])
+                answer.builds.pop("", None)
+            elif ignored:
+                answer.folder, answer.agents_folder, answer.paths = Machines(is_closed=True), Machines(), []
+                answer.builds = {"": BUILD_NO}
+            if agents == "yes" and not answer.folder.agreed:
+                raise Usage("agents get no more than your own commands", hint="add --ignored yes")
+            if agents:
+                answer.agents_folder = Machines(answer.folder.agreed) if agents == "yes" else Machines(is_closed=True)
+            if install:
+                answer.install = None if install == "ask" else install == "yes"
+                answer.keep_dirty = install == "yes"
+    notes = await keep_paths(context, repository, keep) if keep else []
+    if "no" in (ignored, agents):
+        notes = await after_no(context, repository)
+    answer = load_answer(context.store, repository)
+    machines: list[replies.MachineFiles] = [
+        {
+            "name": member.unique_name,
+            "commands": goes(answer, "", Kind.IGNORED, Use.COMMAND, member),
+            "agents": goes(answer, "", Kind.IGNORED, Use.AGENTS_COMMAND, member),
+        }
+        for member in own
+    ]
+    return {
+        "machines": machines,
+        "sent": [path for path in answer.paths if not answer.withholds(path)],
+        "kept": sorted(answer.withheld),
+        "builds": {pattern or ".": letter != BUILD_NO for pattern, letter in answer.builds.items()},
+        "install": answer.install,
+        "notes": notes,
+    }
+
+
+def _from_top(call: Call, name: str, cwd: Path, top: Path) -> list[str]:
+    typed = call.texts(name, count_max=PATHS_MAX, bytes_max=1 << 17)
+    return [os.path.relpath(cwd.resolve() / path, top) for path in typed]
+
+
+async def _send_paths(context: TaskContext, repository: Repository, paths: list[str]) -> None:
+    """Take back the no to some paths, and agree to those that need a yes to their name."""
+    top = repository.top
+    async with changing_answer(context, repository) as answer:
+        for path in set(paths).difference(answer.withheld):
+            checked_names(context, top, top, [path])
+            if above := next((folder for folder in answer.withheld if is_below(path, folder)), ""):
+                raise Usage(f"all of {escaped_exactly(above)} is kept here", hint="give that folder to --send")
+        answer.kept = [path for path in answer.kept if path not in paths]
+        answer.declined = [path for path in answer.declined if path not in paths]
+    ignored = await list_ignored(context.own_git, context.own_git, top)
+    secrets = secrets_in(await search_folder(context, repository, ignored, ()))
+    async with changing_answer(context, repository) as answer:
+        named = (path for path in paths if path in secrets or path.startswith("../"))
+        answer.paths = list(dict.fromkeys([*answer.paths, *named]))
+        if len(answer.paths) > AGREED_MAX:
+            raise Usage(f"an answer sends at most {AGREED_MAX} secrets and packages", hint="for others, use --with")

@@ -1,0 +1,95 @@
+"""Decides whether a path goes with a task, from the clone's answer, the kind of task and the machine. No I/O."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+from mesh.base.ports import Member
+from node.base.config.sandbox_paths import is_below
+from node.tasks.requester.clone_answer import BUILD_DESPITE_DENIAL, BUILD_NO, CloneAnswer, asked_id
+from node.tasks.state.task import Task
+
+ANY_FOLDER = "**/"
+"""In the pattern of some builds, stands for any folders."""
+
+
+class Use(Enum):
+    """The kinds of tasks."""
+
+    COMMAND = auto()
+    """A command of the person, from a shell, a script or a screen."""
+    AGENTS_COMMAND = auto()
+    DELEGATE = auto()
+    """An agent that the person starts or continues."""
+    OTHER = auto()
+    """A task that gets no ignored file by the answer, such as a job, or one whose caller may not read them."""
+
+
+class Kind(Enum):
+    """The kinds of files that git does not track."""
+
+    UNTRACKED = auto()
+    IGNORED = auto()
+    PRIVATE = auto()
+    """A secret or a local package, which goes only after a yes to its name."""
+
+
+def takes_folder(member: Member | None) -> bool:
+    """Check for one of the owner's lasting members, the only machines that get ignored files by the answer."""
+    if member is None or not (member.is_in_fleet and "member" in member.roles):
+        return False
+    return not member.is_ephemeral
+
+
+def goes(
+    answer: CloneAnswer, path: str, kind: Kind, use: Use, member: Member | None, *, has_denials: bool = False
+) -> bool | None:
+    """Return whether a path is sent; None if a yes would send it, and nobody has answered.
+
+    A folder has a final slash, and the empty path stands for the folder as it is. ``has_denials`` says that a delegated
+    agent may not read a file of its task, which a build could contain.
+    """
+    if answer.withholds(path):
+        return False
+    if kind is Kind.UNTRACKED:
+        return True
+    if use is Use.OTHER or member is None or not takes_folder(member):
+        return False
+    if kind is Kind.PRIVATE:
+        if use is Use.AGENTS_COMMAND:
+            return False
+        if any(is_below(path, agreed) for agreed in answer.paths):
+            return True
+        return False if asked_id(path) in answer.asked else None
+    if use is Use.DELEGATE:
+        given = {letter for pattern, letter in answer.builds.items() if _is_in_build(path, pattern)}
+        if BUILD_NO in given:
+            return False
+        is_agreed = BUILD_DESPITE_DENIAL in given if has_denials else bool(given)
+        return is_agreed or None
+    for_commands = answer.folder.answer_for(member.node)
+    if use is Use.COMMAND or for_commands is False:
+        return for_commands
+    for_agents = answer.agents_folder.answer_for(member.node)
+    return for_commands if for_agents else for_agents
+
+
+def covers(answer: CloneAnswer, task: Task, member: Member | None, path: str, *, in_tree: bool = False) -> bool:
+    """Check whether the present answer lets a path of a stored task go to a machine. ``--with`` needs no answer."""
+    extra = task.spec.extra_files
+    if in_tree or extra is None:
+        return bool(goes(answer, path, Kind.UNTRACKED, Use.OTHER, member))
+    around = [name for name in extra.names if is_below(path, name) or (name == "." and not extra.is_whole)]
+    if any(name not in extra.lasting_names for name in around):
+        return True
+    use = Use.AGENTS_COMMAND if task.agent_depth else Use.COMMAND
+    if task.spec.agent:
+        use = Use.DELEGATE
+    return bool(goes(answer, path, Kind.PRIVATE if around else Kind.IGNORED, use, member))
+
+
+def _is_in_build(path: str, pattern: str) -> bool:
+    above, has_wildcard, name = pattern.partition(ANY_FOLDER)
+    if has_wildcard:
+        return path.startswith(above) and f"/{name}" in f"/{path.removeprefix(above)}"
+    return path.startswith(pattern)
