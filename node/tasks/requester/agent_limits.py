@@ -28,6 +28,7 @@ from node.tasks.requester.caller_rights import check_caller, is_offline
 from node.tasks.requester.request import has_only_builds
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
+from node.tasks.state.internet import starts_offline
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task
 
 BUDGET_CENTS = 200
@@ -79,7 +80,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     commands = [shlex.join(map(os.fsdecode, task.spec.argv))] if task.spec.argv and not task.spec.terminal else []
     folder = os.fsdecode(task.origin)
     await check_caller(context, agent, folder, commands)
-    if await trio.to_thread.run_sync(is_offline, context, agent, folder) or (parent and parent.spec.access.offline):
+    if await trio.to_thread.run_sync(is_offline, context, agent, folder) or (parent and starts_offline(parent)):
         access = dataclasses.replace(task.spec.access, offline=True)
         task = dataclasses.replace(task, spec=dataclasses.replace(task.spec, access=access))
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):

@@ -44,3 +44,9 @@ def setup_has_internet(task: Task) -> bool:
     spec = task.spec
     is_untouched = spec.step.shares_setup if spec.step else not (spec.agent and spec.agent.continues)
     return has_internet_unasked(spec) or (is_untouched and not task.agent_depth and not spec.access.offline)
+
+
+def starts_offline(parent: Task) -> bool:
+    """Check whether the tasks that a task's agent starts lack the internet. Its tools need no prompt."""
+    is_at_home = parent.terminal is not None and not parent.terminal.sandboxed
+    return not (is_at_home or has_internet_unasked(parent.spec))

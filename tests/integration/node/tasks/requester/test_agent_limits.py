@@ -74,6 +74,7 @@ async def test_a_chain_of_agents_ends_at_the_sum_and_depth_of_the_first(tmp_path
         asked = RunRequest(mini.node, [], tree=False, detach=True, agent=spec(), calling_agent=caller)
         first, second = [(await asks.start(asked)).task for _ in range(2)]
         assert [task.spec.agent.budget_cents for task in (first, second)] == [50, 25]
+        assert first.spec.access.offline, "its caller has no --auto"
         assert 500 <= first.spec.timeout_s <= 540
         await context.store.put(
             dataclasses.replace(first, state="done", started_ms=1, agent=AgentReport(cost_micro=100_000))
