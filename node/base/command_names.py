@@ -228,6 +228,11 @@ def was_moved_below(pattern: list[str], words: list[str]) -> bool:
     return noun in _RELEASED_NOUNS and is_new
 
 
+def first_word(words: list[str]) -> str:
+    """Return the first word of a line that is no global option."""
+    return "".join(_without_global_options(words)[0][:1])
+
+
 def _without_global_options(words: list[str]) -> tuple[list[str], list[str]]:
     """Split a line into its own words, and its global options followed by all from a bare ``--`` on."""
     end = words.index("--") if "--" in words else len(words)

@@ -23,8 +23,10 @@ if TYPE_CHECKING:
 
 COMMAND_CHARS_MAX = 400
 """Characters of a refused command that is repeated in a hint; a longer one is left out."""
-TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "bus", "supervisor", "access", "ls", "tree")
-"""First words of command lines that may be those of another program."""
+TRANSLATED = ("claudectl", "anthrex")
+"""First words of command lines that are those of another program."""
+NEED_PREFIX = ("relay", "coord", "bus", "supervisor", "ls", "tree")
+"""Commands of these programs for which a mistake names the counterpart."""
 
 
 def main() -> int:
@@ -118,7 +120,11 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
     if given.head[0] in TRANSLATED:
         from node.cli.compat.commands import translate
 
-        given.head = translate(given.head, console, command_parser) or given.head
+        given.head = translate(given.head, console, command_parser)
+    elif given.head[0] in NEED_PREFIX or (given.head[:2] == ["access", "grant"] and "--project" in given.head):
+        from node.cli.compat.commands import missing_prefix
+
+        raise missing_prefix(given.head)
     typed = given.head
     if typed[0] == "--version":
         console.json({"version": VERSION}) if console.as_json else console.line(f"hivemesh {VERSION}")

@@ -8,14 +8,13 @@ ASKING = {
     "claudectl relay discover": "discover",
     "claudectl relay connect mini 127.0.0.1:9": "connect mini 127.0.0.1:9",
     "claudectl relay peers": "peers",
-    "relay peers": "peers",
     (
         'claudectl relay delegate mac-mini "run the full test suite" --cwd ~/run'
     ): "delegate mac-mini 'run the full test suite'",
-    "relay delegate mini x --git-ref main --detach": "delegate mini x --ref main --detach",
+    "claudectl relay delegate mini x --git-ref main --detach": "delegate mini x --ref main --detach",
     "claudectl relay status": "tasks",
     "claudectl relay interrupt --peer mini a stop": "cancel a",
-    "relay interrupt a nudge go on": "say a 'go on'",
+    "claudectl relay interrupt a nudge go on": "say a 'go on'",
     "claudectl relay identity": "mesh identity",
     "claudectl relay forget mini": "peers forget mini",
     "claudectl hive status": "hive status",
@@ -23,15 +22,14 @@ ASKING = {
     "claudectl access grant --project p --label 'a b' --scopes project.query --expires 30d": (
         "access grant p --label 'a b' --scope query --expires 30d"
     ),
-    "access grant --project=p": "access grant p",
+    "claudectl access grant --project=p": "access grant p",
     "claudectl access list": "access list",
     "claudectl access revoke gr_a38487": "access revoke gr_a38487",
     "anthrex ls": "fleet",
     "anthrex ls --dir .": "fleet",
     "anthrex tree": "fleet --tree",
     "anthrex tree --project shop": "fleet --tree --project shop",
-    "ls": "fleet",
-    "tree --all": "fleet --tree --all",
+    "anthrex tree --all": "fleet --tree --all",
     "anthrex daemon status": "status",
 }
 """Lines that only ask the node, with their counterparts."""
@@ -40,7 +38,7 @@ WITH_NODES = {
     "claudectl relay serve --listen 127.0.0.1:0": "reachable at",
     "anthrex daemon start": "reachable at",
     "claudectl relay join LINK": "joined",
-    "relay connect ADDRESS": "mini",
+    "claudectl relay connect ADDRESS": "mini",
     "claudectl --config": "tasks.slots",
     "claudectl --budget 5 --kill-on-budget": "limit usd=5 per=session then=end",
     "claudectl --stats --since 24h": "limit usd=5",
@@ -220,7 +218,7 @@ WITH_SESSIONS = {
     ),
     "claudectl coord leases": ("claim list", "src/app.rs"),
     "claudectl coord release lease_123": ("claim free lease_123", "src/app.rs"),
-    "coord claim --session sess_1 --path list --mode advisory --reason why": (
+    "claudectl coord claim --session sess_1 --path list --mode advisory --reason why": (
         "claim ./list --session sess_1 --mode soft --why why",
         "claimed list",
     ),
@@ -234,20 +232,20 @@ WITH_SESSIONS = {
         "send sess_1 'lease conflict' --kind pause",
         "",
     ),
-    "coord interrupts": ("mail --kind interrupt --all", "lease conflict"),
+    "claudectl coord interrupts": ("mail --kind interrupt --all", "lease conflict"),
     "claudectl coord ack intr_123": ("mail ack intr_123", "done"),
     (
-        "coord raise --type nudge --target sess_2 --reason go --priority low --delivery waiting_only --dedupe k "
-        "--expires 600"
+        "claudectl coord raise --type nudge --target sess_2 --reason go --priority low --delivery waiting_only "
+        "--dedupe k --expires 600"
     ): ("send sess_2 go --kind nudge --priority low --when idle --dedupe k --ttl 600s", ""),
-    "claudectl coord interrupts": ("mail --kind interrupt --all", "nudge"),
+    "claudectl coord 'interrupts'": ("mail --kind interrupt --all", "nudge"),
     "claudectl coord block --task task_1 --session sess_2 --waiting-for schema --depends-on task_0": (
         "send --kind blocker sess_2 'task_1 waits for: schema (depends on task_0)'",
         "",
     ),
     "claudectl coord blockers": ("mail --kind blocker --all", "task_1 waits for: schema"),
     "claudectl coord unblock BLOCKER": ("mail ack BLOCKER", "done"),
-    "coord blockers": ("mail --kind blocker --all", "no open mail"),
+    "claudectl coord 'blockers'": ("mail --kind blocker --all", "no open mail"),
     "claudectl coord events 1 lease_released": ("events --last 1 --event claim.freed", "claim.freed"),
     "claudectl coord memory search two words": ("hive lessons --search 'two words'", "no such lessons"),
     "claudectl coord promote --project myproject": ("hive promote --project myproject", ""),

@@ -49,7 +49,7 @@ def check_arguments(words: list[str], home: Path) -> None:
     if given.head and given.head[0] in entry.TRANSLATED:
         # The translation of some lines starts the node.
         with mock.patch("node.cli.shared.node.autostart.start_node"):
-            given.head = translate(given.head, Console(str(home), {}, quiet=True), command_parser) or given.head
+            given.head = translate(given.head, Console(str(home), {}, quiet=True), command_parser)
     if given.head and {"--help", "--version"}.isdisjoint(given.head):
         parse_line(given)
 

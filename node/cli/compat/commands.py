@@ -11,7 +11,7 @@ import re
 import shlex
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import redirect_stdout
+from contextlib import redirect_stdout, suppress
 
 from mesh.base.errors import Usage
 from node.base import replies
@@ -108,8 +108,6 @@ def _interrupt(rest: list[str], values: dict[str, str], console: Console) -> lis
 
 _HELP = "list the lines that work: hivemesh {} --help"
 _GLOBAL = ("--json", "--yes")
-_OWN_TOO = ("ls", "tree")
-"""Commands of anthrex that also work directly behind ``hivemesh``."""
 _GROUPS = ("relay", "supervisor", "run", "profile", "coord", "bus", "bus role", "hive", "daemon", "lessons", "hold")
 """Words that need a further one; alone they show the help."""
 _WITHOUT_COMMAND = {
@@ -199,45 +197,41 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.epilog = "\n".join([f"  {name.upper():<28}HIVEMESH", *lines])
 
 
-def translate(
-    words: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]
-) -> list[str] | None:
+def missing_prefix(words: list[str]) -> Usage:
+    """Return the error for a command of one of these programs that stands directly behind ``hivemesh``."""
+    program = "anthrex" if words[0] in TABLE["anthrex"] else "claudectl"
+    hint = _HELP.format(program)
+    with suppress(Usage):
+        if new := _find(program, words)[0].new:
+            hint = " ".join(["hivemesh", *shown_spelling(new.split())])
+    return Usage(f"`{words[0]}` is a command of {program}", hint=hint)
+
+
+def translate(words: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]) -> list[str]:
     """Translate an old command line, and say so on stderr.
 
     Args:
-        words: The command line without global options; the program's name may be missing for some commands.
+        words: The command line from the program's name on, without global options.
         console: Gets the global options that the new line has.
         parser_of: Returns the parser of a command.
-
-    Returns:
-        The new command line; None if the words are one already.
 
     Raises:
         Usage: The command or an option has no counterpart.
     """
-    program, old = (
-        (words[0], words[1:]) if words[0] in TABLE else ("anthrex" if words[0] in _OWN_TOO else "claudectl", words)
-    )
+    program, *old = words
     old = [part for word in old for part in (word.split("=", 1) if re.match("--[a-z-]+=[^-]", word) else [word])]
-    is_old_grant = old[1:2] == ["grant"] and _GRANT.keys() & old
-    if words[0] == "access" and not is_old_grant:
-        return None
-    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or " ".join(
-        word for word in old if word not in HELP_FLAGS
-    ) in _GROUPS:
+    if old in (["-h"], ["--help"], ["help"]) or " ".join(word for word in old if word not in HELP_FLAGS) in _GROUPS:
         return [program, "--help"]
-    old = _common_to_anthrex(old, console) if words[0] == "anthrex" else old
-    lines = (
-        split_line(old, lambda line, option: option in _find(program, line)[0].options, console)
-        if words[0] == "claudectl"
-        else [old]
-    )
+    if program == "anthrex":
+        lines = [_common_to_anthrex(old, console)]
+    else:
+        lines = split_line(old, lambda line, option: option in _find(program, line)[0].options, console)
     *before, new = (
         line if isinstance(line, NewLine) else _new_line(program, line, console, parser_of) for line in lines
     )
     if not set(HELP_FLAGS).isdisjoint(new):
         return [word for word in new if word not in _GLOBAL]
-    starts = words[0] == "claudectl" and any(map(needs_node, (*before, new))) and lock_holder(console.home) is None
+    starts = program == "claudectl" and any(map(needs_node, (*before, new))) and lock_holder(console.home) is None
     parsed = [(line, _parsed(line, parser_of)) for line in before]
     if before or starts:
         _parsed(new, parser_of)

@@ -39,6 +39,8 @@ WAIVER_HINT = " To waive that here: "
 """Stands in a reason before the command that ends such questions."""
 _FIGURES = frozenset((*FACTS, "cost_usd_below", "recent_errors_below", "hours"))
 _SCOPES = frozenset(("project", "branch", "not_branch"))
+_OTHER_TOOLS = frozenset(("claudectl", "anthrex"))
+_USE_OWN = " A rule on any `hivemesh` command covers all lines of claudectl and anthrex: use HiveMesh's own command."
 _ONLY_A_PERSON = "only a person may put back what was saved for undo"
 _MAY_MATCH = "a part of it is only known when it runs, and may match"
 _OPENINGS = {
@@ -99,6 +101,7 @@ class Decider:
         sql = [Invocation(words[:16], "/") for command in call.commands for words in statements(command)[:200]]
         self._commands = call.commands + [statement for statement in sql if len(statement.words) > 1]
         self._spellings = [one for command in call.commands for one in _other_spellings(command)]
+        self._has_other_tool = any(map(_is_of_other_tool, call.commands))
         self._statements = {statement.program for statement in sql}
         self._programs = {name for command in self._commands for name in command.names}
         self._until = time.thread_time() + MATCH_CPU_S
@@ -153,7 +156,10 @@ class Decider:
         met = self._met
         self._match_lines(self._cautious_lines())
         if ("deny", YES) in met:
-            return _by_rules("deny", met["deny", YES], "it matches")
+            denial = _by_rules("deny", met["deny", YES], "it matches")
+            if self._has_other_tool:
+                denial["reason"] += _USE_OWN
+            return denial
         if any(map(restores_a_copy, self._call.commands)):
             return outcome(
                 "deny", "danger", [("undo", _ONLY_A_PERSON)], f"{_ONLY_A_PERSON}. Give your user the command."
@@ -272,6 +278,9 @@ class Decider:
         ):
             return NO
         pattern = [word.lower() for word in pattern] if first in self._statements else self._with_home(pattern)
+        # What a line of claudectl or anthrex does is known only when it runs, so it may be any command.
+        if self._has_other_tool and first.endswith("hivemesh") and _OTHER_TOOLS.isdisjoint(pattern[1:2]):
+            return YES
         result = NO
         spellings = [one for one in self._spellings if not _was_moved_below(pattern, one)]
         if any(word.startswith("..") for word in pattern):
@@ -548,6 +557,14 @@ def _other_spellings(command: Invocation) -> list[Invocation]:
     from node.base.command_names import spellings
 
     return [Invocation([command.words[0], *words], command.folder) for words in spellings(command.words[1:])]
+
+
+def _is_of_other_tool(command: Invocation) -> bool:
+    if command.program != "hivemesh":
+        return False
+    from node.base.command_names import first_word
+
+    return first_word(command.words[1:]) in _OTHER_TOOLS
 
 
 def _was_moved_below(pattern: list[str], command: Invocation) -> bool:

@@ -138,7 +138,7 @@ def test_each_change_reaches_the_hook_and_the_journal_and_an_agent_may_only_add_
     assert verdict(node, "make") == "ask"
     here(node, "rules", "remove", "1")
     assert verdict(node, "make") == "none"
-    rows = map(json.loads, here(node, "coord", "events", "--json").out.splitlines())
+    rows = map(json.loads, here(node, "claudectl", "coord", "events", "--json").out.splitlines())
     assert [(row["event"], row["rule"], row["by"]) for row in rows if "make" in row.get("rule", "")] == [
         ("rule.added", "deny command=make", "agent"),
         ("rule.removed", "deny command=make", "person"),

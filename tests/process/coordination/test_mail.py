@@ -59,7 +59,7 @@ def test_an_interrupt_is_listed_acknowledged_and_in_the_events(fleet):
         letter["message"],
     ]
     assert (
-        laptop.ask("coord", "ack", nudge["message"])["state"]
+        laptop.ask("claudectl", "coord", "ack", nudge["message"])["state"]
         == laptop.ask("mail", "ack", nudge["message"])["state"]
         == "done"
     )

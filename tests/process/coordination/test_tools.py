@@ -57,9 +57,9 @@ anyio.run(use)
 
 def test_the_official_client_uses_the_server_in_both_revisions(fleet: Fleet):
     session = fleet.session(node := fleet.nodes[0], repository(node, "sdk"))
-    code, out, err = session.begin([sys.executable, "-I", "-c", _SDK_CLIENT, *node.words("bus", "stdio")]).result(
-        4 * NEAR_S
-    )
+    code, out, err = session.begin(
+        [sys.executable, "-I", "-c", _SDK_CLIENT, *node.words("claudectl", "bus", "stdio")]
+    ).result(4 * NEAR_S)
     assert code == 0, err
     rows = [json.loads(line) for line in out.splitlines()]
     assert [row[0] for row in rows] == ["2026-07-28", "2025-11-25"]
@@ -132,7 +132,7 @@ def test_init_binds_a_role_doctor_proves_the_tools_and_remove_keeps_the_role(fle
 
 
 def test_doctor_lists_what_each_agent_supports(fleet: Fleet):
-    rows = {row["agent"]: row["can"] for row in fleet.nodes[0].ask("coord", "adapters")}
+    rows = {row["agent"]: row["can"] for row in fleet.nodes[0].ask("claudectl", "coord", "adapters")}
     assert [name for name, can in rows["claude"].items() if not can] == []
     assert [name for name, can in rows["codex"].items() if not can] == ["dialog"]
     lacking = [name for name, can in rows["gemini"].items() if not can]

@@ -64,9 +64,9 @@ def test_the_toml_of_claudectl_runs_its_three_verifiers(fleet, shop, tmp_path):
     ]
     (writer,), (verifier,) = fleet.prompts(WRITER), fleet.prompts(VERIFIER)
     assert ("sonnet" in writer.model, "haiku" in verifier.model) == (True, True)
-    assert job[:12] in home.run("supervisor", "status", "--state", "DONE").out
-    assert job not in [row["job"] for row in home.ask("supervisor", "status", "--state", "RUNNING")]
-    log = home.run("supervisor", "logs", job).out
+    assert job[:12] in home.run("claudectl", "supervisor", "status", "--state", "DONE").out
+    assert job not in [row["job"] for row in home.ask("claudectl", "supervisor", "status", "--state", "RUNNING")]
+    log = home.run("claudectl", "supervisor", "logs", job).out
     assert "pass  run: cargo test --all-targets" in log
     assert f"attempt 1 is task {step['task'][:12]}" in log
     assert "+++ b/services/jwt.rs" in home.run("diff", job, cwd=shop).out
@@ -123,9 +123,9 @@ def test_a_submitted_task_with_a_role_gets_an_agent_and_is_cancelled_twice(fleet
     )
     job = home.run("claudectl", "supervisor", "submit", *words).out.strip()
     until("its agent runs", lambda: "submitted" in fleet.holding, 120)
-    (row,) = [row for row in home.ask("supervisor", "status", "--state", "RUNNING") if row["job"] == job]
+    (row,) = [row for row in home.ask("claudectl", "supervisor", "status", "--state", "RUNNING") if row["job"] == job]
     assert (row["project"], row["budget_usd"], states(row)) == ("services", 3.0, {"auth-middleware": "running"})
-    assert [home.ask("supervisor", "cancel", job)["state"] for _ in range(2)] == ["cancelled"] * 2
+    assert [home.ask("claudectl", "supervisor", "cancel", job)["state"] for _ in range(2)] == ["cancelled"] * 2
     assert "is cancelled" in home.run("wait", job, code=1).err
 
 
@@ -140,12 +140,12 @@ def test_a_verifier_without_a_model_is_told_at_the_start(fleet, shop):
 
 
 def test_a_drained_fleet_starts_no_step(fleet, shop):
-    fleet.home.run("supervisor", "drain")
+    fleet.home.run("claudectl", "supervisor", "drain")
     try:
         job = fleet.home.ask("job", "add", "WRITE b.txt b", "--detach", cwd=shop)
         assert (job["state"], fleet.tasks(job["job"])) == ("held", [])
     finally:
-        fleet.home.run("supervisor", "undrain")
+        fleet.home.run("claudectl", "supervisor", "undrain")
     assert fleet.home.ask("wait", job["job"])["state"] == "ready"
 
 

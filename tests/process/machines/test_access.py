@@ -52,9 +52,7 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
     assert "did you mean kettle?" in node.run("access", "grant", "ketle", "--label", "typo").err
     access(node, "revoke typo")
     with running(node.home) as server:
-        words = node.words(
-            *shlex.split("access grant --project kettle --label 'Acme review' --scopes project.query --expires 30d")
-        )
+        words = node.words(*shlex.split("access grant kettle --label 'Acme review' --scope query --expires 30d"))
         said = subprocess.run(
             words, env=node.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=True
         ).stdout

@@ -52,7 +52,7 @@ def test_supervisor_metrics_serves_the_counts_of_a_working_fleet_without_any_tex
         }
         until("all is counted", lambda: wanted.items() <= read(laptop).items())
 
-        server = laptop.begin("--json", "supervisor", "metrics", "127.0.0.1:0")
+        server = laptop.begin("--json", "claudectl", "supervisor", "metrics", "127.0.0.1:0")
         assert server.stdout is not None
         connection = HTTPConnection(json.loads(server.stdout.readline())["url"].split("/")[2], timeout=60)
         connection.request("GET", "/metrics")

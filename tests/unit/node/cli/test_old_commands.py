@@ -70,7 +70,8 @@ def test_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch)
 
 
 def test_a_message_to_the_supervisor_becomes_a_task(tmp_path):
-    words = translate(["bus", "send", "supervisor", "go"], Console(str(tmp_path), {}, quiet=True), command_parser)
+    line = ["claudectl", "bus", "send", "supervisor", "go"]
+    words = translate(line, Console(str(tmp_path), {}, quiet=True), command_parser)
     assert words == ["send", "supervisor", "go", "--kind", "task.created"]
 
 
@@ -104,17 +105,23 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --mode off --auto-run", "--auto-run"),
         ("claudectl --brain-export csv", "only for md"),
         ("claudectl --brain --insights never", "unrecognized"),
-        ("relay serve --auth-token SECRETä --http-port 9876", "ASCII characters"),
-        ("relay interrupt --peer mini a reroute", "only for TASK stop"),
-        ("relay delegate mini x --cwd /nonexistent", "folder on this machine"),
+        ("claudectl relay serve --auth-token SECRETä --http-port 9876", "ASCII characters"),
+        ("claudectl relay interrupt --peer mini a reroute", "only for TASK stop"),
+        ("claudectl relay delegate mini x --cwd /nonexistent", "folder on this machine"),
         ("claudectl bus shout impl SECRET", "`claudectl bus shout` has no counterpart"),
-        ("coord block --waiting-for SECRET", "--session is missing"),
-        ("coord handoff --from a --summary SECRET", "--to is missing"),
-        ("bus role bind impl . --pid 1", "no session of Claude Code"),
+        ("claudectl coord block --waiting-for SECRET", "--session is missing"),
+        ("claudectl coord handoff --from a --summary SECRET", "--to is missing"),
+        ("claudectl bus role bind impl . --pid 1", "no session of Claude Code"),
         ("claudectl --filter-status", "needs a value"),
         ("claudectl --filter-status Bored", "not a status"),
         ("claudectl --webhook http://127.0.0.1/SECRET --webhook-on Never", "not a status"),
         ("claudectl --policy drop", "is not one of its commands"),
+        ("relay delegate mini SECRET", "hivemesh delegate"),
+        ("supervisor status", "hivemesh job list"),
+        ("coord leases", "hivemesh claim list"),
+        ("bus", "hivemesh claudectl --help"),
+        ("access grant --project p", "hivemesh share add --outsider"),
+        ("tree", "hivemesh fleet --tree"),
         ("anthrex", "needs a terminal"),
         ("anthrex run message a --kind shout t1 SECRET", "info, change, stop_and_wait"),
         ("anthrex run edit a", "needs --file"),

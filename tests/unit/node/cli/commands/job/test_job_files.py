@@ -33,8 +33,8 @@ def test_a_dry_run_shows_every_command_and_needs_no_node(call, tmp_path):
 
 
 def test_init_writes_a_valid_file_and_overwrites_none(call, tmp_path):
-    assert call("supervisor", "init").code == 0
-    assert call("supervisor", "validate", "tasks.toml").out == "tasks.toml: ok, 2 steps\n"
+    assert call("claudectl", "supervisor", "init").code == 0
+    assert call("claudectl", "supervisor", "validate", "tasks.toml").out == "tasks.toml: ok, 2 steps\n"
     (tmp_path / "shop/tasks.toml").write_text("mine")
     assert call("goal", "init").code == 5
     assert (tmp_path / "shop/tasks.toml").read_text() == "mine"
