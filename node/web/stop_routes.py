@@ -111,7 +111,7 @@ def stop_routes() -> list[Route]:
             "/api/sessions/{session}/stop",
             "answer",
             _stop_session,
-            "Pause a session at its next tool call. With `now` and `manage`, also end its running command.",
+            "Pause a session at its next tool call. With `now` and `manage`, also end its commands, tasks and prompts.",
         ),
         ("/api/sessions/{session}/resume", "answer", _resume_session, f"End the pause of a session. {_WHO_RESUMES}"),
         ("/api/tasks/{task}/stop", "manage", _stop_task, "Cancel a task of any of your machines, or pause its step."),

@@ -33,7 +33,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stop``."""
     parser.add_argument("ids", metavar="NAME", nargs="*", help=NAME_HELP)
     parser.add_argument("--all", action="store_true", help="stop every agent on all your machines, and start no task")
-    parser.add_argument("--now", action="store_true", help="also end the command that a session is running")
+    parser.add_argument("--now", action="store_true", help="also end all that a session has started")
     parser.add_argument("--reason", metavar="TEXT", help="shown to the agent, and in lists")
     parser.set_defaults(act=_stop)
 

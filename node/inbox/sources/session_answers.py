@@ -6,6 +6,7 @@ A hook can end at any moment. So an answer gets its rule and its row in the jour
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 
 import trio
@@ -21,7 +22,7 @@ from node.base.messages.tasks import AnswerBody, Answered
 from node.base.peers.rights import naming_command
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.always_allow import folder_waiver
-from node.inbox.check_answer import ALLOW
+from node.inbox.check_answer import ALLOW, DENY
 from node.inbox.history import item_fields
 from node.inbox.items.call_text import PLAN_MODES, PLAN_TOOL, CallText, with_answers
 from node.inbox.items.item import Item
@@ -87,6 +88,22 @@ class AnswerHandler:
                 await self._prepare(one, allowed=True)  # The choice may be a yes.
             return await one.press(one, answer, answerer)
         return None if one is None or one.is_question else await self._apply(one, answer, answerer)
+
+    async def deny_prompts(self, session: tuple[str, str]) -> list[OpenItem]:
+        """Deny the open prompts of a stopped session, and return them. That judges no call, so it teaches nothing."""
+        me, denied = self._directory.me, []
+        for one in self._items.of(session, PASS):
+            self._items.expire(one, "withdrawn")
+        for one in self._items.of(session, DIALOG):
+            await self._prepare(one, allowed=False)
+            if one.call is None or one.mode != DIALOG or one.closed.is_set() or one.settling:
+                continue
+            answer = AnswerBody(me.node, one.item.body.request, one.item.body.digest, DENY, self._items.now_ms())
+            with suppress(Refused):  # Its dialog has changed.
+                if await self._deliver(one, False, "", answer) is not None:
+                    await self._items.record_answer(one, answer, me)
+                    denied.append(one)
+        return denied
 
     def _check(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> bool:
         return check_session_answer(

@@ -113,6 +113,7 @@ class SessionInbox:
         self._sent_files: deque[tuple[str, str, str]] = deque(maxlen=FILES_MAX)
         self._items = items
         self._answers = AnswerHandler(self._items, directory, watcher, journal, rights)
+        self.deny_prompts = self._answers.deny_prompts
         self._watcher = watcher
         self._automatic: list[Callable[[HookEvent], None]] = []
         self.consider: Callable[[HookEvent], Awaitable[Opinion]] = _no_opinion

@@ -28,7 +28,7 @@ def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
     holds = Holds(context, records, node.get(PAUSES), node.journal, node.home.tasks_db, node.live.rights)
     context.brakes.fill("hold", holds.wait_for_unstored)
     context.brakes.at_offer.append(holds.wait_for_worker)
-    ender = CommandEnder(node.get(WATCHER), holds)
+    ender = CommandEnder(node.get(WATCHER), holds, node.get(TASKS), node.get(TERMINALS), node.get(INBOX))
     handlers = HoldHandlers(holds, node.get(TASKS), node.get(FLEET).rows, node.get(INBOX).questions, ender)
     node.get(SAY).end_stop = handlers.end_stop
     stops = StopEnder(holds, node.get(WATCHER), node.get(TERMINALS), node.get(KEY_GUARD), nursery)

@@ -28,7 +28,7 @@ from node.tasks.state.task import REQUESTED
 
 ASK_S = 2.0
 """Longest wait for an answer, besides the time for a link; a machine that is silent is not counted."""
-END_S = 8.0
+END_S = 15.0
 """Longest wait for the report on a session's commands, besides the time for a link."""
 
 

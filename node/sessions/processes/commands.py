@@ -15,10 +15,10 @@ from hive.redaction.redact import redact
 from node.base.agents.formats import sessions_of
 from node.base.agents.parts.sessions import SessionsPart
 from node.base.agents.transcript import Kind
-from node.base.operations.caller import ProcessKey
+from node.base.operations.caller import TASK_MARK, ProcessKey
 from node.base.system.process_table import ProcessTable
 from node.base.system.processes import parents, start_time
-from node.sessions.processes.family import session_leader
+from node.sessions.processes.family import ProcessFamily, session_leader
 from node.sessions.status.fold import open_calls
 from node.sessions.status.hook_state import HookCall
 from node.sessions.status.session_list import Listing
@@ -153,6 +153,23 @@ def find_detached(table: ProcessTable, session: SessionCalls) -> list[Command]:
         if text:
             commands.append(Command(ProcessKey(pid, start_time(pid)), redact(text), is_background=True))
     return commands
+
+
+def is_surely_own(table: ProcessTable, session: SessionCalls, detached: Command, spared: Collection[int]) -> bool:
+    """Tell that all of a detached command is the session's work; blocks.
+
+    A server that the session has only started, such as tmux or HiveMesh, passes its variables on to the work of others.
+    ``spared`` are the processes of this node and of the running sessions.
+    """
+    if sessions_of(session.agent).guesses_owner:
+        return False
+    for member in ProcessFamily(detached.process).find_members():
+        facts = table.facts(member.pid)
+        if member.pid in spared or (facts and facts.in_terminal):
+            return False
+        if table.variable(member.pid, TASK_MARK) != table.variable(session.process.pid, TASK_MARK):
+            return False
+    return True
 
 
 def command_line(table: ProcessTable, pid: int, part: SessionsPart) -> str:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import subprocess
+import sys
 import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
@@ -90,7 +90,7 @@ def wait_doing(fleet: Fleet, session: Session, name: str) -> None:
     until("both machines list the call", is_listed)
 
 
-def test_only_the_running_command_ends_with_all_that_it_started(fleet: Fleet, folder: Path) -> None:
+def test_all_commands_end_with_all_that_they_started_and_no_hook(fleet: Fleet, folder: Path) -> None:
     laptop, mini = fleet.nodes
     session = fleet.session(mini, folder)
     call(session, "server")
@@ -112,15 +112,15 @@ def test_only_the_running_command_ends_with_all_that_it_started(fleet: Fleet, fo
     assert laptop.fault("stop", "--now", session.id, code=5, **AGENT)["reason"] == "agent_caller"
 
     [stopped] = laptop.ask("stop", "--now", session.id)
-    assert [name for name in ("server", "orphan", "deaf", "hook") if is_alive(folder, name)] == ["server", "hook"]
-    assert (stopped["ended"], stopped["running"], stopped["background"]) == ([command], [], ["sh loop.sh server"])
+    assert [name for name in ("server", "orphan", "deaf", "hook") if is_alive(folder, name)] == ["hook"]
+    assert (stopped["ended"], stopped["running"], stopped["background"]) == (["sh loop.sh server", command], [], [])
     assert running.result(NEAR_S)[0] != 0
     assert is_paused(session)
     until("it stands still", lambda: not row_of(laptop, session).get("stopping"))
     end(laptop, session)
 
 
-def test_codex_keeps_the_commands_of_other_sessions_and_of_earlier_turns(fleet: Fleet, folder: Path) -> None:
+def test_codex_keeps_the_commands_of_other_sessions(fleet: Fleet, folder: Path) -> None:
     laptop, mini = fleet.nodes
     [session] = fleet.codex(mini, folder)
     start(session, "earlier")
@@ -137,18 +137,14 @@ def test_codex_keeps_the_commands_of_other_sessions_and_of_earlier_turns(fleet: 
     until("the new turn is read", lambda: operate(mini, "session.show", session=session.id)["turns"] == 2)
     said = laptop.run("stop", "--all", "--now").out
     names = ("earlier", "own", "foreign", "mcp", "attached", "hidden")
-    assert [name for name in names if not is_alive(folder, name)] == ["own", "hidden"]
+    assert [name for name in names if not is_alive(folder, name)] == ["earlier", "own", "hidden"]
     assert "on mini: ended: sh loop.sh own\n" in said
-    assert "on mini: left in the background: sh loop.sh earlier\n" in said
-    [advice] = re.findall("to end it, type on mini: (.*)", said)
-    subprocess.run(["sh", "-c", advice], check=True)
-    until("the advice has ended it", lambda: not is_alive(folder, "earlier"))
-    assert is_alive(folder, "foreign")
+    assert "on mini: ended: sh loop.sh earlier\n" in said
     operate(laptop, "hold.off", sessions=True)
     end(laptop, session)
 
 
-def test_the_commands_of_all_turns_of_a_goal_end_and_not_those_before_it(fleet: Fleet, folder: Path) -> None:
+def test_the_commands_of_all_turns_of_a_goal_are_running_and_not_those_before_it(fleet: Fleet, folder: Path) -> None:
     laptop, mini = fleet.nodes
     [session] = fleet.codex(mini, folder)
     transcript: Any = session.transcript
@@ -162,10 +158,39 @@ def test_the_commands_of_all_turns_of_a_goal_end_and_not_those_before_it(fleet: 
         start(session, name)
         session.stop()
     until("the turns are read", lambda: operate(mini, "session.show", session=session.id)["turns"] == 4)
-    [stopped] = laptop.ask("stop", "--now", session.id)
-    assert [name for name in ("server", "first", "second") if is_alive(folder, name)] == ["server"]
+    [stopped] = laptop.ask("stop", session.id)
+    assert stopped["running"] == ["sh loop.sh first", "sh loop.sh second"]
     assert stopped["background"] == ["sh loop.sh server"]
     assert f"released session {session.id[:13]};" in laptop.run("fleet", "release", "--session", session.id).out
+    end(laptop, session)
+
+
+def test_a_daemon_a_task_and_a_prompt_end_and_no_work_of_others(fleet: Fleet, folder: Path) -> None:
+    laptop, mini = fleet.nodes
+    session = fleet.session(mini, folder)
+    marks = {"CLAUDE_CODE_SESSION_ID": session.id, "AI_AGENT": "claude-code_agent"}
+    start(session, "daemon", "setsid sh loop.sh daemon >/dev/null 2>&1 &", **marks).result(NEAR_S)
+    others = marks | {"CLAUDE_CODE_SESSION_ID": "another"}
+    start(session, "foreign", "setsid sh loop.sh foreign >/dev/null 2>&1 &", **others).result(NEAR_S)
+    # As a tmux server that the session has started, and in which the person has a window.
+    server = f'{sys.executable} -c \'import pty; pty.spawn(["sh", "loop.sh", "window"])\''
+    start(session, "window", f"setsid {server} </dev/null >/dev/null 2>&1 &", **marks).result(NEAR_S)
+    words = ("run", "laptop", "--detach", "--no-tree", "--", "sleep", "600")
+    own = json.loads(session.run("--json", *words).out)["task"]
+    persons = mini.ask(*words)["task"]
+    prompt = session.begin_hook("PermissionRequest", tool_name="Bash", tool_input={"command": "make deploy"})
+    until("it asks", lambda: [item for item in operate(mini, "inbox") if item["session"] == session.id])
+
+    [stopped] = laptop.ask("stop", "--now", session.id)
+    assert [name for name in ("daemon", "foreign", "window") if is_alive(folder, name)] == ["foreign", "window"]
+    assert stopped["ended"][:2] == ["sh loop.sh daemon", "the prompt for make deploy"]
+    assert len(stopped["background"]) == 1
+    assert '"deny"' in str(prompt.result(NEAR_S))
+    until("its task has ended", lambda: operate(mini, "task", task=own)["state"] == "cancelled")
+    assert operate(mini, "task", task=persons)["ended_at"] is None
+    mini.run("task", "cancel", persons)
+    until("the other has ended", lambda: operate(mini, "task", task=persons)["ended_at"])
+    operate(laptop, "hold.off", sessions=True)
     end(laptop, session)
 
 

@@ -27,6 +27,7 @@ class _Sessions(SessionsPart):
     owner_of = staticmethod(transcript.owner_of)
     parse = staticmethod(transcript.parse_line_untrusted)
     sidecar_of = staticmethod(transcript.sidecar_of)
+    guesses_owner = True
     parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
 
     def earlier_files(self, path: str) -> str:

@@ -273,6 +273,8 @@ class SessionsPart:
     """Variable in which the agent tells a command the id of its session or sub-agent."""
     helper_prefix = ""
     """Start of the names of child processes that are part of the agent, and not commands."""
+    guesses_owner = False
+    """:meth:`has_started` may take the command of another session for this one's."""
     owner_variable = ""
     """Like ``command_variable``, but only read to end or name commands. Of the children that lead a session of the
     kernel, only commands may have it.
