@@ -69,11 +69,12 @@ from node.machines.feature import EVENTS, INTRODUCTIONS, MACHINE_TRUST, MACHINES
 from node.machines.hole_punch import HOLE_PUNCH
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION, UNCLAIMED
 from node.machines.mesh import MESH, open_mesh
+from node.machines.migrate_rights import migrate_rights
 from node.machines.port_mapping.feature import PORT_MAPPING
 from node.machines.query_server.feature import QUERY_SERVER, SERVER_SETUP
 from node.machines.space.feature import ENDED_SESSIONS, SPACE
 from node.machines.ssh.feature import PIPES, SSH_ROUTES
-from node.machines.trust import own_admins
+from node.machines.trust import own_admins, own_keys
 from node.machines.update.feature import UPDATES
 from node.machines.upkeep.feature import UPKEEP
 from node.sessions.feature import CALLERS, DELIVERY, FLEET, SAY, SESSION_DETAILS, SHARE_TABLE, SHARES, WATCHER
@@ -262,6 +263,8 @@ async def open_node(
             node.live.keys_of = lambda key: node.replica.members_now.lineage_of(key)
             node.live.members = lambda: [node.replica.me, *node.replica.members()]
             node.live.admins = lambda: own_admins(node.replica)
+            node.live.own_keys = lambda: own_keys(node.replica)
+            await migrate_rights(node)
             mesh = node.get(MESH)
             # The links start last, so that every channel and record finds its feature.
             async with node.open(FEATURES), trio.open_nursery() as nursery:

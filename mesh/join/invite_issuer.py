@@ -65,6 +65,7 @@ class InviteIssuer:
 
     Attributes:
         ended_rules: Lists the ids of the rules that a new machine of this owner is not to take from others.
+        trusted: Lists the machines that it is to trust.
     """
 
     def __init__(
@@ -79,6 +80,7 @@ class InviteIssuer:
     ) -> None:
         self._suspended = suspended
         self.ended_rules: Callable[[], tuple[bytes, ...]] = tuple
+        self.trusted: Callable[[], tuple[bytes, ...]] = tuple
         self.codes = CodeStore(database, read_clock, entropy)
         self.meeting = PairSessions(database, read_clock, entropy)
         self.assent = JoinApprovals()
@@ -346,8 +348,9 @@ class InviteIssuer:
         log.info("%s joined by invite %s", suffix(node_id(request.public_key)), base32(invite.body.invite)[:8])
         fleet_key = self._keyring.first_key_for(Role(invite.body.roles)) if invite.body.mine else None
         ended = self.ended_rules() if invite.body.mine else ()
+        trusted = self.trusted() if invite.body.mine else ()
         await pipe.send(
-            issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot(forwarder), forwarder, ended)
+            issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot(forwarder), forwarder, ended, trusted)
         )
 
     async def _wait_for_approval(self, pipe: JoinPipe, invite: bytes, request: JoinRequest) -> None:

@@ -56,6 +56,8 @@ NETWORK_KEYS_MAX = 8
 """Maximum number of network keys a new machine gets; the newest are chosen."""
 SNAPSHOT_MAX = 64
 """Maximum number of records a new machine gets when it joins; it receives the others over its first link."""
+TRUSTED_MAX = 100
+"""Machines that a new one trusts on its inviter's word; the others must ask there."""
 ENDED_RULES_MAX = 400
 """Ended rules that a new machine is told of; those that some machine still has come first."""
 JOIN_MESSAGE_BYTES_MAX = 60_000
@@ -92,6 +94,7 @@ class JoinGrant:
         records: The most important control records; the others arrive over the first link.
         forwarder: The member to which the new machine is connected, if that is not the issuer.
         ended_rules: Ids of the rules for all machines that have ended for the issuer.
+        trusted: The owner's machines that the issuer trusts.
     """
 
     certificate: Annotated[bytes, Size(1, RECORD_BYTES_MAX)]
@@ -100,6 +103,7 @@ class JoinGrant:
     records: Annotated[tuple[Annotated[bytes, Size(1, RECORD_BYTES_MAX)], ...], Count(SNAPSHOT_MAX)]
     forwarder: Id16 | None = added_later(None)
     ended_rules: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(ENDED_RULES_MAX)] = added_later(())
+    trusted: Annotated[tuple[Id16, ...], Count(TRUSTED_MAX)] = added_later(())
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +120,7 @@ class Joined:
     reached: NodeId
     """The machine at the address that was dialled: the issuer, or a member that forwarded the join."""
     ended_rules: tuple[bytes, ...] = ()
+    trusted: tuple[bytes, ...] = ()
 
 
 class JoinKeys:
@@ -291,7 +296,16 @@ class Joiner:
             )
         reached = NodeId(grant.forwarder or self._issuer.node)
         return Joined(
-            mesh, self._genesis, own, grant.gates, grant.fleet_key, records, self._issuer, reached, grant.ended_rules
+            mesh,
+            self._genesis,
+            own,
+            grant.gates,
+            grant.fleet_key,
+            records,
+            self._issuer,
+            reached,
+            grant.ended_rules,
+            grant.trusted,
         )
 
     def _promised(self, own: Certified) -> None:
@@ -444,12 +458,15 @@ class Issuer:
         records: tuple[bytes, ...],
         forwarder: NodeId | None = None,
         ended_rules: tuple[bytes, ...] = (),
+        trusted: tuple[bytes, ...] = (),
     ) -> bytes:
         """Make the last message (J6), with the new machine's certificate and keys. The certificate must have been
         stored durably before.
         """
         assert self.exchange is not None
-        grant = JoinGrant(certificate, gates, fleet_key, records, forwarder, ended_rules[:ENDED_RULES_MAX])
+        grant = JoinGrant(
+            certificate, gates, fleet_key, records, forwarder, ended_rules[:ENDED_RULES_MAX], trusted[:TRUSTED_MAX]
+        )
         return self.exchange.seal("join grant", encode(grant))
 
 

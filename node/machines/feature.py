@@ -16,7 +16,6 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_CONFIG
 from node.base.projects.clones import read_clones
-from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.machines.absences import Absences
@@ -123,17 +122,11 @@ async def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
     node.wrap(replies.CONFIG_SET, managed.confirm)
     node.warnings.append(managed.warnings)
     nursery.keep_running(MACHINE_TRUST.name, managed.run)
-    decided: StateFile[frozenset[str]] = StateFile(
-        f"{node.home.gate_dir}/decided.json",
-        frozenset(),
-        lambda stored: frozenset(map(str, stored["machines"])),
-        lambda machines: {"machines": sorted(machines)},
-    )
     nursery.start_soon(_note_filled, node)
     terminals = node.find(TERMINALS)
     access = dict if terminals is None else terminals.fleet_access
     answers = InviteAnswers(node.replica, node.sealer)
-    return TrustHandlers(node.home, os.environ, node.replica, node.live, decided, access, answers)
+    return TrustHandlers(node.home, os.environ, node.replica, node.live, access, answers)
 
 
 def _open_introductions(node: Node, nursery: Supervisor) -> Introductions:

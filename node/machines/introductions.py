@@ -20,7 +20,14 @@ from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.peers.machine_names import title
 from node.base.peers.member_changes import MEMBER_CHANGED
-from node.base.peers.rights import SPEAK_WARNING, in_words, inherited_text, must_ask_command, speak_question
+from node.base.peers.rights import (
+    SPEAK_WARNING,
+    in_words,
+    inherited_text,
+    must_ask_command,
+    must_ask_text,
+    speak_question,
+)
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.machines.trust import TrustHandlers
 
@@ -129,6 +136,8 @@ class Introductions:
 
     async def _dismiss(self, machine: Member) -> str:
         await self._trust.mark_decided(machine.node)
+        if not self._trust.live.trusted(machine.node):
+            return must_ask_text(machine)
         rights = in_words(self._trust.inherited(machine))
         return rights and f"it may still {rights}; to end that, there: {must_ask_command(machine, 'yes')}"
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -15,6 +15,7 @@ from mesh.base.names import NodeId, base32, name_key, unbase32
 from mesh.base.ports import Directory, Member
 from mesh.records.kinds import Role
 from mesh.replica.replica import Replica
+from node.base.config.decided import Decided
 from node.base.config.live import LiveSettings
 from node.base.config.settings_form import read_form, save_form
 from node.base.home.paths import Home
@@ -23,6 +24,7 @@ from node.base.operations.checks import Check
 from node.base.peers.approvals import may_approve
 from node.base.peers.machine_names import find_other, machine_labels
 from node.base.peers.rights import (
+    BY_TRUST,
     INSTALL,
     RUN,
     SHARED_RIGHTS,
@@ -33,7 +35,6 @@ from node.base.peers.rights import (
     must_ask_command,
     naming_command,
 )
-from node.base.storage.state_file import StateFile
 from node.inbox.check_answer import may_answer
 from node.inbox.sources.who_may_answer import lasting_refusal
 from node.machines.invite_answers import HOSTS_MAX, InviteAnswers
@@ -49,7 +50,6 @@ class TrustHandlers:
     """Shows and changes the rights.
 
     Attributes:
-        decided: Ids of the machines about whose right ``sessions`` the person has decided; it gives no right.
         fleet_access: Returns the published settings of the owner's machines, as far as they concern this one.
         answers: The answers about invites, which can decide for several machines.
     """
@@ -58,7 +58,6 @@ class TrustHandlers:
     environ: Mapping[str, str]
     directory: Directory
     live: LiveSettings
-    decided: StateFile[frozenset[str]]
     fleet_access: Callable[[], Mapping[NodeId, Access]]
     answers: InviteAnswers
     _changing: trio.Lock = field(default_factory=trio.Lock)
@@ -89,10 +88,13 @@ class TrustHandlers:
             await self._answer_for(call)
         words = {name: word for name in _FOR_ALL | _BY_NAME if (word := call.optional_text(name, bytes_max=8))}
         named = self._named(call)
-        noes = dict.fromkeys(call.texts("refused", count_max=len(SHARED_RIGHTS)), "yes")
+        noes = {}
         if must_ask := call.optional_text("must_ask", bytes_max=8):
-            noes = dict.fromkeys(SHARED_RIGHTS, must_ask)
+            noes = dict.fromkeys(BY_TRUST, must_ask)
+        noes |= dict.fromkeys(call.texts("refused", count_max=len(BY_TRUST)), "yes")
         await self.apply(named, words, noes)
+        if named is not None and call.flag("untrusted"):
+            await self.set_trusted(named.node, ())
         return await self.show(call)
 
     async def _answer_for(self, call: Call) -> None:
@@ -104,10 +106,17 @@ class TrustHandlers:
         )
         if invite is not None:
             await self.answers.publish(invite, yes_on, no_on)
+            if call.flag("trust"):
+                await self.answers.trust(invite)
 
     async def follow_answers(self) -> None:
         """Decide about new machines as their inviters have answered, if those could have typed that here."""
         me = self.directory.me
+        for machine in self.unanswered():
+            # An admin passes on no more than it has here itself.
+            trusted = (me.node, *self.fully_trusted())
+            if any(admin.node in trusted for admin in self.answers.trusting(machine)):
+                await self.set_trusted(machine.node, BY_TRUST)
         for machine in self.undecided():
             said = [
                 word for author, word in self.answers.on(me.node, machine) if not lasting_refusal(me, author, self.live)
@@ -120,11 +129,12 @@ class TrustHandlers:
                 _log.warning("the answer about %s was not applied: %s", machine.name, error.message)
 
     async def decide(self, machine: Member, *, is_allowed: bool) -> None:
-        """Give a new machine the right ``sessions``, or make it ask for what it has inherited."""
+        """Give a new machine the right ``sessions``, or make it ask for what all the person's machines may do."""
         if is_allowed:
             await self.apply(machine, {"sessions": "yes"}, {})
         else:
             await self.apply(machine, {}, dict.fromkeys(self.inherited(machine), "yes"))
+            await self.set_trusted(machine.node, ())
         await self.mark_decided(machine.node)
 
     async def apply(self, named: Member | None, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
@@ -133,7 +143,7 @@ class TrustHandlers:
         Args:
             named: The machine that the command names.
             words: The values of the options of ``machine trust``.
-            noes: For some of SHARED_RIGHTS, ``yes`` if that machine must ask from now on, and ``no`` to undo that.
+            noes: For some of BY_TRUST, ``yes`` if that machine must ask from now on, and ``no`` if it need not.
         """
         async with self._changing:
             await self._apply(named, words, noes)
@@ -158,8 +168,9 @@ class TrustHandlers:
             )
         else:
             given = {right: "no" for right, word in words.items() if word in ("mine", "yes")}
-            self._check_no_takes_effect(named, words, {**noes, **given})
-            changes |= self._changed_noes(named, {**noes, **given})
+            noes = {**noes, **given}
+            self._check_no_takes_effect(named, words, noes)
+            changes |= self._changed_noes(named, noes)
             if "sessions" in words:
                 changes["sessions.answer_from"] = _listed(
                     self._current(now.sessions_answer_from), named, words["sessions"]
@@ -177,6 +188,34 @@ class TrustHandlers:
                 await self.mark_decided(named.node)
         if changes:
             await self.live.edit(partial(save_form, self.home, changes, file_hash))
+        if named is not None and named.node in self.live.own_keys():
+            # After the noes, so that a failure gives nothing. Who may answer agents can run any command anyway.
+            before = BY_TRUST if words.get("sessions") == "yes" else self.live.trusted(named.node)
+            kept = [right for right in BY_TRUST if noes.get(right, "no" if right in before else "yes") == "no"]
+            await self.set_trusted(named.node, kept)
+
+    async def set_trusted(self, node: NodeId, rights: Collection[str]) -> None:
+        """Store which of BY_TRUST a machine has got, and let its waiting work go on."""
+        keys = self.live.keys_of(node)
+
+        def change(before: Decided) -> Decided:
+            stored = (before.trusted or {}).items()
+            kept = {name: given for name, given in stored if unbase32(name) not in keys and not self._has_ended(name)}
+            return replace(before, trusted=kept | {base32(node): list(rights)})
+
+        if self.live.trusted(node) != set(rights):
+            await self.live.decided.change(change)
+            self.live.tell_listeners()
+
+    async def trust_fleet(self, machines: Iterable[bytes]) -> None:
+        """Trust only the machines of the fleet that this one joins."""
+        trusted = {base32(node): list(BY_TRUST) for node in machines}
+        await self.live.decided.change(lambda before: replace(before, trusted=trusted))
+
+    def fully_trusted(self) -> tuple[NodeId, ...]:
+        """List the person's other machines that lack nothing here of what all of them may do."""
+        lacking = {node for _, node in self.live.must_ask()}
+        return tuple(node for node in self.live.own_keys() if node not in lacking)
 
     def _check_no_takes_effect(self, machine: Member, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
         """Refuse a no that the setting ``managed`` would override; only ``off`` and ``must_ask`` beat that."""
@@ -190,15 +229,14 @@ class TrustHandlers:
 
     def _current(self, entries: Sequence[str]) -> list[str]:
         """Leave out the machines whose membership has ended, which make room in a list."""
+        return [entry for entry in entries if not self._has_ended(entry)]
 
-        def has_ended(entry: str) -> bool:
-            node = NodeId(unbase32(entry.rpartition("~")[2]))
-            # A replaced key counts as having left, and a no outlasts it.
-            keys = filter(None, map(self.directory.member, self.live.keys_of(node)))
-            states = [not key.is_in or (key.is_ephemeral and key.state == "expired") for key in keys]
-            return bool(states) and all(states)
-
-        return [entry for entry in entries if not has_ended(entry)]
+    def _has_ended(self, entry: str) -> bool:
+        node = NodeId(unbase32(entry.rpartition("~")[2]))
+        # A replaced key counts as having left, and a no outlasts it.
+        keys = filter(None, map(self.directory.member, self.live.keys_of(node)))
+        states = [not key.is_in or (key.is_ephemeral and key.state == "expired") for key in keys]
+        return bool(states) and all(states)
 
     async def _changed_approvals(self, machine: Member, word: str) -> dict[str, list[str]]:
         now, changes = self.live.current, {}
@@ -228,28 +266,31 @@ class TrustHandlers:
         return changes
 
     def inherited(self, machine: Member) -> list[str]:
-        """List those of SHARED_RIGHTS that a machine has here because all of the person's machines have them."""
+        """List those of SHARED_RIGHTS that a yes gives a machine here, because all trusted machines have them."""
         if machine.node in self.live.managers():
             return []
         now = self.live.current
-        rights = _rights(self.directory.me, machine, self.live.rights())
-        if now.answer_from:
+        refused = self.live.refused()
+        answerers = self.live.task_answerers() if self.live.is_managed() else ()
+        rights = _rights(self.directory.me, machine, replace(self.live.rights(), must_ask=refused, answerers=answerers))
+        if now.answer_from or ("approvals", machine.node) in refused:
             del rights["approvals"]
-        if rights["runs"] == "ask" and ("runs", machine.node) not in self.live.must_ask():
+        if rights["runs"] == "ask" and ("runs", machine.node) not in refused:
             # The first line of the policy may be about one project only.
             is_allowed = any(line.decision == "allow" and line.concerns(machine) for line in now.policy)
             rights["runs"] = "yes" if is_allowed or now.runs == "mine" else "ask"
         return [right for right in SHARED_RIGHTS if rights.get(right) == "yes"]
 
-    def describe_new(self, *, is_ephemeral: bool) -> str:
-        """Say what a new member inherits here, and which other machines are known to give it a shell."""
+    def describe_new(self, *, is_ephemeral: bool, is_trusted: bool) -> str:
+        """Say what a new member may do here, and which other machines are known to give it a shell."""
+        sentences = ["The new machine can read your sessions, lessons and spending."]
+        if not is_trusted:
+            return f"{sentences[0]} It must ask before it runs anything, until you trust it."
         me = self.directory.me
         new = replace(me, node=NodeId(bytes(16)), roles=frozenset({"member"}), is_ephemeral=is_ephemeral)
         open_to_all = {node for node, access in self.fleet_access().items() if access.allow == "mine"}
         shells = [host.unique_name for host in self._own_workers() if host.node in open_to_all]
-        sentences = ["The new machine can read your sessions, lessons and spending."]
-        if rights := self.inherited(new):
-            sentences.append(f"On {me.unique_name} it may {in_words(rights)}.")
+        sentences.append(f"On {me.unique_name} it may {in_words([*self.inherited(new), BY_TRUST[0]])}.")
         if shells:
             sentences.append(
                 f"On {', '.join(shells)} it may {SHARED_RIGHTS['terminals']}, which gives full access, as with ssh."
@@ -270,7 +311,8 @@ class TrustHandlers:
 
     async def mark_decided(self, node: NodeId) -> None:
         """Store that the person is not to be asked about a machine again."""
-        await self.decided.change(lambda before: before | {base32(node)}, if_changed=True)
+        asked = {base32(node)}
+        await self.live.decided.change(lambda before: replace(before, asked=before.asked | asked), if_changed=True)
 
     def own_members(self) -> list[Member]:
         """List the machines that can get the right ``sessions`` here, and give it to this one."""
@@ -281,12 +323,18 @@ class TrustHandlers:
 
     def undecided(self) -> list[Member]:
         """List those that lack it here, without a no of the person."""
-        speakers = self.live.session_answerers()
-        lacking = (
-            member for member in self.own_members() if member.node not in speakers and not self.is_replaced(member)
-        )
-        refused = {node for _, node in self.live.must_ask()}
-        return [m for m in lacking if base32(m.node) not in self.decided.state and m.node not in refused]
+        return self._without_answer(self.own_members())
+
+    def unanswered(self) -> list[Member]:
+        """List the person's members that got neither a yes nor a no; a mere worker has those too."""
+        keys = {node for node in self.live.own_keys() if not self.live.trusted(node)}
+        return self._without_answer([member for member in self._others() if member.node in keys]) if keys else []
+
+    def _without_answer(self, machines: Sequence[Member]) -> list[Member]:
+        decided = {*self.live.session_answerers(), *(node for _, node in self.live.refused())}
+        asked = self.live.decided.state.asked
+        lacking = (machine for machine in machines if machine.node not in decided and base32(machine.node) not in asked)
+        return [machine for machine in lacking if not self.is_replaced(machine)]
 
     def is_replaced(self, machine: Member) -> bool:
         """Tell whether a machine is the absent namesake of another. Just after a join every record is new, so only a
@@ -343,6 +391,14 @@ def own_admins(replica: Replica) -> list[NodeId]:
     admins = (replica.member(node) for node, certified in certificates.items() if certified.roles & Role.ADMIN)
     me = replica.me.node
     return [admin.node for admin in admins if admin is not None and admin.is_in_fleet and admin.node != me]
+
+
+def own_keys(replica: Replica) -> list[NodeId]:
+    """List the keys of the owner's other machines with the role member, present or past."""
+    certificates = replica.members_now.certificates
+    me = certificates[replica.me.node]
+    own = (certified for certified in certificates.values() if certified.owner == me.owner)
+    return [certified.node for certified in own if certified.roles & Role.MEMBER and certified.lineage != me.lineage]
 
 
 def _entry(machine: Member) -> str:

@@ -208,7 +208,7 @@ def bench_members(folder: Path, lab: Lab, hosts: list[str]) -> dict[str, float]:
             node.prefix = lab.command(host)
             node.up(listen=f"10.99.0.{number + 1}:9847")
             if nodes and number < FLEET - 1:
-                asked(node, "join", {"invite": nodes[0].ask("invite")["link"], "leave_current": False})
+                asked(node, "join", {"invite": nodes[0].ask("invite", "--trust")["link"], "leave_current": False})
             nodes.append(node)
             if number == 8:
                 time.sleep(CALM_S)
@@ -225,7 +225,7 @@ def bench_members(folder: Path, lab: Lab, hosts: list[str]) -> dict[str, float]:
         )
         time.sleep(CALM_S)
         found["idle"], found["percent"] = idle([pid_of(node) for node in others])
-        link = others[0].ask("invite")["link"]
+        link = others[0].ask("invite", "--trust")["link"]
         began_s = time.monotonic()
         asked(last, "join", {"invite": link, "leave_current": False})
         told_s = time.monotonic() - began_s

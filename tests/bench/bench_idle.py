@@ -45,7 +45,7 @@ def start_fleet(stack: ExitStack, checkout: Path, nodes: int) -> list[NearNode]:
         network.nodes.append(node)
         node.up(listen=f"10.99.0.{number}:9847")
         if number > 1:
-            asked(node, "join", {"invite": network.nodes[0].ask("invite")["link"], "leave_current": False})
+            asked(node, "join", {"invite": network.nodes[0].ask("invite", "--trust")["link"], "leave_current": False})
     until(
         "all are linked",
         lambda: all(sum(p["link"] == "direct" for p in n.peers()) == nodes - 1 for n in network.nodes),

@@ -104,7 +104,7 @@ def main(words: list[str] | None = None) -> None:
         worker = network.node("worker").up("--runs", "mine")
 
         def meet(node: Node) -> None:
-            worker.ask("join", "--leave-current", node.ask("invite")["link"])
+            worker.ask("join", "--leave-current", node.invite()["link"])
             until("the two are linked", lambda: worker.sees(node))
 
         compare(

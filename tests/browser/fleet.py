@@ -47,7 +47,7 @@ def start_machines(network: Network, names: Sequence[str | Node], *, hidden: Seq
     founder = next(node for node in nodes if node.name not in hidden)
     for node in nodes:
         if node is not founder:
-            node.ask("join", founder.ask("invite")["link"])
+            node.ask("join", founder.ask("invite", "--trust")["link"])
     for node in nodes[1:]:
         until(
             f"{node.name} is linked",

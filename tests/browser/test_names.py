@@ -35,5 +35,5 @@ def test_a_machine_has_its_suffix_only_beside_a_namesake(page: Page, machines: l
     assert "mini~" not in page.text()
 
     namesake = network.node("second").up("--name", "mini")
-    namesake.ask("join", laptop.ask("invite")["link"])
+    namesake.ask("join", laptop.ask("invite", "--trust")["link"])
     page.find("a.session", f"mini~{mini.ask('status')['node']['id'][:4]} (live)")

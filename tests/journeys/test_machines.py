@@ -14,7 +14,7 @@ def test_one_more_machine_of_mine(network: Network, laptop: Node) -> None:
     """
     mini = network.node("mini").up()
     before = mini.ask("mesh", "identity")
-    invite = laptop.ask("invite", "--role", "admin")
+    invite = laptop.ask("invite", "--trust", "--role", "admin")
     joined = mini.ask("join", "-", stdin=f'  "{invite["link"][:50]}\n{invite["link"][50:]}"\n')
     identity = laptop.ask("mesh", "identity")
     expected = {"mesh": identity["mesh"], "node": mini.id, "name": "mini", "via": "laptop", "owner": identity["owner"]}
@@ -25,4 +25,4 @@ def test_one_more_machine_of_mine(network: Network, laptop: Node) -> None:
     until("linked", lambda: laptop.sees(mini) and mini.sees(laptop))
     assert laptop.peer(mini)["mine"] is True
     assert mini.fault("invite", code=5)["reason"] == "role"
-    assert mini.fault("join", laptop.ask("invite")["link"], code=5)["reason"] == "member"
+    assert mini.fault("join", laptop.ask("invite", "--trust")["link"], code=5)["reason"] == "member"

@@ -119,10 +119,10 @@ def test_a_removed_machine_says_so_and_leaves_only_for_a_person_and_with_its_wor
         mini.run("lesson", "add", "Keep money in whole cents.")
         old = mini.id
         assert "was removed" in mini.fault("pair", code=5)["message"]
-        assert "was removed" in mini.fault("join", studio.ask("invite")["link"], code=5)["message"]
-        for words, typed in ((("pair", "--yes"), "y\n"), (("pair",), "\n")):
+        assert "was removed" in mini.fault("join", studio.ask("invite", "--trust")["link"], code=5)["message"]
+        for words in (("pair", "--yes"), ("pair",)):
             with Terminal(mini.words(*words), mini.environ) as screen:
-                screen.say(typed)
+                screen.say("\n")
                 assert screen.end() == 5
                 assert "machine leave" in screen.text
         assert mini.id == old

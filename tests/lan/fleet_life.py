@@ -25,7 +25,7 @@ from tests.released.installation import Installation
 HOSTS = ("laptop", "mini", "nas", "gpu", "tower")
 SCRIPTED_HOSTS = ("vm1", "vm2", "vm3")
 WAIT_S = 90
-_OPEN_QUESTION = re.compile(r"\[[yY]/[nN][^\]]*\]$")
+_OPEN_QUESTION = re.compile(r"\[[yY]/[nN][^\]]*\]$|the person's name:$")
 
 
 @dataclass
@@ -35,7 +35,7 @@ class Ledger:
     Attributes:
         open: Machines that gave runs and terminals to all.
         speakers: Hosts, each with a guest that got the right ``sessions``.
-        refused: Hosts, each with a guest that got a no.
+        refused: Hosts, each with a guest that got a no, or no answer.
         lessons: The machine that has each text in use.
         saved: For each other text, where which printed command brings it back.
         work: For each task, its worker, the printed command, and the content of its files.
@@ -177,7 +177,8 @@ class FleetLife:
     def invite(self, new: Node, *, is_trusted: bool = True, is_typed: bool = False) -> None:
         """Join by a link; a typed ``invite`` is answered at once, and a script's in the inbox."""
         if is_typed:
-            said = self._type(self.admin, ["invite"], {"the new machine answer": "y" if is_trusted else "n"})
+            replies = {"Whose machine": "", "the new machine answer": "y" if is_trusted else "n"}
+            said = self._type(self.admin, ["invite"], replies)
             link = "".join(re.findall(r"hmi_\S+(?:\n\S+$)*", said, re.MULTILINE))
         else:
             link = self.admin.ask("invite")["link"]
@@ -185,12 +186,16 @@ class FleetLife:
         self._introduce(new, list(self.fleet), is_trusted, answered=is_trusted if is_typed else None)
 
     def join_by_script(self, new: Node, *options: str, is_managed: bool = False) -> None:
-        """Add a machine on which nothing is ever typed."""
+        """Add a machine on which nothing is ever typed, and about which no question is answered."""
         new.run("join", self.admin.ask("invite", *options)["link"], *["--managed"] * is_managed)
         self.ledger.admit(new, self.admin)
         self.ledger.managed |= {new} if is_managed else set()
         self.scripted.append(new)
         until("it is linked", lambda: self.admin.sees(new), WAIT_S)
+        if "worker" not in options:
+            self.ledger.refused |= {(host, new) for host in self.fleet}
+            for host in self.fleet:
+                self._check_rights(host, new)
         self.check()
 
     def change_rules(self, node: Node) -> None:
@@ -224,7 +229,7 @@ class FleetLife:
                 self._answer(host, rf"May {new.name}\b.* agents on {host.name}, and", is_trusted, covered=True)
             if answered if host in joint and answered is not None else is_trusted:
                 ledger.speakers.add((host, new))
-            elif host in ledger.open:
+            else:
                 ledger.refused.add((host, new))
         ledger.open.add(new)
         ledger.speakers |= {(new, node) for node in self.fleet}
@@ -372,7 +377,11 @@ class FleetLife:
         """Change the rules, and then let a machine join by script, while there is room."""
         self.change_rules(random.choice(self.fleet))
         if len(self.scripted) < len(SCRIPTED_HOSTS):
-            options = random.choice([(), ("--role", "worker")]) + random.choice([(), ("--ephemeral", "1h")])
+            options = (
+                "--role",
+                random.choice(["member,worker", "worker"]),
+                *random.choice([(), ("--ephemeral", "1h")]),
+            )
             is_managed = "worker" in options and random.random() < 0.7
             self.join_by_script(self.install(SCRIPTED_HOSTS[len(self.scripted)]), *options, is_managed=is_managed)
 

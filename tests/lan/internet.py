@@ -149,7 +149,7 @@ class Internet(Network):
     def add_server(self, inviter: Host, site: Site, server: Host, *options: str) -> None:
         """Let a public machine join one at a site, through a port that is forwarded only meanwhile."""
         site.forward(inviter, outer_port=1)
-        ask(server, "join", invite=inviter.ask("invite", *options)["link"], address=f"{site.address}:1")
+        ask(server, "join", invite=inviter.invite(*options)["link"], address=f"{site.address}:1")
         until("the server is linked", lambda: inviter.sees(server) and inviter.peer(server)["addresses"])
         site.rule("prerouting", "tcp dport 1 drop")
 

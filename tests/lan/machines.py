@@ -90,7 +90,7 @@ def pair(issuer: Machine, joiner: Machine) -> None:
 
 def join(issuer: Machine, joiner: Machine) -> None:
     """Start a machine and let it join by an invite without addresses: only multicast can lead from one to the other."""
-    invite = issuer.ask("invite", "--no-addresses")
+    invite = issuer.ask("invite", "--trust", "--no-addresses")
     assert "10.99.0." not in invite["link"]
     joiner.up()
     joined = joiner.ask("join", invite["link"], timeout_s=NEAR_S + 30)

@@ -19,7 +19,7 @@ def test_two_subnets_joined_by_one_node(tmp_path: Path) -> None:
         for machine in (ana, both, mini):
             machine.up()
         for machine in (ana, mini):
-            machine.ask("join", both.ask("invite")["link"])
+            machine.ask("join", both.ask("invite", "--trust")["link"])
             until("linked by address", lambda machine=machine: linked(both, machine) and linked(machine, both))
         until("a circuit stands", lambda: ana.peer("mini").get("link") == mini.peer("ana").get("link") == "circuit")
         (link,) = [link for link in ana.ask("status")["links"] if link["name"] == "mini"]

@@ -58,7 +58,7 @@ def test_the_commands_and_answers_for_three_machines_and_a_replacement(life: Fle
     life.pair(life.install("mini"))
     assert count() == 3
     life.invite(life.install("nas"), is_typed=True)
-    assert count() == 2
+    assert count() == 3
     life.wipe(laptop)
     life.pair(life.install("laptop"), replaces=laptop)
     assert count() == 7  # Only the machine that has the name of the lost one must be chosen.

@@ -26,7 +26,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         mini, vps = net.host("mini", home).up("--runs", "mine"), net.host("vps").up()
         laptop = net.host("laptop", cafe).up("--api", "127.0.0.1:9876")
         net.add_server(mini, home, vps, "--role", "relay")
-        invite = mini.ask("invite")
+        invite = mini.invite()
         assert laptop.ask("join", invite["link"])["via"] == "mini"
         until("they are relayed", lambda: laptop.link_to(mini) == mini.link_to(laptop) == "circuit")
         name_answerers(mini, laptop)
@@ -111,7 +111,7 @@ def test_a_relay_between_two_private_networks_forwards_a_join(fleet: Fleet) -> N
     net.lab.plug("bridge", "cellar", "10.8.0.250/24", "eth1", ipv6=False)
     bridge.up().ask("join", pc.ask("invite", "--role", "relay")["link"])
     until("the relay is linked", lambda: pc.sees(bridge) and pc.peer(bridge)["addresses"])
-    tower.ask("join", pc.ask("invite")["link"])
+    tower.ask("join", pc.ask("invite", "--trust")["link"])
     until("they are relayed", lambda: tower.link_to(pc) == "circuit")
     tower.end()
     until("no second relay is advised", lambda: "bridge does not lead to it" in pc.run("machine", "list").err)

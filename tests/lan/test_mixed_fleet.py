@@ -35,7 +35,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Host, Host
         net.lab.start("vps", "env", "-C", str(folder), "nginx", "-p", str(folder), "-c", "nginx.conf")
         vps.up("--advertise", URL, "--advertise", f"{vps.address}:{PORT}")
         net.add_server(mini, home, vps, "--role", "relay")
-        laptop.ask("join", mini.ask("invite")["link"])
+        laptop.ask("join", mini.ask("invite", "--trust")["link"])
         until("the hole is punched", lambda: laptop.sees(mini) and mini.sees(laptop), WAIT_S)
         yield laptop, mini, vps
 
@@ -47,7 +47,7 @@ def test_a_machine_with_only_port_443_joins_through_the_relays_url(fleet: tuple[
     desk = mini.network.host("desk", hotel)
     desk.resolve({NAME: vps.address})
     desk.environ["SSL_CERT_FILE"] = str(mini.network.folder / "cert")
-    invite = mini.ask("invite")
+    invite = mini.invite()
     assert invite["addresses"] == [f"{mini.address}:{PORT}", URL, f"{vps.address}:{PORT}"]
     desk.up().ask("join", invite["link"])
     until("it has its links", lambda: desk.sees(vps) and desk.link_to(mini) == mini.link_to(desk) == "circuit")
@@ -66,7 +66,7 @@ def test_a_released_machine_joins_through_the_relay_and_stays(
     site.rule("forward", f"ip daddr {mini.address} reject")
     old = net.host(name, site)
     Installation(tmp_path / "program", wheel).given_to(old).up(*RUNS)
-    invite = mini.run("invite")
+    invite = mini.run("invite", "--trust")
     assert old.ask("join", invite.out.strip())["via"] == "mini"
     old.run(*shlex.split(invite.err.rpartition("there: hivemesh ")[2]))
 

@@ -90,7 +90,7 @@ def test_a_node_without_multicast_works_by_address(tmp_path: Path) -> None:
         until("the reason is told", lambda: "5353" in str(ana.ask("status")["discovery"]["reason"]), 60)
         assert ana.ask("status")["discovery"]["on"] is False
         mini.up()
-        joined = mini.ask("join", ana.ask("invite")["link"])
+        joined = mini.ask("join", ana.ask("invite", "--trust")["link"])
         assert joined["via"] == "ana"
         until("linked by address", lambda: linked(ana, mini) and linked(mini, ana), 20)
         for machine in (ana, mini):

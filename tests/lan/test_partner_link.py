@@ -233,7 +233,7 @@ def test_only_a_mere_relay_agrees_unasked_and_only_to_an_admin(world: World) -> 
     mini = net.host("mini")
     mini.settings = vps.settings
     mini.environ["SSL_CERT_FILE"] = vps.environ["SSL_CERT_FILE"]
-    mini.up().ask("join", laptop.ask("invite")["link"])
+    mini.up().ask("join", laptop.ask("invite", "--trust")["link"])
     until("all are linked", lambda: mini.sees(vps) and laptop.sees(mini))
     add_project(mini)
 

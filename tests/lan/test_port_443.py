@@ -178,7 +178,7 @@ def test_a_join_names_a_stopped_node_and_then_finds_its_second_port(world: World
     vps, guest = world.vps, world.net.host("guest", world.hotel)
     guest.environ["SSL_CERT_FILE"] = str(world.net.folder / "cert")
     guest.resolve({NAME: world.web.address})
-    link = vps.ask("invite")["link"]
+    link = vps.ask("invite", "--trust")["link"]
     vps.end()
     assert "HTTP status 502" in guest.up().fault("join", link, code=4)["message"]
     vps.up("--listen", ":443")

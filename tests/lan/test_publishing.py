@@ -176,7 +176,7 @@ def test_a_host_that_was_away_is_named_and_catches_up(world: World) -> None:
 def test_another_machine_can_revoke_while_the_laptop_is_off_but_cannot_publish(world: World) -> None:
     laptop, net, grant = world.laptop, world.laptop.network, world.grant()
     mini = net.host("mini").up()
-    mini.ask("join", laptop.ask("invite")["link"])
+    mini.ask("join", laptop.ask("invite", "--trust")["link"])
     until("it knows the grant", lambda: grant["grant"] in mini.run("--json", "access", "list").out)
     until("it is linked", lambda: mini.sees(world.vps))
     laptop.end()

@@ -147,7 +147,7 @@ class Machine:
 
     def join(self, issuer: Machine) -> None:
         """Join another machine's mesh."""
-        person = "" if self.user.name == issuer.user.name else f"--for {self.user.name}"
+        person = "--trust" if self.user.name == issuer.user.name else f"--for {self.user.name}"
         self.sh("hivemesh join -", stdin=issuer.sh(f"hivemesh invite {person}"))
         self.wait_linked(issuer)
 

@@ -20,7 +20,8 @@ ENTER, CTRL_C, DETACH = "\r", "\x03", "\x02d"
 _END = re.compile(r"\x1e(\d+)\x1e")
 """The shell's prompt, with the exit code of the last command."""
 _QUESTION = re.compile(
-    r"(\[Y/n\]|\[y/(?:m/p/)?N[^]]*\]|\[y/n[^]]*\]) $|(?:Pause agents after how many|Optional: a role for the) [^\n]* $"
+    r"(\[Y/n\]|\[y/(?:m/p/)?N[^]]*\]|\[y/n[^]]*\]) $"
+    r"|(?:Whose machine is|Pause agents after how many|Optional: a role for the) [^\n]* $"
 )
 _ESCAPES = re.compile(
     r"(?m)^[^\n\x1e]*\r\x1b\[2?K|\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[()].|[=>78])|\r"

@@ -193,7 +193,7 @@ def open_machines(folder: Path, *names: str, path: str = "") -> Iterator[list[Ma
         for node in nodes:
             node.facts = node.first_line()
         for node in others:
-            node.ask("join", first.ask("invite")["link"])
+            node.ask("join", first.ask("invite", "--trust")["link"])
         linked(*machines)
         for node in others:
             node.run("config", "add", "sessions.answer_from", first.name)

@@ -284,6 +284,15 @@ class Node:
         )
         return ran
 
+    def invite(self, *options: str) -> dict[str, Any]:
+        """Create an invite with ``--trust``, unless that is refused: by a released version, or for no own member."""
+        ran = self.run("--json", "invite", "--trust", *options, code=None)
+        if ran.code == 2:
+            return dict(self.ask("invite", *options))
+        invite: dict[str, Any] = json.loads(self.checked(ran, options, 0).out)
+        self.network.secrets.add(invite["link"])
+        return invite
+
     def ask(self, *words: str, code: int = 0, cwd: Path | None = None, stdin: str = "", **environ: str) -> Any:
         """Run a command with ``--json`` and read its one document; secrets in it are remembered.
 
@@ -366,7 +375,7 @@ class Network:
 
     def pair(self, issuer: Node, joiner: Node, *options: str) -> dict[str, Any]:
         """Let one machine into the other's mesh, and wait until both see the link."""
-        joined: dict[str, Any] = joiner.ask("join", issuer.ask("invite", *options)["link"])
+        joined: dict[str, Any] = joiner.ask("join", issuer.invite(*options)["link"])
         until(f"{issuer.name} and {joiner.name} are linked", lambda: issuer.sees(joiner) and joiner.sees(issuer))
         return joined
 
@@ -378,7 +387,7 @@ class Network:
         for node in nodes:
             node.facts = node.first_line()
         for joiner in nodes[1:]:
-            joiner.ask("join", nodes[0].ask("invite")["link"])
+            joiner.ask("join", nodes[0].invite()["link"])
         for node in nodes:
             until(f"{node.name} sees the others", lambda node=node: node.sees(*(o for o in nodes if o is not node)))
         settle(nodes)

@@ -41,7 +41,7 @@ def relayed(network: Network) -> list[Node]:
     for node in nodes:
         node.facts = node.first_line()
     for node in (laptop, tower):
-        node.ask("join", between.ask("invite")["link"])
+        node.ask("join", between.ask("invite", "--trust")["link"])
     until("a circuit stands", lambda: laptop.peer(tower).get("link") == tower.peer(laptop).get("link") == "circuit")
     return nodes
 

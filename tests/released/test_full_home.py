@@ -245,6 +245,7 @@ def test_the_cached_setup_runs_once_more_and_is_then_used(opened: Opened) -> Non
     before = runs.read_text()
     home.mini.program, home.mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH
     until("they are linked", partial(home.mini.up().sees, home.laptop))
+    home.laptop.run("machine", "trust", "mini", "--must-ask", "no")
     for _ in range(2):
         ran = home.mini.run("run", "laptop", "--", "cat", "node_modules/lib", ".env.test", cwd=home.far_shop)
         assert ran.out == "installed\nMODE=test\n"

@@ -62,6 +62,8 @@ def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
         laptop.program = PROGRAM
         laptop.environ["PYTHONPATH"] = PYTHONPATH
         laptop.up(listen=laptop.facts["listen"][0])
+        [item] = until("it asks about mini", lambda: [one for one in laptop.ask("inbox") if "Trust" in one["what"]])
+        laptop.run("allow", item["id"])
         [notice] = until("it says that it is the only admin", lambda: laptop.ask("inbox"))
         assert "machine key promote mini" in notice["command"]
         laptop.run("deny", notice["id"])

@@ -68,7 +68,7 @@ def open_fleet(folder: Path, count: int) -> Iterator[list[Machine]]:
                 )
                 machines.append(Machine(node, proxy, repository(node)))
                 if number:
-                    node.ask("join", network.nodes[0].ask("invite")["link"])
+                    node.ask("join", network.nodes[0].ask("invite", "--trust")["link"])
             wait_linked(machines)
             for node in network.nodes:
                 name_answerers(node, *(other for other in network.nodes if other is not node))

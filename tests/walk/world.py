@@ -51,7 +51,8 @@ class World:
     def add_laptop(self) -> None:
         """Pair a new laptop. Two of its unrelated projects have the same name."""
         self.laptop = Machine(self.folder, f"laptop{self.number}", 7001 + self.number)
-        self.laptop.ask("join", self.mini.ask("invite")["link"])
+        has_option = "--trust" in self.mini.run("invite", "--help").out  # A release has none.
+        self.laptop.ask("join", self.mini.ask("invite", *["--trust"] * has_option)["link"])
         self.projects = [_make_project(self.laptop, path) for path in ("first/app", "second/app", "site")]
         self.without_git = Project(self.laptop, self.laptop.user / "loose")
         self.without_git.top.mkdir()

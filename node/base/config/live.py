@@ -16,6 +16,7 @@ from mesh.base.errors import MeshError
 from mesh.base.known_secrets import KEY_FOLDERS
 from mesh.base.names import NodeId, base32, clean_name, unbase32
 from mesh.base.ports import Member
+from node.base.config.decided import open_decided
 from node.base.config.file import Value
 from node.base.config.lost_settings import remember_settings
 from node.base.config.run_settings import CPU_S, TIMEOUT_S, RunSettings
@@ -24,7 +25,7 @@ from node.base.config.setting import DIALOG_WAIT_KEY
 from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting, value_of
 from node.base.home.paths import Home
 from node.base.messages.tasks import NO_LIMIT_S
-from node.base.peers.rights import SHARED_RIGHTS, MustAsk, RightSettings
+from node.base.peers.rights import BY_TRUST, SHARED_RIGHTS, MustAsk, RightSettings
 from node.base.storage.state_file import StateFile
 from node.base.system.power import PowerState
 from node.base.system.processes import DARWIN
@@ -114,6 +115,8 @@ class LiveSettings:
         keys_of: Lists all keys that a machine has had; set once the mesh is open.
         members: Lists the machines, this one included; likewise.
         admins: Lists the owner's other admin machines; likewise.
+        own_keys: Lists the keys of the owner's other members; likewise.
+        decided: The person's answers about those machines.
         managed_has_ended: The setting ``managed`` was given for an earlier membership.
         filled: Ids in ``answer_from`` that no person has put there; None until that is noted.
     """
@@ -137,6 +140,8 @@ class LiveSettings:
         self.keys_of: Callable[[NodeId], list[NodeId]] = lambda node: [node]
         self.members: Callable[[], list[Member]] = list
         self.admins: Callable[[], list[NodeId]] = list
+        self.own_keys: Callable[[], list[NodeId]] = list
+        self.decided = open_decided(home.gate_dir)
         self.managed_has_ended = False
         self.filled: StateFile[frozenset[str] | None] = StateFile(
             f"{home.gate_dir}/filled.json",
@@ -189,7 +194,7 @@ class LiveSettings:
         """Return the machines that have all rights here by the setting ``managed``; a no ends that for one."""
         if not self.is_managed():
             return frozenset()
-        return frozenset(self.admins()) - {node for _, node in self.must_ask()}
+        return frozenset(self.admins()) - {node for _, node in self.refused()}
 
     def _with_managers(self, machines: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
         return (*machines, *sorted(self.managers().difference(machines)))
@@ -232,6 +237,17 @@ class LiveSettings:
         )
 
     def must_ask(self) -> MustAsk:
+        """Return the noes, and for each of the owner's members all that no yes has given it."""
+        named = self.session_answerers()
+        others = (node for node in self.own_keys() if node not in named)
+        return self.refused().union((right, node) for node in others for right in set(BY_TRUST) - self.trusted(node))
+
+    def trusted(self, node: NodeId) -> set[str]:
+        """Return what a yes has given a machine, also under an earlier key."""
+        given = self.decided.state.trusted or {}
+        return {right for key in self.keys_of(node) for right in given.get(base32(key), ())}
+
+    def refused(self) -> MustAsk:
         """Return the noes to single machines. A new key does not end one."""
         noes = set()
         for right in SHARED_RIGHTS:
@@ -246,9 +262,9 @@ class LiveSettings:
 
     def task_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that have the right ``approvals``; none means all of this owner."""
-        if not self.is_managed() and (self._settings.answer_from or not self._settings.must_ask_approvals):
-            return self.named_answerers()
         noes = self.must_ask()
+        if not self.is_managed() and (self._settings.answer_from or all(right != "approvals" for right, _ in noes)):
+            return self.named_answerers()
         own = self.named_answerers() or [member.node for member in self.members() if member.is_in_fleet]
         if self.is_managed():  # Only admins and named machines; a list that HiveMesh filled names none.
             own = sorted(self.approvers().intersection(own))
@@ -384,6 +400,11 @@ class LiveSettings:
             Usage, Damaged, OurFault: The line could not be written.
         """
         await self.edit(partial(add_to_setting, self._home, "policy", line, place))
+
+    def tell_listeners(self) -> None:
+        """Have everything that waits for a right look again."""
+        for listener in self._listeners:
+            listener()
 
     async def reload(self) -> None:
         """Read the settings file again and apply it; raises as :meth:`edit` does."""

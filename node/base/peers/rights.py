@@ -36,9 +36,12 @@ SHARED_RIGHTS = {
     "approvals": "approve tasks",
 }
 """The rights that a setting can give to all of a person's machines at once, with their words."""
+_WORDS = {"conversations": "read whole conversations", **SHARED_RIGHTS}
+BY_TRUST = tuple(_WORDS)
+"""All that a machine of the person lacks until they have said yes to it."""
 
 MustAsk = frozenset[tuple[str, NodeId]]
-"""The settings ``must_ask``: keys of SHARED_RIGHTS, each with a machine that got a no."""
+"""Those of BY_TRUST, each with a machine that got a no to it, or no yes."""
 
 _MEMBER = ("member",)
 _ROLES = {READ: READING_ROLES, BRAKE: READING_ROLES, SPEAK: _MEMBER, RUN: _MEMBER, INSTALL: _MEMBER}
@@ -92,7 +95,7 @@ class RightSettings:
     managers: frozenset[NodeId] = frozenset()
 
     def for_machine(self, node: NodeId) -> RightSettings:
-        """Return the settings as they hold for one machine: a manager need not ask, and one that got a no must."""
+        """Return the settings as they hold for one machine: a manager need not ask, and one without a yes must."""
         values = {"runs": self.runs, "terminals": self.terminals, "updates": self.updates}
         for right, value in values.items():
             if value != "off" and (right, node) in self.must_ask:
@@ -140,14 +143,19 @@ def must_ask_command(machine: Member, word: str) -> str:
     return f"hivemesh machine trust {shlex.quote(machine.name)}~{suffix(machine.node)} --must-ask {word}"
 
 
+def must_ask_text(machine: Member) -> str:
+    """Say why a machine lacks what the others have, with the cure."""
+    return f"{machine.label} is not trusted there; to change that, there: {must_ask_command(machine, 'no')}"
+
+
 def in_words(rights: Sequence[str]) -> str:
-    """Say what some of SHARED_RIGHTS permit."""
-    return ", ".join(words for right, words in SHARED_RIGHTS.items() if right in rights)
+    """Say what some of BY_TRUST permit."""
+    return ", ".join(words for right, words in _WORDS.items() if right in rights)
 
 
 def inherited_text(rights: Sequence[str], host: str) -> str:
-    """Return the sentence that goes with the question about a new machine that has some of SHARED_RIGHTS."""
-    return f"On {host} it may already {in_words(rights)}. A no ends that, and it must then ask."
+    """Return the sentence that goes with the question about a new machine, if all have some of SHARED_RIGHTS."""
+    return f"On {host} it may then also {in_words(rights)}. After a no it must ask."
 
 
 def speak_question(guest: str, host: str) -> str:
@@ -207,6 +215,12 @@ def may(
 def opens_terminals_unasked(me: Member, settings: RightSettings) -> bool:
     """Tell whether the owner's members get a shell on this machine without a question."""
     return settings.terminals == "mine" and "worker" in me.roles
+
+
+def reads_conversations(node: NodeId, settings: RightSettings) -> bool:
+    """Tell whether a member is served whole conversations. A single no does not keep them from one that may speak."""
+    lacking = {right for right, key in settings.must_ask if key == node}
+    return not lacking or (node in settings.speakers and not lacking.issuperset(SHARED_RIGHTS))
 
 
 def explain(me: Member, sender: Member, settings: RightSettings) -> dict[Right, Answer]:

@@ -23,7 +23,8 @@ WATCH_S = 1.0
 
 ROLES_HELP = (
     "repeatable; "
-    "default: member, worker and relay. Of your own machines, a member reads your sessions, lessons and spending, "
+    "default: member, worker and relay, but worker with --uses or --ephemeral. "
+    "Of your own machines, a member reads your sessions, lessons and spending, "
     "holds, "
     "denies and sends mail,"
     " and does more where a machine's settings allow it. A viewer reads and can set holds. "
@@ -56,6 +57,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="the machine belongs to a new person of this name; default: to you",
     )
     parser.add_argument("--role", metavar="R", action="append", help=ROLES_HELP)
+    parser.add_argument(
+        "--trust", action="store_true", help="give the machine what all your machines may do; else it must ask"
+    )
     parser.add_argument("--uses", metavar="N", type=int, default=1, help="how many machines can join with it")
     parser.add_argument("--expires", "--ttl", dest="ttl", metavar="24h", help="how long it is valid")
     form = parser.add_mutually_exclusive_group()
@@ -102,27 +106,33 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
         "no_addresses": arguments.no_addresses,
         "code": arguments.code,
         "words": arguments.words,
+        "trust": arguments.trust,
     }
     if arguments.approve:
         args["approve"] = True
     if arguments.ephemeral is not None:
         args["ephemeral"] = f"{parse_duration_s(arguments.ephemeral)}s"
-    if arguments.person is not None:
-        args["for"] = arguments.person
     if arguments.ssh_home is not None and (arguments.ssh is None or not arguments.ssh_home.startswith("/")):
         raise Usage(
             "--ssh-home needs --ssh, and an absolute path on that machine",
             hint="hivemesh invite --ssh USER@HOST --ssh-home /local/hivemesh",
         )
     is_for_many = arguments.uses > 1 or arguments.ephemeral is not None
-    if is_for_many and not arguments.role and arguments.person is None and console.asks_person():
-        args["roles"] = _ask_roles(console)
+    roles = " ".join(arguments.role or ["member"])
+    may_ask = console.asks_person() and not arguments.trust
+    # Workers and relays read nothing, and an ssh login is the person's own.
+    if may_ask and arguments.person is None and arguments.ssh is None and ("member" in roles or "viewer" in roles):
+        arguments.person = _ask_person(console)
+    if arguments.person is not None:
+        args["for"] = arguments.person
+    elif is_for_many and not arguments.role and not arguments.trust:
+        args["roles"] = _ask_roles(console) if may_ask else ["worker"]
     if arguments.ssh is not None:
         from node.cli.commands.machine.invite_ssh import invite_by_ssh
 
         return invite_by_ssh(arguments, args, console)
     found: Any = call(console.home, "invite", args, on_event=console.show_event)
-    if found.get("own_member") and not is_for_many and console.asks_person():  # An older node does not say it.
+    if may_ask and not is_for_many and found["own_member"]:
         _answer_beforehand(console, found["id"])
     if console.as_json:
         console.json(found)
@@ -142,11 +152,23 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
+def _ask_person(console: Console) -> str | None:
+    """Ask whose machine it is; None for the person's own."""
+    own = ("", "y", "yes", "me", "mine", "my own", call(console.home, "mesh.identity")["owner"].casefold())
+    question = "Whose machine is it? Enter if it is yours, or the person's name:"
+    while line := console.read_answer(question):
+        name = line.strip()
+        if name.casefold() not in ("n", "no"):
+            return None if name.casefold() in own else name
+        question = "The person's name:"
+    raise Refused("no invite was created", reason="declined")
+
+
 def _ask_roles(console: Console) -> list[str]:
     """Ask what the machines of an invite are for, which no person may watch joining."""
     console.warn("What are these machines for?")
     console.warn("  w  Workers run your tasks, and receive their files. They get no right on any other machine.")
-    console.warn("  m  Members read your sessions, and get what all your machines may do on each other, even a shell.")
+    console.warn("  m  Members read your sessions. Once you trust them, they get what all your machines may do.")
     console.warn("For a CI job that sends runs, press Ctrl-C, and see: hivemesh invite --help")
     return [] if console.ask_without_default("Worker or member? [W/m]", "worker", "member") == "member" else ["worker"]
 
@@ -156,7 +178,7 @@ def _answer_beforehand(console: Console, invite: str) -> None:
     status = call(console.home, replies.STATUS)
     hosts = {status["node"]["id"]: shown(status["node"]["name"])} | answerable_hosts(console)
     guest = "the new machine"
-    console.warn("After a no, the new machine must ask before it runs anything. Enter leaves this to the inbox.")
+    console.warn("A yes trusts it with all that your machines may do on each other. Enter leaves this to the inbox.")
     question = f"{instruct_question(guest, ', '.join(hosts.values()))} [y/n, or c to choose]"
     if word := console.ask_without_default(question, "yes", "no", "choose"):
         answer_for(console, {"invite": invite}, guest, hosts, word)

@@ -95,12 +95,12 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.managed or is_managed(console):
         with suppress(MeshError):  # Waits until the node has opened its new mesh, which ends an earlier `managed`.
             call(console.home, replies.STATUS)
-    is_guided = invite.roles & Role.MEMBER and invite.life_s is None and console.asks_person()
+    is_guided = invite.roles & Role.MEMBER and console.asks_person()
     if arguments.managed:
         call(console.home, "config.set", {"key": "managed", "value": "on"})
     elif invite.mine and is_guided:
         ask_after_join(console)
-    elif invite.mine:  # A script keeps the questions that it has always had.
+    elif invite.mine:
         if invite.roles & Role.WORKER:
             settle_runs(console, after_join=True)
         if invite.roles & Role.MEMBER:

@@ -10,7 +10,7 @@ from typing import Any
 from mesh.base.errors import MeshError
 from node.base import replies
 from node.base.config.settings import load_settings
-from node.base.peers.rights import SPEAK_WARNING, inherited_text
+from node.base.peers.rights import SPEAK_WARNING
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import labelled
@@ -37,7 +37,7 @@ def settle_answer_from(console: Console) -> None:
         return
     if not own:
         return
-    if console.yes or not console.may_ask():
+    if not console.asks_person():
         console.note(
             "to allow the prompts of sessions here from another machine: "
             f"hivemesh machine trust {shown(quote(machine(own[0])))} --sessions yes"
@@ -46,10 +46,7 @@ def settle_answer_from(console: Console) -> None:
     console.warn("The agents here can take answers, instructions and lessons from your other machines.")
     console.warn(SPEAK_WARNING)
     question = "May {} allow their prompts and control them?"
-    if console.is_typed():
-        agreed = _ask_once(console, question, undecided_machines(console))
-    else:  # A script counts on one question for each machine.
-        agreed = [peer["node"] for peer in labelled(console, own) if console.ask(question.format(_label(peer)))]
+    agreed = _ask_once(console, question, undecided_machines(console))
     # A machine that has just joined may only now have heard who has left.
     named = [machine(peer) for peer in _own_members(console) if peer["node"] in agreed]
     call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})
@@ -81,9 +78,8 @@ def undecided_machines(console: Console, *, with_speakers: bool = False) -> dict
     ``with_speakers`` adds those that have it.
     """
     own = _own_members(console)
-    with suppress(MeshError):  # The running node may be older.
-        gaps: Any = call(console.home, "trust.gaps")
-        own = [peer for peer in own if peer["node"] in gaps["undecided"] or (with_speakers and "speak" in peer["may"])]
+    gaps: Any = call(console.home, "trust.gaps")
+    own = [peer for peer in own if peer["node"] in gaps["undecided"] or (with_speakers and "speak" in peer["may"])]
     return {peer["node"]: _label(peer) for peer in labelled(console, own)}
 
 
@@ -109,23 +105,9 @@ def ask_about_machines(console: Console) -> None:
 
 
 def inherited_by(console: Console, node: str) -> list[str]:
-    """List the rights that a new machine has here because all of the person's machines have them."""
+    """List the rights that a yes gives a new machine here, because all of the person's machines have them."""
     gaps: Any = call(console.home, "trust.gaps")
     return list(gaps.get("inherited", {}).get(node, ()))
-
-
-def ask_about_new(console: Console, node: str, name: str) -> None:
-    """Ask whether a new machine gets ``sessions`` here, and keeps what it inherits."""
-    inherited = inherited_by(console, node)
-    if inherited:
-        console.warn(inherited_text(inherited, "this machine"))
-    has_shell = "terminals" in inherited  # That is all rights in effect, so Enter adds none and takes none away.
-    is_allowed = console.ask(instruct_question(name, "this machine"), default=has_shell)
-    words = {"sessions": "yes"} if is_allowed else {"sessions": "no", "refused": inherited}
-    call(console.home, "trust.change", {"machine": node, **words})
-    if not is_allowed:
-        console.note(f"{name} must ask here; to undo that:")
-        console.note(f"  hivemesh machine trust {quote(name)}~{node[:4]} --must-ask no --sessions yes")
 
 
 @contextmanager
@@ -177,16 +159,14 @@ def settle_runs(console: Console, *, after_join: bool = False) -> None:
             return
         sandboxed = status["sandbox"] != "none"
     about = IN_A_SANDBOX if sandboxed else NO_SANDBOX
-    if not console.may_ask():
+    if not console.asks_person():
         console.note(
             "tasks of your other machines wait here for your approval; to run them without asking: "
             "hivemesh config set runs mine"
         )
         console.note(about)
         return
-    # A script that sends an empty line keeps the answer that it always got.
-    default = sandboxed and not console.is_typed()
-    allowed = console.ask(f"May your other machines run tasks here without asking each time? {about}", default=default)
+    allowed = console.ask(f"May your other machines run tasks here without asking each time? {about}")
     call(console.home, "config.set", {"key": "runs", "value": "mine" if allowed else "ask"})
-    if after_join and not allowed and console.is_typed():
+    if after_join and not allowed:
         end_managed(console)

@@ -49,9 +49,9 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         mesh.issuer, node.replica, node.channels, node.overlay.links, mesh.reach.addresses, read_clock
     )
     nursery.keep_running(INVITES.name, forwarders.run)
-    scripted = ScriptedJoins(
-        node.databases["mesh.db"], node.replica, mesh.issuer, node.get(MACHINE_TRUST), node.get(INBOX).questions
-    )
+    trust = node.get(MACHINE_TRUST)
+    mesh.issuer.trusted = trust.fully_trusted
+    scripted = ScriptedJoins(node.replica, mesh.issuer, trust, node.get(INBOX).questions)
     nursery.keep_running(INVITES.name, scripted.run)
     everywhere = node.find(EVERYWHERE)
     if everywhere is not None:
@@ -69,7 +69,7 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         mesh.reopen.set,
         node.get(ACCESS).try_publish,
         forwarders,
-        scripted,
+        trust,
         everywhere.skip if everywhere else None,
     )
 

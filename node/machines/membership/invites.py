@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Collection, Iterable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import TYPE_CHECKING
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from mesh.base.clock import Now, rfc3339
-from mesh.base.errors import NOT_FOUND, MeshError, Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, OurFault, Refused, Unreachable, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, base32, clean_name
 from mesh.base.quantities import parse_duration_s
@@ -44,7 +44,7 @@ from node.base.operations.call import AfterReply, Call
 from node.base.peers.machine_names import may_replace
 from node.machines.diagnosis import denial_hint
 from node.machines.membership.forwarders import Forwarders
-from node.machines.membership.scripted_joins import ScriptedJoins
+from node.machines.trust import TrustHandlers
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
@@ -100,7 +100,7 @@ class InviteHandlers:
     reopen: Callable[[], None]
     hide_grants: Callable[[], Awaitable[None]]
     forwarders: Forwarders
-    scripted: ScriptedJoins
+    trust: TrustHandlers
     skip_rules: Callable[[Collection[bytes]], Awaitable[None]] | None
 
     async def invite(self, call: Call) -> object:
@@ -115,6 +115,8 @@ class InviteHandlers:
             )
         if roles & Role.MEMBER:
             roles |= Role.RELAY
+        if call.flag("trust") and (person is not None or not roles & Role.MEMBER):
+            raise Usage("--trust is for machines of your own with the role member", hint="leave out --trust")
         ttl_s = parse_duration_s(call.optional_text("ttl", bytes_max=16) or "24h")
         if ttl_s > TTL_S_MAX:
             raise Usage("an invite is valid for at most 30 days", hint="choose a shorter --ttl")
@@ -146,7 +148,8 @@ class InviteHandlers:
             life_s=life_s,
             asks=call.flag("approve"),
         )
-        await self.scripted.watch(body)
+        if call.flag("trust"):
+            await self.trust.answers.trust(body.invite)
         if forwarders:
             await self.forwarders.announce()
         if not body.mine:
@@ -173,7 +176,7 @@ class InviteHandlers:
     async def _warn(self, call: Call, invite: InviteBody, *, admin: bool) -> None:
         """Name the rights that an invite gives, and what it does not do although its options suggest it."""
         if invite.mine and invite.roles & Role.MEMBER:
-            text = self.scripted.trust.describe_new(is_ephemeral=invite.life_s is not None)
+            text = self.trust.describe_new(is_ephemeral=invite.life_s is not None, is_trusted=call.flag("trust"))
             await call.note(text)
         if admin:
             text = (
@@ -471,6 +474,8 @@ class InviteHandlers:
         if own.owner == issuer.owner and self.skip_rules is not None:
             await self.skip_rules(joined.ended_rules)
         await self.move(credentials)
+        with suppress(OurFault):  # It has joined; the others must ask then.
+            await self.trust.trust_fleet((issuer.node, *joined.trusted) if own.owner == issuer.owner else ())
         return {
             "mesh": base32(joined.mesh),
             "node": base32(own.node),

@@ -32,7 +32,7 @@ from node.base.peers.asking import ask_all, open_request
 from node.base.peers.channels import Conversation
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SPACE
-from node.base.peers.rights import SPEAK, RightSettings, may, must_ask_command
+from node.base.peers.rights import SPEAK, RightSettings, may, must_ask_text
 from node.base.projects.identity import identify
 from node.base.projects.work_tree import resolved
 from node.base.storage.disk_budget import REMOVALS, total_bytes
@@ -177,7 +177,7 @@ class SpaceHandlers:
         if not answer:
             return f"only a machine with the role member may delete what {me.name} stores"
         if sender is not None and ("terminals", sender.node) in self._node.live.must_ask():
-            return f"{sender.label} got a no on {me.name}; to undo that, there: {must_ask_command(sender, 'no')}"
+            return must_ask_text(sender)
         if not is_open:
             return (
                 f"{me.name} lets no other machine delete what it stores; type the command there, or allow it "

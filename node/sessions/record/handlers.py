@@ -29,6 +29,7 @@ from node.base.messages.record import (
 )
 from node.base.messages.sessions import TIME_MS_MAX, TurnPart
 from node.base.operations.call import Call
+from node.base.peers.rights import RightSettings, must_ask_text, reads_conversations
 from node.base.supervisor import Supervisor, contained
 from node.sessions.conversations import Conversations
 from node.sessions.feature import SESSION_DETAILS
@@ -60,6 +61,7 @@ class ConversationHandlers:
     conversations: Conversations
     replica: Replica
     channels: Channels
+    rights: Callable[[], RightSettings]
     _readers: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(READERS_MAX))
     answers: dict[type, Callable[[Any, Send], Awaitable[None]]] = field(default_factory=dict)
 
@@ -70,6 +72,9 @@ class ConversationHandlers:
             handler = self.answer if isinstance(request, AskConversation) else self.answers.get(type(request))
             if handler is None:
                 raise Malformed("the message is no request")
+            asker = self.replica.member(incoming.channel.peer)
+            if asker and isinstance(request, AskConversation) and not reads_conversations(asker.node, self.rights()):
+                raise Refused(must_ask_text(asker))
             await handler(cast("Any", request), send)
 
         await serve_request(incoming, answer)
@@ -177,5 +182,9 @@ def _next_batch(parts: Iterator[TurnPart | int | None]) -> list[Struct]:
 def open_record(node: Node, nursery: Supervisor) -> ConversationHandlers:
     """Create the handlers."""
     return ConversationHandlers(
-        node.handler(replies.SESSION_SHOW), node.get(SESSION_DETAILS).conversations, node.replica, node.channels
+        node.handler(replies.SESSION_SHOW),
+        node.get(SESSION_DETAILS).conversations,
+        node.replica,
+        node.channels,
+        node.live.rights,
     )

@@ -8,7 +8,7 @@ from mesh.base.errors import Refused
 from mesh.base.ports import Member
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
-from node.base.peers.rights import must_ask_command
+from node.base.peers.rights import must_ask_command, must_ask_text
 from node.inbox.check_answer import ALLOW, may_answer
 from node.inbox.history import ANSWERED_MS, ago
 from node.inbox.inbox import Inbox
@@ -50,15 +50,20 @@ class Approvals:
         """Name the right for which a task waits, with the command that gives it; empty if only an answer helps."""
         settings = self._context.in_cluster(task.spec.cluster).settings
         requester = self._context.directory.member(task.key.requester)
-        if requester and settings.must_ask and self._allows(replace(settings, must_ask=frozenset()), task):
-            return f"{requester.label} got a no; to undo that, there: {must_ask_command(requester, 'no')}"
-        if not self._allows(replace(settings, runs="mine", terminals="mine"), task):
+        trusting = replace(settings, must_ask=frozenset())
+        is_lacking = requester is not None and any(node == requester.node for _, node in settings.must_ask)
+        if requester is not None and is_lacking:
+            line = None if task.spec.terminal else deciding_line(settings, requester, task.spec)
+            if self._allows(trusting, task) or (line is not None and line.decision == "allow"):
+                return must_ask_text(requester)
+        if not self._allows(replace(trusting, runs="mine", terminals="mine"), task):
             return ""
         right, words = ("terminals", "open terminals") if task.spec.terminal else ("runs", "run tasks")
         if (option := task.spec.access.shell_option) and settings.terminals != "mine":
             right = "terminals" if settings.runs == "mine" else "runs mine --terminals"
             words = f"open terminals and use {option}"
-        return f"to let all your machines {words} without asking, there: hivemesh machine trust --{right} mine"
+        command = must_ask_command(requester, "no") if requester and is_lacking else "hivemesh machine trust"
+        return f"to let all your machines {words} without asking, there: {command} --{right} mine"
 
     def _allows(self, settings: RunSettings, task: Task) -> bool:
         context = self._context.in_cluster(task.spec.cluster)
@@ -117,7 +122,9 @@ class Approvals:
             command = f"hivemesh config set terminals.allow {'mine' if answer.decision == ALLOW else 'off'}"
             return Refused(f"--always does not apply to {what}; on {me.name}, type: {command}", reason="always")
         if answer.always and ("runs", task.key.requester) in context.settings.must_ask:
-            return Refused("that machine must ask each time; see: hivemesh machine trust", reason="always")
+            return Refused(
+                "that machine is not trusted, so it asks each time; see: hivemesh machine trust", reason="always"
+            )
         return task_refusal(context, task, answerer, gives=answer.decision == ALLOW, always=answer.always)
 
     def _answered_before(self, request: bytes) -> Refused | None:

@@ -34,7 +34,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
             repository(node, "shop")
         up(*nodes)
         for node in (mini, tower):
-            node.ask("join", ask(laptop, "invite")["link"])
+            node.ask("join", laptop.invite()["link"])
         linked(*nodes)
         for node in nodes:
             node.run("init", "--yes", "--agent", "claude")
@@ -269,7 +269,7 @@ def test_a_limit_that_is_already_reached_never_shows_the_item_of_an_idle_machine
         laptop, mini = nodes = [network.node(name) for name in ("laptop", "mini")]
         Spender(laptop, repository(laptop, "shop")).spend(1_000_000)
         up(*nodes)
-        mini.ask("join", laptop.ask("invite")["link"])
+        mini.ask("join", laptop.ask("invite", "--trust")["link"])
         linked(*nodes)
         until("both have the sum", lambda: all("$3.00" in node.run("spend").out for node in nodes))
         laptop.ask("spend", "limit", "2", "--per", "day")

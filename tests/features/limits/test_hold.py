@@ -47,7 +47,7 @@ def mesh(network: Network, *names: str) -> list[Node]:
     write_sample(nodes[1].user / ".claude", nodes[1].user / ".codex", int(time.time() * 1000))
     up(*nodes)
     for joiner in nodes[1:]:
-        joiner.ask("join", ask(nodes[0], "invite")["link"])
+        joiner.ask("join", nodes[0].invite()["link"])
     linked(*nodes)
     return nodes
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import permutations
 from pathlib import Path
 from random import Random
 
@@ -14,9 +15,11 @@ import pytest
 
 from tests.effort import soak_only
 from tests.features.fleet import open_network
-from tests.features.machines.test_many_machines import typed
+from tests.features.machines.test_introductions import rights
+from tests.features.machines.test_many_machines import MINE, link_in, typed
 from tests.lan.fleet_life import printed
 from tests.process.nodes import Network, Node, until
+from tests.process.settle import settle
 from tests.process.terminals import ask
 
 
@@ -138,16 +141,47 @@ class Life:
         [row] = self.box.ask("machine", "trust", self.admin.id)["machines"]
         assert (row["updates"] == "yes") == has_all
         assert row["sessions"] == "no" or has_all or self.admin in self.speakers
+        # The admins give runs and terminals to all their machines, and nobody has answered their question about it.
+        assert not runs_unasked(self.box, self.admin)
 
 
 # Each of the first two seeds takes every kind of step.
 @pytest.mark.parametrize(("seed", "steps"), [(21, 10), (2358, 10), *soak_only(*((seed, 40) for seed in range(3, 9)))])
 def test_a_seeded_life_between_two_fleets(network: Network, seed: int, steps: int) -> None:
     life = Life(network.node("box").up(), [network.node(name).up() for name in ("ana", "ben")])
+    for admin in life.admins:
+        admin.run("machine", "trust", "--runs", "mine", "--terminals", "mine")
     random = Random(seed)
     for _ in range(steps):
         print(life.take_step(random))
         life.check()
+
+
+@pytest.mark.parametrize("seed", [3, *soak_only(*range(4, 9))])
+def test_no_undecided_machine_runs_anything_unasked(network: Network, seed: int) -> None:
+    """Each machine allows all to the person's machines, and joins after a yes, a no, an Enter or no question."""
+    answers = ["--trust", "y\n", "n\n", "\n", ""]
+    Random(seed).shuffle(answers)
+    admin, *joiners = (network.node(f"m{number}").up() for number in range(len(answers) + 1))
+    for node in (admin, *joiners):
+        node.run("machine", "trust", "--runs", "mine", "--terminals", "mine", "--updates", "mine")
+    trusted = {admin}
+    for node, answer in zip(joiners, answers, strict=True):
+        if answer.endswith("\n"):
+            link = link_in(typed(admin, ["invite"], MINE, ("c to choose]", answer)))
+        else:
+            link = admin.ask("invite", *answer.split())["link"]
+        node.run("join", link)
+        wait_for_link(node, admin)
+        if answer in ("--trust", "y\n"):
+            trusted.add(node)
+    for host, guest in permutations((admin, *joiners), 2):
+        until("they are linked", lambda host=host, guest=guest: is_linked(guest, id_of(host)))
+    settle([admin, *joiners])
+    for host, guest in permutations((admin, *joiners), 2):
+        assert runs_unasked(guest, host) == (guest in trusted), f"{guest.name} on {host.name}"
+        if guest not in trusted:
+            assert "yes" not in rights(host, guest)
 
 
 def test_a_typed_no_ends_what_a_yes_in_the_same_fleet_had_given(network: Network) -> None:

@@ -28,7 +28,7 @@ def nodes(tmp_path: Path) -> Iterator[list[Node]]:
 
 def add(admin: Node, name: str, **options: bool) -> Node:
     new = admin.network.node(name).up()
-    new.ask("join", admin.ask("invite")["link"])
+    new.ask("join", admin.invite()["link"])
     new.run("status", code=None)
     assert ask(new, "pair.introduce", **options)
     return new
@@ -58,7 +58,7 @@ def test_only_a_person_who_has_a_shell_there_allows_it(nodes: list[Node]) -> Non
         assert node.fault("allow", item["id"], code=5)["reason"] == "not_named"
     assert "phones" in item["command"]
 
-    assert "On mini it may already run tasks, open terminals as you, approve tasks." in item["command"]
+    assert "On mini it may then also run tasks, open terminals as you, approve tasks." in item["command"]
 
     mini.run("machine", "trust", "laptop", "--terminals", "ask", "--sessions", "yes")
     item = only_item(laptop, "run tasks, approve")

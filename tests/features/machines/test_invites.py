@@ -41,7 +41,7 @@ def test_another_persons_machine_makes_its_own_owner_key(network: Network, lapto
 def test_open_invites_are_listed_and_can_be_revoked(network: Network, laptop: Node, spare: Node) -> None:
     """A link sent to the wrong person ends at once, with its code; the other invites stay open."""
     kept, wrong, coded = (
-        laptop.ask("invite", "--uses", "3"),
+        laptop.ask("invite", "--trust", "--uses", "3"),
         laptop.ask("invite", "--for", "ben"),
         laptop.ask("invite", "--code"),
     )

@@ -12,13 +12,16 @@ import pytest
 from mesh.base.clock import Now
 from mesh.link.handshake import discovery_tag
 from mesh.records import kinds
-from tests.fakes.screens import Terminal, in_script
+from node.base.storage.checksummed import store_object
+from tests.fakes.screens import Terminal
 from tests.features.fleet import open_network
-from tests.features.machines.test_introductions import only_item, rights, speakers
+from tests.features.machines.test_introductions import follow, only_item, rights, speakers
 from tests.process.nodes import Network, Node, until
+from tests.process.prompts import Session
 from tests.process.terminals import ask, needs_tmux, row_of, wait_for
 
 ASKS = ["ask", "ask", "ask", "no", "no"]
+MINE = "Whose machine is it?", "\n"
 
 
 @pytest.fixture
@@ -58,73 +61,114 @@ def link_in(text: str) -> str:
     return next(word for word in text.split() if word.startswith("hmi_"))
 
 
-def test_a_typed_invite_for_many_makes_workers_and_a_script_is_told_the_rights(paired: list[Node]) -> None:
+def test_an_invite_for_many_makes_workers_wherever_it_is_started(paired: list[Node]) -> None:
     laptop, _ = paired
-    said = typed(laptop, ["invite", "--ephemeral", "1h", "--uses", "50"], ("[W/m]", "\n"))
+    said = typed(laptop, ["invite", "--ephemeral", "1h", "--uses", "50"], MINE, ("[W/m]", "\n"))
     assert "receive their files" in said
     runner = join(laptop, "runner", link_in(said))
     assert runner.run("run", "laptop", "--as-me", "--no-tree", "--", "true", code=None).code != 0
     assert rights(laptop, runner) == ["no"] * 5
-    assert "as member" in typed(laptop, ["invite", "--uses", "2"], ("[W/m]", "x\n"), ("Please type", "m\n"))
+    assert "as member" in typed(laptop, ["invite", "--uses", "2"], MINE, ("[W/m]", "x\n"), ("Please type", "m\n"))
+    assert laptop.ask("invite", "--uses", "2", "--yes")["roles"] == ["worker"]
 
-    with Terminal(in_script(laptop.words("invite", "--uses", "2")), laptop.environ) as screen:
-        assert screen.end() == 0
-    assert "as member" in screen.text
-    ran = laptop.run("invite", "--uses", "2", "--json")
-    assert "On laptop it may run tasks, open terminals as you, approve tasks. On mini it may open" in ran.err
+    ran = laptop.run("invite", "--uses", "2", "--trust", "--json")
+    assert "run tasks, open terminals as you, approve tasks. On mini it may open" in ran.err
     assert "terminals as you, which gives full access, as with ssh." in ran.err
     assert json.loads(ran.out)["roles"] == ["member", "relay", "worker"]
+    laptop.run("invite", "--trust", "--for", "ben", code=2)
     assert not laptop.ask("inbox")
 
 
+def test_invite_first_asks_whose_machine_it_is(network: Network) -> None:
+    laptop = network.node("laptop").up()
+    assert "a machine of bea," in typed(laptop, ["invite"], (MINE[0], "n\n"), ("The person's name:", "bea\n"))
+    typed(laptop, ["invite"], (MINE[0], "\x04"), code=5)
+    for flags in (("--for", "ci"), ("--role", "worker"), ("--trust",)):
+        assert "?" not in typed(laptop, ["invite", *flags])
+
+
 @pytest.mark.parametrize("options", [(), ("--ephemeral", "1h")])
-def test_one_item_names_the_rights_of_an_invite_and_a_no_ends_them(paired: list[Node], options: tuple[str, ...]):
+def test_one_item_names_the_undecided_machines_and_a_no_revokes_their_invite(paired: list[Node], options):
     laptop, mini = paired
-    link = laptop.ask("invite", "--uses", "5", *options)["link"]
+    link = laptop.ask("invite", "--role", "member", "--uses", "5", *options)["link"]
     runners = [join(laptop, name, link) for name in ("one", "two")]
-    only_item(laptop, "open terminals as you")
+    until("mini knows them", lambda: mini.sees(*runners))
+    assert [rights(host, runner) for host in paired for runner in runners] == [ASKS] * 4
     laptop.end()
-    item = only_item(laptop.up(), "must ask on laptop, mini")
-    assert not runners[0].ask("inbox")
-    mini.end()
+    item = only_item(laptop.up(), ", two~")
 
     laptop.run("deny", item["id"])
-    assert [rights(laptop, runner)[:4] for runner in runners] == [ASKS[:4]] * 2
+    assert [rights(laptop, runner) for runner in runners] == [ASKS] * 2
     assert laptop.ask("invite", "list") == laptop.ask("inbox") == []
-    mini.up()
-    until("mini, which was off, follows", lambda: [rights(mini, runner)[:4] for runner in runners] == [ASKS[:4]] * 2)
 
 
-def test_after_a_yes_the_same_invite_asks_no_more(paired: list[Node]) -> None:
-    laptop, _ = paired
-    link = laptop.ask("invite", "--uses", "5")["link"]
-    join(laptop, "one", link)
-    laptop.run("allow", only_item(laptop, "keep their rights")["id"])
-    second = join(laptop, "two", link)
-    assert (rights(laptop, second)[1], laptop.ask("inbox")) == ("yes", [])
+def test_an_admins_yes_starts_the_waiting_run_and_reaches_workers(paired: list[Node], monkeypatch) -> None:
+    monkeypatch.setattr("node.machines.membership.scripted_joins.QUIET_S", 0.1)
+    laptop, mini = paired
+    worker = join(laptop, "w1", laptop.ask("invite", "--role", "worker")["link"])
+    worker.run("config", "set", "runs", "mine")
+    link = laptop.ask("invite", "--role", "member", "--uses", "5")["link"]
+    one = join(laptop, "one", link)
+    until("it knows all", lambda: one.sees(mini, worker))
+    assert [rights(worker, guest)[0] for guest in (laptop, mini, one)] == ["yes", "yes", "ask"]
+    item = only_item(laptop, "Trust one~")
+    task = one.ask("run", "w1", "--detach", "--no-tree", "--", "true")["task"]
+    until("it names the cure", lambda: "--must-ask no" in (ask(one, "task", task=task)["detail"] or ""))
+
+    laptop.run("allow", item["id"])
+    one.run("wait", task)
+    until("mini follows", lambda: rights(mini, one)[:4] == ["yes", "yes", "ask", "no"] and not mini.ask("inbox"))
+    assert rights(laptop, join(laptop, "two", link)) == ASKS, "the yes was not for the link"
+
+
+def test_whole_conversations_need_a_yes(network: Network) -> None:
+    laptop = network.node("laptop").up()
+    new = join(laptop, "new", laptop.ask("invite")["link"])
+    session = Session(laptop, laptop.user)
+    session.hook("UserPromptSubmit", prompt="Count the wombats").communicate()
+    until("it is listed", lambda: new.ask("fleet"))
+    export = "session", "export", session.id
+    follow(laptop, new.run(*export, code=5).err)
+    assert "nothing was said" in new.run(*export, code=2).err, "it is served what there is"
+    laptop.run("machine", "trust", "new", "--must-ask", "yes")
+    new.run(*export, code=5)
+
+
+def test_a_machine_that_was_undecided_at_the_update_must_ask(network: Network) -> None:
+    laptop = network.node("laptop").up()
+    mini, nas = (join(laptop, name, laptop.ask("invite")["link"]) for name in ("mini", "nas"))
+    laptop.run("machine", "trust", "nas", "--sessions", "yes")
+    for node in (laptop, mini):
+        node.end()
+        store_object(str(node.home / "gate/decided.json"), {"machines": []})  # As version 0.9.0 left it.
+        node.up("--runs", "mine")
+    assert [rights(laptop, guest)[0] for guest in (mini, nas)] == ["ask", "yes"]
+    assert rights(mini, laptop)[0] == "yes", "it chose that fleet"
+    laptop.run("allow", only_item(laptop, "Trust mini~")["id"])
+    assert rights(laptop, mini)[0] == "yes"
 
 
 def test_an_answer_at_the_invite_holds_only_where_its_machine_may_answer(paired: list[Node]) -> None:
     laptop, mini = paired
     question = "agents on laptop, mini, also from paired phones"
-    waits = join(laptop, "waits", link_in(typed(laptop, ["invite"], (question, "\n"))))
-    nas = join(laptop, "nas", link_in(typed(laptop, ["invite"], (question, "y\n"))))
+    waits = join(laptop, "waits", link_in(typed(laptop, ["invite"], MINE, (question, "\n"))))
+    nas = join(laptop, "nas", link_in(typed(laptop, ["invite"], MINE, (question, "y\n"))))
     for host, other in (paired, paired[::-1]):
         until("it has the right", lambda host=host, other=other: speakers(host) == {other.id, nas.id})
-    assert rights(mini, waits)[:4] == ["yes", "yes", "ask", "no"], "Enter neither gives nor takes"
+    assert rights(mini, waits) == rights(laptop, waits) == ASKS, "Enter gives nothing"
 
-    link = link_in(typed(laptop, ["invite"], (question, "y\n")))
+    link = link_in(typed(laptop, ["invite"], MINE, (question, "y\n")))
     mini.run("machine", "trust", "laptop", "--sessions", "no")
     late = join(laptop, "late", link)
     until("the laptop follows", lambda: late.id in speakers(laptop))
     ask(late, "pair.introduce")
-    only_item(mini, "May late")
+    until("mini asks", lambda: any("May late" in item["what"] for item in mini.ask("inbox")))
     assert speakers(mini) == {nas.id}
 
 
 def test_a_managed_machine_gives_all_rights_to_admins_and_none_to_others(paired: list[Node]) -> None:
     laptop, mini = paired
-    link = laptop.ask("invite", "--uses", "2")["link"]
+    link = laptop.invite("--uses", "2")["link"]
     one, two = (join(laptop, name, link, "--managed") for name in ("one", "two"))
     until("it knows all", lambda: one.sees(two, mini))
     assert rights(one, laptop) == ["yes"] * 5
@@ -178,7 +222,7 @@ def test_the_opener_reaches_its_terminals_on_a_mere_worker(network: Network, tmp
 
 def test_a_removal_names_the_open_invite_and_how_to_get_the_root_key(network: Network) -> None:
     laptop = network.node("laptop").up()
-    invite = laptop.ask("invite", "--uses", "5")
+    invite = laptop.invite("--uses", "5")
     for name in ("w1", "w2", "w3"):
         join(laptop, name, invite["link"])
     revoke = f"invite revoke {invite['id'][:12]}"
@@ -267,6 +311,7 @@ def test_a_typed_removal_asks_about_each_machine_without_a_default(paired: list[
     laptop.end()
 
     words = ["machine", "remove", "laptop"]
+    assert "--keep none" in mini.fault(*words, "--yes", code=5)["hint"]
     assert "nothing was removed" in typed(mini, words, ("to keep? [y/n]", "\n"), ("Please type", "\x04"), code=5)
     order = [row["name"] for row in ask(mini, "expel.plan", node="laptop")["issued"]]
     dialog = [(f"let {name} in at 2", "y\n" if name == "nas" else "n\n") for name in order]

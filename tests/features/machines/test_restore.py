@@ -12,7 +12,7 @@ from tests.process.nodes import until
 def test_a_restored_database_holds_invites_and_grants_until_a_person_or_a_member_says_more(tmp_path: Path):
     with open_network(tmp_path) as network:
         one = network.node("one").up()
-        link, listen = one.ask("invite")["link"], one.facts["listen"][0]
+        link, listen = one.ask("invite", "--trust")["link"], one.facts["listen"][0]
         one.end()
         shutil.copy(one.home / "mesh.db", tmp_path / "mesh.backup")
         one.up(listen=listen)

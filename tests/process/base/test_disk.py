@@ -70,7 +70,7 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
     node, friend = network.node("small"), network.node("friend").up("--runs", "mine")
     with private_disk(node):
         node.up("--runs", "mine")
-        kept = node.ask("invite", "--uses", "2")["link"]
+        kept = node.ask("invite", "--trust", "--uses", "2")["link"]
         friend.ask("join", kept)
         until("linked", lambda: node.sees(friend) and friend.sees(node))
         folder = repository(node)
@@ -107,7 +107,7 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
         assert friend.run("run", "small", "--", "echo", "again").out == "again\n"
         ballast = fill(node)
         on_disk(node, "rm", str(ballast))
-        assert node.ask("invite")["link"], "no restart is needed"
+        assert node.ask("invite", "--trust")["link"], "no restart is needed"
         friend.end()
 
 
@@ -130,7 +130,7 @@ def test_a_first_start_on_a_full_and_on_a_read_only_disk_says_so_and_a_later_one
 def settled(network: Network) -> Node:
     """A home that was used and whose node was ended in order."""
     node = network.node("settled").up()
-    network.secrets.add(node.ask("invite")["link"])
+    network.secrets.add(node.ask("invite", "--trust")["link"])
     node.end()
     return node
 

@@ -125,7 +125,7 @@ def test_a_node_from_its_first_start_to_its_end(machine):
 
 def test_join_starts_the_node_and_both_sides_see_each_other(machine, other, tmp_path):
     machine(*UP, "--name", "laptop")
-    invite = machine.json("invite")
+    invite = machine.json("invite", "--trust")
     assert set(invite) >= INVITE_KEYS
     (tmp_path / "b").mkdir(mode=0o700)
     (tmp_path / "b" / "config.toml").write_text('name = "mini"\nlisten = "127.0.0.1:0"\ndiscovery = false\n')

@@ -18,7 +18,6 @@ from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.base.operations.caller import agents_behind_me, open_guard
 from tests.fakes.agents import needs, open_agents
-from tests.fakes.screens import in_script
 from tests.fakes.service_managers import ServiceManagers
 from tests.process.nodes import NEAR_S, Node, git, open_network, repository, until
 from tests.process.prompts import Session, answer, reply
@@ -274,26 +273,3 @@ def test_purge_leaves_nothing_of_a_node_that_was_used(node: Node, tmp_path: Path
         managers.close()
     assert not node.home.exists()
     assert list(node.user.rglob("hivemesh*")) == []
-
-
-def test_init_in_a_script_asks_for_the_weekly_cap_until_it_is_an_amount(node: Node, request: pytest.FixtureRequest):
-    request.addfinalizer(lambda: node.run("down", code=None))
-    for key, value in (("listen", "127.0.0.1:0"), ("discovery", "false"), ("api.listen", "off")):
-        node.run("config", "set", key, value)
-    ours, theirs = pty.openpty()
-    with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
-        keyboard.write(b"y\nlots\n$50\n" + b"n\n" * 4)
-        words = in_script(node.words("init", "--no-service"))
-        subprocess.run(
-            words,
-            env=node.environ,
-            stdin=terminal,
-            stdout=subprocess.DEVNULL,
-            stderr=terminal,
-            timeout=NEAR_S,
-            check=True,
-        )
-    assert node.ask("down")["stopped"], "init has started the node"
-    assert [(row["rule"], row["origin"]) for row in node.ask("rules")] == [
-        ("limit usd=50 per=week then=pause", "everywhere")
-    ]

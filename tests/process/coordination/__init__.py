@@ -354,7 +354,7 @@ def open_fleet(
         for node in fleet.nodes:
             node.facts = node.first_line()
         for node in fleet.nodes[1:]:
-            node.ask("join", first.ask("invite")["link"])
+            node.ask("join", first.ask("invite", "--trust")["link"])
         for node in fleet.nodes:
             until(
                 f"{node.name} sees the others",

@@ -57,7 +57,7 @@ def open_workers(folder: Path, *names: str, settings: str = "") -> Iterator[Flee
             for node in fleet.nodes:
                 node.facts = node.first_line()
             for node in fleet.nodes[1:]:
-                node.ask("join", fleet.nodes[0].ask("invite")["link"])
+                node.ask("join", fleet.nodes[0].ask("invite", "--trust")["link"])
             for node in fleet.nodes:
                 until(
                     f"{node.name} sees the others",

@@ -43,7 +43,7 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
             stack.callback(kill_tasks, node.home)
         laptop = fleet.nodes[0]
         for node in fleet.nodes[1:]:
-            node.ask("join", laptop.ask("invite")["link"])
+            node.ask("join", laptop.ask("invite", "--trust")["link"])
         for node in fleet.nodes:
             until(
                 f"{node.name} sees the others",

@@ -83,12 +83,12 @@ def test_items_of_an_unreachable_machine_say_so_and_die_with_its_restart(nodes: 
 def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         tower, laptop, mini = (network.node(name).up("--runs", "mine") for name in ("tower", "laptop", "mini"))
-        with Terminal(laptop.words("join", tower.ask("invite")["link"]), laptop.environ) as terminal:
+        with Terminal(laptop.words("join", tower.ask("invite", "--trust")["link"]), laptop.environ) as terminal:
             terminal.until("full access to this account, as with ssh? [y/N, or c to choose]")
             terminal.say("y\nn\nn\n")
             assert terminal.end() == 0
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
-        assert "machine trust" in mini.run("join", "--yes", tower.ask("invite")["link"]).err
+        assert "machine trust" in mini.run("join", "--yes", tower.ask("invite", "--trust")["link"]).err
         assert mini.ask("config", "get", "sessions.answer_from")["value"] == []
 
 
@@ -100,15 +100,14 @@ def test_machines_that_leave_before_or_during_the_questions_of_join_are_not_name
             node.run("leave", "--yes")
             until("laptop knows it", lambda: node.id not in str(verb(laptop, "peers", members=True)))
 
-        def agree(question: str) -> bool:
-            assert "May early" not in question
-            if "May late" in question:
-                leave(late)
-            return True
+        def agree(question: str, each: dict[str, str]) -> list[str]:
+            assert "early" not in question
+            assert late.id in each
+            leave(late)
+            return list(each)
 
         leave(early)
-        console = Mock(home=find_home(str(laptop.home), {}), environ=laptop.environ, yes=False, ask=agree)
-        console.is_typed.return_value = False
+        console = Mock(home=find_home(str(laptop.home), {}), environ=laptop.environ, yes=False, ask_which=agree)
         settle_answer_from(console)
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
 

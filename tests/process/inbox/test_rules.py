@@ -137,7 +137,7 @@ def test_the_old_lines_that_need_real_nodes(network: Network):
     (node.home / "config.toml").write_text('listen = "127.0.0.1:0"\ndiscovery = false\n')
     shop = repository(node)
     with open_agents(node), open_webhook() as (url, _):
-        values = {"LINK": mini.ask("invite")["link"], "ADDRESS": mini.facts["listen"][0], "URL": url}
+        values = {"LINK": mini.ask("invite", "--trust")["link"], "ADDRESS": mini.facts["listen"][0], "URL": url}
         try:
             for line, printed in WITH_NODES.items():
                 words = [values.get(word, word) for word in shlex.split(line)]

@@ -35,6 +35,8 @@ def test_with_approve_a_person_on_the_issuer_s_screen_decides(tmp_path: Path, sa
     with open_network(tmp_path) as network:
         studio, mini = two(network)
         with Terminal(studio.words("invite", "--code", "--approve"), studio.environ) as screen:
+            screen.until("Whose machine is it?")
+            screen.say("\n")
             screen.until("c to choose]")
             screen.say("\n")
             screen.until("without this command nobody can join")
@@ -53,7 +55,7 @@ def test_with_approve_a_person_on_the_issuer_s_screen_decides(tmp_path: Path, sa
 def test_a_machine_whose_while_is_over_is_told_so_and_comes_back_by_a_new_invite(tmp_path: Path):
     with open_network(tmp_path) as network:
         studio, mini = two(network)
-        mini.ask("join", studio.ask("invite", "--ephemeral", "1m")["link"])
+        mini.ask("join", studio.ask("invite", "--trust", "--ephemeral", "1m")["link"])
         before = mini.id
         until("both see the link", lambda: studio.sees(mini) and mini.sees(studio))
         until("it is over", lambda: studio.peers() == [], 90)

@@ -95,7 +95,7 @@ def test_only_a_typed_answer_gives_the_rights_on_both_machines(tmp_path: Path, a
         assert [[one[right] for right in ("runs", "terminals", "sessions", "updates")] for one in (there, here)] == {
             "y": [every, every],
             "c": [every, none],
-            "--yes": [["yes", "ask", "no", "ask"], none],
+            "--yes": [none, none],
         }[answer]
         for home in (mini.home, laptop.user):
             assert (home / ".claude/skills/hivemesh").exists() != is_script

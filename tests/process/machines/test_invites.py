@@ -80,7 +80,7 @@ def test_many_machines_join_at_once_while_silent_connections_are_open(network: N
         node.up(wait=False)
     for node in joiners:
         node.facts = node.first_line()
-    invite = laptop.ask("invite", "--uses", "5")
+    invite = laptop.ask("invite", "--trust", "--uses", "5")
     host, _, port = laptop.facts["listen"][0].rpartition(":")
     key = "dGhlIHNhbXBsZSBub25jZQ=="
     upgrade = (

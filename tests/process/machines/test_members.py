@@ -72,7 +72,7 @@ def test_an_expulsion_ends_links_and_tasks_at_once_and_holds_through_everything(
     assert all(peer["link"] is None for peer in bad.peers())
     assert "this machine was expelled from its mesh by boss" in bad.run("peers").err
     assert bad.fault("run", "boss", "--no-tree", "--", "true", code=125)["reason"] == "expelled"
-    invite = boss.ask("invite")["link"]
+    invite = boss.ask("invite", "--trust")["link"]
     bad.ask("join", "--leave-current", "--yes", invite)
     until(
         "with a new key it may",

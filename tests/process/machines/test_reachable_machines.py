@@ -45,7 +45,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         for node in (laptop, mini, ben, viewer):
             node.facts = node.first_line()
         check(laptop.ask("peers"), shapes.PEERS)
-        invite = laptop.ask("invite")
+        invite = laptop.invite()
         check(invite, shapes.INVITE)
         joined = mini.ask("join", invite["link"])
         check(joined, shapes.JOIN)
@@ -201,7 +201,7 @@ def test_a_machine_that_died_is_stale_with_its_sessions_and_live_again_elsewhere
     assert laptop.peer(mini)["last_seen_s"] >= 1
     until("ben has heard of it too", lambda: fleet.ben.peer(mini)["state"] == "stale")
     third = fleet.network.node("tower").up("--runs", "mine")
-    third.ask("join", laptop.ask("invite")["link"])
+    third.ask("join", laptop.ask("invite", "--trust")["link"])
     laptop.ask("hive", "learn")
     mini.up("--runs", "mine")
     assert mini.ask("status")["listen"] != before

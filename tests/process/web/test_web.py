@@ -282,7 +282,7 @@ def test_relay_serve_takes_a_port_and_a_token_and_the_node_keeps_it_in_no_argume
         assert client.get("/api/me")["kind"] == "script"
         assert Client(client.api, "wrong").request("GET", "/api/sessions").status == 401
         assert token.encode() not in arguments_of_all_processes()
-        node.ask("join", network.node("mini").up().ask("invite")["link"])
+        node.ask("join", network.node("mini").up().ask("invite", "--trust")["link"])
         until("it has opened again", lambda: node.peer("mini"))
         assert len(client.get("/api/workers")) == 2
         node.process.terminate()

@@ -162,9 +162,9 @@ class Demo:
 
     def _pair(self) -> str:
         for name in (STUDIO, BUILDER):
-            invite = self._env.call(LAPTOP, "invite")
+            invite = self._env.call(LAPTOP, "invite", "--trust")
             self._env.call(name, "join", invite["link"])
-            self._tell(f"`hivemesh invite` on {LAPTOP} prints a link, and {name} joins with it.")
+            self._tell(f"`hivemesh invite --trust` on {LAPTOP} prints a link, and {name} joins with it.")
         for name in (LAPTOP, STUDIO, BUILDER):
             wait_for(f"{name} has links to both other machines", partial(self._sees_both, name))
         return "The machines now talk directly to each other, with no server or account."

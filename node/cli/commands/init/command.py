@@ -17,7 +17,7 @@ from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.commands.init.folder_role import ask_role, bind_folder
 from node.cli.commands.init.trusted_plugins import settle_trusted
-from node.cli.commands.init.weekly_cap import cap_line, offer_cap, set_cap
+from node.cli.commands.init.weekly_cap import cap_line, set_cap
 from node.cli.commands.rule.everywhere import print_local
 from node.cli.commands.self.service import install_service, offer_service, start_first_node
 from node.cli.console import Console, shown
@@ -198,19 +198,19 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         if value is not None:
             _set(console, key, value)
     _install(console, plan)
-    if not console.verbose:
+    if not (console.verbose or arguments.hooks):
         allow_replies(console, [plugin for plugin, changes in plan.items() if changes])
     if arguments.status_line is not None:
         _set_status_line(console, plugins, plan, wanted=arguments.status_line)
     answer = _changes(plan)
-    # Other commands print --all-logins as a fix, so it asks about nothing else.
-    _settle_cap(console, cap, has_hooks=bool(plan) and not arguments.all_logins)
+    _set_cap(console, cap)
     if arguments.role is not None:
         _print(console, bind_folder(console, arguments.role))
     if arguments.service:
         install_service(console)
         _print(console, "the node starts at login")
-    if console.may_ask() and not console.yes and not arguments.all_logins:
+    # Other commands print --all-logins as a fix, so it asks about nothing else.
+    if console.asks_person() and not arguments.all_logins:
         _ask_rest(arguments, console, has_hooks=bool(plan))
         _offer_model(console)
     if logins and lock_holder(console.home) is not None:
@@ -241,7 +241,7 @@ def _set_status_line(console: Console, plugins: list[Plugin], plan: Plan, *, wan
 
 def _confirm_hooks(console: Console, plan: Plan, *, is_agreed: bool) -> bool:
     plugins = [plugin for plugin, changes in plan.items() if changes]
-    if console.may_ask_person() and not console.verbose:
+    if console.asks_person() and not console.verbose and not is_agreed:
         console.text(f"HiveMesh will {summarise_hooks(plugins)}", indent=0)
         console.flush()
     else:
@@ -264,7 +264,7 @@ def summarise_hooks(plugins: list[Plugin]) -> str:
 def allow_replies(console: Console, plugins: list[Plugin]) -> None:
     """Let the mod submit replies, if a person has agreed to :func:`summarise_hooks` and has not decided otherwise."""
     has_mod = any(sessions_of(plugin.agent).has_mod for plugin in plugins)
-    if has_mod and console.may_ask_person() and REPLY_AS_USER not in _settings(console).stated:
+    if has_mod and console.asks_person() and REPLY_AS_USER not in _settings(console).stated:
         _set(console, REPLY_AS_USER, "on", is_shown=False)
 
 
@@ -297,27 +297,22 @@ def install_hooks(console: Console, plugins: list[Plugin]) -> None:
     _install(console, plan)
 
 
-def _settle_cap(console: Console, line: str | None, *, has_hooks: bool) -> None:
-    """Set the weekly cap of the option; without one a script is asked as ever, and a person later, by ``spend``."""
-    if line is None and has_hooks and console.may_ask() and not console.yes and not console.is_typed():
-        offer_cap(console)
-    elif line is not None:
+def _set_cap(console: Console, line: str | None) -> None:
+    if line is not None:
         _print(console, set_cap(console, line))
-        if line:
-            print_local(console, line)
+    if line:
+        print_local(console, line)
 
 
 def _ask_rest(arguments: argparse.Namespace, console: Console, *, has_hooks: bool) -> None:
     """Ask what no option has answered; ``--yes`` never answers these, because they grant rights."""
     if arguments.service is None:
         offer_service(console)
-    # Not for scripts: they go on with `up` and its options, or build an image that must not contain a machine's key.
+    # Only on a terminal: a script goes on with `up` and its options, or builds an image that must hold no key.
     start_first_node(console)
     settle_runs(console)
     if arguments.answer_from is None:
         settle_answer_from(console)
-    if has_hooks and not console.is_typed():  # A person is asked later, by `lesson memory`.
-        offer_memory(console)
     if has_hooks and (bound := ask_role(console)):
         _print(console, bound)
 
@@ -328,7 +323,7 @@ def offer_memory(console: Console) -> None:
         return
     console.warn("Claude Code keeps a memory of each project. Agents trust it, even if wrong.")
     is_shared = console.ask("Share this memory with your other machines that say yes too?")
-    _set(console, "hive.memory", "mine" if is_shared else "off", is_shown=not console.is_typed())
+    _set(console, "hive.memory", "mine" if is_shared else "off", is_shown=False)
 
 
 def _offer_model(console: Console) -> None:

@@ -50,7 +50,7 @@ from node.cli.commands.self.service import LINGER, judge, start_node
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import labelled
 from node.cli.node_version import version_numbers
-from node.cli.shared.right_questions import ask_about_new, ask_speakers, inherited_by
+from node.cli.shared.right_questions import ask_speakers, inherited_by
 from node.cli.table import machine
 from node.machines.diagnosis import is_private
 
@@ -87,9 +87,8 @@ def invite_by_ssh(arguments: argparse.Namespace, invite: Mapping[str, object], c
                 f"{option} cannot be combined with --ssh, which creates and uses the invite itself",
                 hint="hivemesh invite --ssh USER@HOST",
             )
-    # A script's line, also one with --yes, gives no more rights than it always did. Nor does a restricted invite.
-    is_restricted = arguments.person or arguments.role or arguments.ephemeral
-    is_guided = console.may_ask() and not (console.yes or is_restricted or agents_behind_me())
+    is_own_member = "for" not in invite and "member" in " ".join(arguments.role or ["member"])
+    is_guided = console.asks_person() and is_own_member and not (arguments.ephemeral or agents_behind_me())
     with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection:
         if is_guided:
             offer_setup(console)
@@ -228,8 +227,8 @@ class RemoteMachine:
                 self._offer_service()
         if is_relay or not is_linked:
             self._reach(added, is_relay=is_relay, must=joined and not is_linked)
-        if joined and mine and is_lasting and "member" in added["roles"] and console.asks_person():
-            self._introduce(added, invite["id"], is_guided=is_guided)
+        if joined and is_guided:
+            self._introduce(added, invite["id"])
             offer_promotion(console, added["node"], gave_terminals=gave_terminals)
         fields = {name: added[name] for name in ("node", "name", "owner", "roles")}
         return {
@@ -513,26 +512,22 @@ class RemoteMachine:
                 fix = f"sudo {LINGER} $USER" if facts["manager"] == "systemd" else INSTALL_DAEMON
         self._console.warn(f"warning: {name} does not start at boot: {shown(problem)}; to fix it, there: {shown(fix)}")
 
-    def _introduce(self, added: Mapping[str, Any], invite: str, *, is_guided: bool) -> None:
+    def _introduce(self, added: Mapping[str, Any], invite: str) -> None:
         """Have the other machines ask about the new one, and ask what they may do on it."""
         console = self._console
-        own = call(console.home, replies.STATUS)
         name = shown(added["name"])
         for note in offer_removal(console, call(console.home, "invite.state", {"id": invite})):
             console.note(note)
-        if not is_guided:
-            ask_about_new(console, added["node"], name)
         gaps = self._try("pipe", "--introduce") or {}
         # The new machine says which ones are undecided, but not what they are called.
         peers = call(console.home, replies.PEERS, {"members": True})
         undecided = [peer for peer in labelled(console, peers) if peer["node"] in gaps.get("undecided", ())]
         labels = {peer["node"]: shown(machine(peer)) for peer in undecided}
-        if not is_guided:
-            labels[own["node"]["id"]] = shown(own["node"]["name"])
         words = {node: self._answered[node] for node in labels if node in self._answered}
         unasked = {node: label for node, label in labels.items() if node not in words}
         for node, word in (words | ask_speakers(console, unasked, name)).items():
-            self._try("machine", "trust", node, "--sessions", word)
+            refusal = ("--must-ask", "yes") if self._answered.get(node) == "no" else ()
+            self._try("machine", "trust", node, "--sessions", word, *refusal)
         if {peer["node"] for peer in undecided} - self._answered_for:
             console.note(f"your other machines ask what {name} may do on them: hivemesh inbox")
 
@@ -543,14 +538,13 @@ class RemoteMachine:
         here, there = shown(own["node"]["name"]), shown(added["name"])
         rights_there = offered_rights(has_sandbox=has_sandbox)
         rights_here = offered_rights(has_sandbox=own["sandbox"] != "none")
-        # A script's answer covers these two machines, as it always did.
-        hosts = answerable_hosts(console, there) if console.is_typed() else {}
-        guests = self._other_members(added) if console.is_typed() else {}
+        hosts = answerable_hosts(console, there)
+        guests = self._other_members(added)
         on_new = consent([here, *guests.values()], f"your account on {there}")
         console.warn(f"\nA yes gives {on_new}.")
         console.warn(f"It also gives {consent([there], hosts=list(hosts.values()))}.")
         inherited = inherited_by(console, added["node"])
-        if inherited and console.is_typed():
+        if inherited:
             console.warn(inherited_text(inherited, here))
         answer = console.ask_word(f"Allow this in both directions? {CHOICES}", "choose")
         if answer != "choose":
@@ -560,10 +554,10 @@ class RemoteMachine:
             rights_here = choose(console, rights_here, there, here, inherited)
         elif answer == "no":
             rights_there = rights_here = []
-        if answer != "no" or console.is_typed():
-            store_answers(console, rights_here, added["node"], inherited)
+            self._try("machine", "trust", own["node"]["id"], "--must-ask", "yes")
+        store_answers(console, rights_here, added["node"], inherited)
         is_reduced = len(rights_there) < len(offered_rights(has_sandbox=has_sandbox))
-        if is_reduced and console.is_typed() and (trust := self._try("machine", "trust")):
+        if is_reduced and (trust := self._try("machine", "trust")):
             for key, value in overridden_settings(trust["settings"], rights_there).items():
                 self._try("config", "set", key, value)
         grant(console, rights_there, own["node"]["id"], partial(self._call, "config"))
@@ -609,7 +603,7 @@ class RemoteMachine:
             f"May your other machines run tasks on {name} without asking each time? {about}",
             "tasks of your other machines wait there for your approval; to run them without asking",
             ("config", "set", "runs", "mine"),
-            default=sandbox != "none",
+            default=False,
         )
 
     def _offer_service(self) -> None:
@@ -635,7 +629,7 @@ class RemoteMachine:
 
     def _offer(self, question: str, otherwise: str, words: tuple[str, ...], *, default: bool) -> Any:
         """Run a ``hivemesh`` command there if the user agrees, and return its result; a failure is only a warning."""
-        if not self._console.may_ask():
+        if not self._console.asks_person():
             self._advise(otherwise, self._there(*words))
         elif self._console.ask(question, default=default):
             return self._try(*words)

@@ -65,7 +65,7 @@ def consent(guests: Sequence[str], account: str = "this account", hosts: Sequenc
 def answerable_hosts(console: Console, guest: str = "") -> dict[str, str]:
     """Label the other machines that follow an answer given here, by id; without the guest's namesakes."""
     gaps: Any = call(console.home, "trust.gaps")
-    hosts = gaps.get("answers_for", {})  # The running node may be older.
+    hosts = gaps["answers_for"]
     return {node: shown(label) for node, label in hosts.items() if shown(label).partition("~")[0] != guest}
 
 
@@ -76,8 +76,8 @@ def answer_for(console: Console, about: Mapping[str, str], guest: str, hosts: Ma
         for node, host in hosts.items()
         if word == "yes" or (word == "choose" and console.ask(instruct_question(guest, host)))
     ]
-    if hosts:
-        call(console.home, "trust.change", {**about, "yes_on": yes_on, "no_on": sorted(hosts.keys() - set(yes_on))})
+    no_on = sorted(hosts.keys() - set(yes_on))
+    call(console.home, "trust.change", {**about, "yes_on": yes_on, "no_on": no_on, "trust": word == "yes"})
 
 
 def ask_after_join(console: Console) -> None:
@@ -94,7 +94,8 @@ def ask_after_join(console: Console) -> None:
         grant(console, rights, "", change_here(console))
         for node, guest in guests.items():
             speaks = word == "yes" or (word == "choose" and console.ask(instruct_question(guest, "this machine")))
-            call(console.home, "trust.change", _answer_about(console, node, speaks=speaks))
+            words = _answer_about(console, node, speaks=speaks)
+            call(console.home, "trust.change", words | {"untrusted": not speaks and not rights})
         if "runs" not in load_settings(console.home, console.environ).stated:  # So that `init` does not ask again.
             call(console.home, "config.set", {"key": "runs", "value": "ask"})
 
@@ -157,31 +158,27 @@ def store_answers(
 ) -> bool:
     """Store the noes to the other rights; returns whether that worked.
 
-    A new guest loses what it has ``inherited``. With None this machine is the new one, and the noes were for all.
+    A new guest gets only the chosen ones of what all machines have (``inherited``). With None this machine is the new
+    one, and the noes were for all.
     """
     given = {right.option for right in chosen}
     try:
         words = _answer_about(console, guest_id, speaks="sessions" in given)
         if inherited is None:
+            words["untrusted"] = not given
             if not given.issuperset(_ASKED):
                 end_earlier_rights(console, chosen)
         else:
             if is_managed(console):  # Else the guest would get all rights if it became an admin.
                 inherited = list(SHARED_RIGHTS)
             given.update(_WITH_SESSIONS if "sessions" in given else ())
+            words["must_ask"] = "no" if given else None
             words["refused"] = [right for right in inherited if right not in given]
         call(console.home, "trust.change", words)
     except MeshError as error:
         console.warn(f"warning: the earlier rights stay: {shown(error.message)}")
         return False
     return True
-
-
-def inherited_rights(console: Console) -> list[str]:
-    """List in words what every machine of the person may already do here without asking."""
-    settings = load_settings(console.home, console.environ)
-    values = {"runs": settings.runs, "terminals": settings.terminals_allow, "updates": settings.updates}
-    return [SHARED_RIGHTS[right] for right, value in values.items() if value == "mine"]
 
 
 def grant(console: Console, rights: Sequence[OfferedRight], guest_id: str, change: ChangeSetting) -> bool:

@@ -24,7 +24,6 @@ from node.cli.commands.machine.offered_rights import (
     choose,
     consent,
     grant,
-    inherited_rights,
     offered_rights,
     store_answers,
 )
@@ -61,8 +60,8 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
     if not console.may_ask() and not console.as_json:
         raise Refused("pair needs a terminal", reason="needs_terminal", hint="in a script use `hivemesh invite`")
     start_first_node(console)
-    # A script's digits give no right, and it keeps its questions.
-    screen = _RightsScreen(console) if console.asks_person() else _Screen(console)
+    console.yes = False  # Only the digits confirm a pairing, and the questions after them give rights.
+    screen = _Screen(console)
     try:
         found: Any = _run_dialog(console, screen)
     except KeyboardInterrupt:
@@ -70,12 +69,9 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
         return 130
     console.show(found, _print_paired)
     console.flush()
-    if isinstance(screen, _RightsScreen):
-        console.note(_settle_rights(console, screen, found))
-        return 0
     if not console.as_json:
-        console.note(" ".join([*namesake_notes(found), _admin_text(found)]))
-    if found["role"] != "issuer":
+        console.note(_settle_rights(console, screen, found))
+    elif found["role"] != "issuer":  # No text has said which rights the digits give.
         settle_runs(console)
         settle_answer_from(console)
     return 0
@@ -92,7 +88,7 @@ def pair_with_rights(console: Console, offered: str) -> str:
         A sentence about the outcome, also for a failure.
     """
     try:
-        screen = _RightsScreen(console, offered, is_full_screen=True)
+        screen = _Screen(console, offered, is_full_screen=True)
         found: Any = _run_dialog(console, screen)
     except KeyboardInterrupt:
         return "The pairing was stopped."
@@ -102,15 +98,18 @@ def pair_with_rights(console: Console, offered: str) -> str:
     return console.advice(_settle_rights(console, screen, found))
 
 
-def _settle_rights(console: Console, screen: _RightsScreen, found: Any) -> str:
+def _settle_rights(console: Console, screen: _Screen, found: Any) -> str:
     """Give the rights for which the digits stood, and ask what is left; returns sentences about the outcome."""
     is_issuer = found["role"] == "issuer"
     name = shown(found["name" if is_issuer else "via"])
     guest_id = found["node"] if is_issuer else screen.issuer_key
-    inherited = None
+    inherited, has_sandbox = None, False
     with after_joining(console):
+        has_sandbox = call(console.home, replies.STATUS)["sandbox"] != "none"
         inherited = inherited_by(console, guest_id) if is_issuer else None
-    rights = choose(console, screen.rights, name, "this machine", inherited or ()) if screen.chooses else screen.rights
+    rights = offered_rights(has_sandbox=has_sandbox)
+    if screen.chooses:
+        rights = choose(console, rights, name, "this machine", inherited or ())
     is_whole = store_answers(console, rights, guest_id, inherited)
     is_whole &= grant(console, [right for right in rights if not right.is_by_name], guest_id, change_here(console))
     notes = namesake_notes(found)
@@ -185,32 +184,47 @@ def _question(event: Mapping[str, object]) -> str | None:
 
 
 class _Screen:
-    """Prints the events of a pairing on a terminal.
+    """Prints the events of a pairing on a terminal; the question for the digits says which rights they give.
 
     Attributes:
         preset: Answer for an empty line, or empty.
         wait_s: Time after which that answer is given without a line.
+        chooses: The person wants to be asked about each right instead.
+        issuer_key: Fingerprint of the inviting machine, which the digits confirm.
+        hosts: The other machines for which the digits answer too.
     """
 
-    def __init__(self, console: Console) -> None:
+    def __init__(self, console: Console, offered: str = "", *, is_full_screen: bool = False) -> None:
         self._console = console
+        self._offered = offered
+        self._is_full_screen = is_full_screen
         self._found = 0
         self.preset = ""
         self.wait_s = math.inf
+        self.chooses = False
+        self.issuer_key = ""
+        self.hosts: dict[str, str] = {}
 
     def picks(self, event: Mapping[str, Any]) -> bool:
         """Tell whether an event names a machine that is chosen without a question."""
-        return False
+        is_first = event.get("kind") == "found" and event["number"] == 1
+        return is_first and event["name"] == self._offered and not event["warning"]
 
     def takes(self, line: str) -> bool:
         """Handle a typed line that is not for the node; returns whether it was one."""
-        return False
+        if not self.issuer_key or line.lower() not in ("c", "choose"):
+            return False
+        self.chooses = True
+        self._prompt("you will be asked about each right; first the digits: ")
+        return True
 
     def show(self, event: Mapping[str, Any]) -> None:
         """Print an event and its question."""
         kind, name, say = event.get("kind"), shown(event.get("name")), self._console.warn
-        if kind == "looking":
-            say(f"On the other machine, run `hivemesh machine pair` and choose {name}.", quotes=True)
+        if kind == "looking" and self._is_full_screen:
+            say("\nOn the other machine, run `hivemesh` and press A. Ctrl-C goes back.", quotes=True)
+        elif kind == "looking":
+            say("On the other machine, run `hivemesh machine pair`.", quotes=True)
         elif kind == "found":
             self._show_found(event, name)
         elif kind == "waiting":
@@ -233,24 +247,21 @@ class _Screen:
         warning = f"   warning: {shown(event['warning'])}" if event.get("warning") else ""
         where = shown(", ".join(event["addresses"][:2]))
         self._console.warn(f"  {event['number']}  {name}   {where}{warning}", quotes=True)
-        self._ask_which(event)
-
-    def _ask_which(self, event: Mapping[str, Any]) -> None:
+        if self._found == 1 and not warning:
+            self.wait_s = ALONE_S
+            return
+        self.wait_s = math.inf
         self._prompt(
             "which machine is it? Enter for 1, or Ctrl-C: " if self._found == 1 else "which machine is it? Its number: "
         )
 
     def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
-        self.preset = ""
-        guest = name if event["role"] == "issuer" else "this machine"
-        effect = f"make {guest} one more machine of {shown(event['owner'])}, and both see each other's sessions."
-        if inherited := inherited_rights(self._console):
-            effect += f" As you allowed earlier, it may also {' and '.join(inherited)} here without asking."
-        self._ask_digits(str(event["digits"]), name, effect)
-
-    def _ask_digits(self, digits: str, name: str, effect: str) -> None:
+        self.preset, self.issuer_key = "", event["fingerprint"]
+        self.wait_s = math.inf
+        self.hosts = answerable_hosts(self._console, name) if event["role"] == "issuer" else {}
+        digits, effect = str(event["digits"]), consent(["it"], hosts=list(self.hosts.values()))
         self._console.warn(f"    type on {name}:   {digits[:3]} {digits[3:]}")
-        self._console.warn(f"Is {name} yours? By typing its digits, you {effect}")
+        self._console.warn(f"Is {name} yours? By typing its digits, you give {effect}. For fewer rights, type c.")
         self._prompt(f"type here the digits that {name} shows: ")
 
     def end_line(self) -> None:
@@ -260,58 +271,6 @@ class _Screen:
     def _prompt(self, text: str) -> None:
         sys.stderr.write(text)
         sys.stderr.flush()
-
-
-class _RightsScreen(_Screen):
-    """A pairing whose question for the digits says which rights they give.
-
-    Attributes:
-        chooses: The person wants to be asked about each right instead.
-        issuer_key: Fingerprint of the inviting machine, which the digits confirm.
-        hosts: The other machines for which the digits answer too.
-    """
-
-    def __init__(self, console: Console, offered: str = "", *, is_full_screen: bool = False) -> None:
-        super().__init__(console)
-        status = call(console.home, replies.STATUS)
-        self.rights = offered_rights(has_sandbox=status["sandbox"] != "none")
-        self.chooses, self.issuer_key = False, ""
-        self.hosts: dict[str, str] = {}
-        self._offered = offered
-        self._is_full_screen = is_full_screen
-
-    def picks(self, event: Mapping[str, Any]) -> bool:
-        is_first = event.get("kind") == "found" and event["number"] == 1
-        return is_first and event["name"] == self._offered and not event["warning"]
-
-    def takes(self, line: str) -> bool:
-        if not self.issuer_key or line.lower() not in ("c", "choose"):
-            return False
-        self.chooses = True
-        self._prompt("you will be asked about each right; first the digits: ")
-        return True
-
-    def show(self, event: Mapping[str, Any]) -> None:
-        if event.get("kind") == "looking" and self._is_full_screen:
-            self._console.warn("\nOn the other machine, run `hivemesh` and press A. Ctrl-C goes back.", quotes=True)
-        elif event.get("kind") == "looking":
-            self._console.warn("On the other machine, run `hivemesh machine pair`.", quotes=True)
-        else:
-            super().show(event)
-
-    def _ask_which(self, event: Mapping[str, Any]) -> None:
-        if self._found == 1 and not event.get("warning"):
-            self.wait_s = ALONE_S
-        else:
-            self.wait_s = math.inf
-            super()._ask_which(event)
-
-    def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
-        self.preset, self.issuer_key = "", event["fingerprint"]
-        self.wait_s = math.inf
-        self.hosts = answerable_hosts(self._console, name) if event["role"] == "issuer" else {}
-        effect = consent(["it"], hosts=list(self.hosts.values()))
-        self._ask_digits(str(event["digits"]), name, f"give {effect}. For fewer rights, type c.")
 
 
 class TypedLines:

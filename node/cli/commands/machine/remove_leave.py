@@ -34,7 +34,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         default=[],
         help=(
             "keep this machine, which the removed one let in; repeatable; `none` keeps none; default: "
-            "those known for a day, and a typed command asks about the others"
+            "those known for a day; for the others it asks, or needs this option"
         ),
     )
     parser.set_defaults(act=_expel)
@@ -80,8 +80,16 @@ def _plan_removals(console: Console, names: Sequence[str], keep: Sequence[str] =
 
 def _ask_who_stays(console: Console, removals: Sequence[_Removal]) -> None:
     """Ask a person about each machine that would go too. There is no default, since a thief may have added it."""
-    for removal in removals if console.asks_person() else ():
+    for removal in removals:
         going = [issued for issued in removal.plan["issued"] if not issued["kept"]]
+        if going and not console.asks_person():
+            if removal.args["keep"]:
+                continue
+            raise Refused(
+                f"{', '.join(map(_label, going))} would be removed with {removal.name}; nothing was removed",
+                reason="needs_yes",
+                hint="say which machines stay: --keep MACHINE, or --keep none",
+            )
         for issued in going:
             joined = local_time(issued.get("joined") or issued["first_seen"])
             link = "is linked" if issued.get("linked") else "is not linked"
@@ -189,7 +197,7 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
 
 def offer_to_leave(console: Console) -> bool:
     """Ask a person whether a removed machine leaves its old fleet; returns whether it has left."""
-    if console.yes or not console.may_ask_person():
+    if not console.asks_person():
         return False
     mesh: Any = call(console.home, "mesh.show")
     if mesh["members"][0]["state"] != "expelled":

@@ -29,7 +29,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         )
     for right, words in _BY_NAME.items():
         parser.add_argument(f"--{right}", choices=("yes", "no"), metavar="yes|no", help=f"MACHINE may {words} here")
-    about = "MACHINE must ask for what all your machines may do here; no undoes that"
+    about = "MACHINE must ask for what all your machines may do here, as a new one must; no trusts it"
     parser.add_argument("--must-ask", choices=("yes", "no"), metavar="yes|no", help=about)
     parser.set_defaults(act=_trust)
 
@@ -54,16 +54,16 @@ def _print_rights(console: Console, found: Any) -> None:
     for row in found["machines"]:
         if row.get("must_ask"):
             name = shown(f"{quote(row['name'])}~{row['node'][:4]}")
-            console.text(f"{shown(row['name'])} got a no for {', '.join(row['must_ask'])}; to undo that:")
+            console.text(f"{shown(row['name'])} is not trusted with {', '.join(row['must_ask'])}; to change that:")
             console.line(console.advice(f"  hivemesh machine trust {name} --must-ask no"))
-    console.line("\nFor all your machines, also those that join later (mine, ask or off):")
+    console.line("\nFor all your machines that you trust, also later ones (mine, ask or off):")
     for right, words in _FOR_ALL.items():
         value = settings["terminals.allow" if right == "terminals" else right]
         console.line(f"  {f'--{right} {value}':<18}{words}")
     console.line("For one MACHINE (yes or no):")
     for right, words in _BY_NAME.items():
         later = "yes" if right == "approvals" and not settings["answer_from"] else "no"
-        console.line(f"  --{right:<16}{words}; new machines: {later}")
+        console.line(f"  --{right:<16}{words}; once trusted: {later}")
     console.text("A machine approves a shell, an agent or secrets only after --approvals yes, or if it may start them.")
     if settings.get("managed"):
         console.text(console.advice("Your admins have all rights here; to end that: hivemesh config set managed off"))

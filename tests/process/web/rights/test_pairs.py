@@ -82,7 +82,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
             write(laptop.home, {"carry/shop/carried.txt": "secret"})
             others = {}
             for kind, options in (("ci", ("--ephemeral", "1h")), ("vm", ())):
-                link = laptop.ask("invite", "--uses", "2", *options)["link"]
+                link = laptop.invite("--uses", "2", *options)["link"]
                 for name in (f"{kind}1", f"{kind}2"):
                     node = others[name] = network.node(name).up()
                     git(node, node.user, "clone", "-q", str(shop))

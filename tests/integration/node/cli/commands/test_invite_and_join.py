@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import pty
-import subprocess
-
 import pytest
 
 from mesh.base.crypto import SigningKey
@@ -15,7 +11,7 @@ from node.base.home.paths import find_home
 from tests.fakes.answers import STATUS
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal, in_script
+from tests.fakes.screens import Terminal
 
 JOINED = {"mesh": "m", "node": "n", "name": "mini", "via": "laptop", "owner": "ana", "roles": ["member"]}
 
@@ -207,7 +203,7 @@ def test_with_approve_the_machine_that_waits_is_shown_and_a_yes_is_needed(tmp_pa
     with FakeDaemon(
         find_home(str(tmp_path), {}), {"invite": made, "invite.state": state, "invite.answer": answer}
     ) as daemon:
-        with Terminal([*PROGRAM, "invite", "--code", "--approve"], environ_of(tmp_path)) as screen:
+        with Terminal([*PROGRAM, "invite", "--trust", "--code", "--approve"], environ_of(tmp_path)) as screen:
             screen.until("mi\\x1bni at 10.0.0.5:1, with the key aaaa, asks to join. Let it in? [y/N] ")
             screen.say(typed.strip() + "\n")
             let_in = typed == "y" and in_time
@@ -224,41 +220,12 @@ def test_approve_is_for_a_terminal(tmp_path):
     assert "terminal" in ran.err
 
 
-@pytest.mark.parametrize(
-    ("sandbox", "typed", "runs"),
-    [
-        ("none", b"\n", "ask"),
-        ("none", b"y\n", "mine"),
-        ("bwrap, network host", b"\n", "mine"),
-        ("bwrap, network host", b"y\n", "mine"),
-        ("bwrap, network host", b"n\n", "ask"),
-    ],
-)
-def test_a_script_on_a_terminal_keeps_its_question_about_runs(tmp_path, sandbox, typed, runs):
-    with a_daemon(tmp_path, sandbox) as daemon:
-        ours, theirs = pty.openpty()
-        process = subprocess.Popen(
-            in_script([*PROGRAM, "join", LINK]), env=environ_of(tmp_path), stdin=theirs, stdout=theirs, stderr=theirs
-        )
-        os.close(theirs)
-        asked = b""
-        while b"] " not in asked:
-            asked += os.read(ours, 1000)
-        assert asked.endswith(
-            b"can do everything that you can. [y/N] " if sandbox == "none" else b"cannot read your files. [Y/n] "
-        )
-        os.write(ours, typed)
-        assert process.wait(10) == 0
-        os.close(ours)
-        assert daemon.asked[-1] == ("config.set", {"key": "runs", "value": runs})
-
-
 def test_the_inviter_says_that_its_code_is_spent_before_a_machine_has_joined(tmp_path):
     made = {"id": "i", "code": "7K-Q4T9F-M", "code_expires_at": "t", "uses": 1, "roles": ["member"], "owner": "ana"}
     state = {"tries_left": 3, "asks": None, "joined": [], "state": "used", "uses_left": 1}
     with (
         FakeDaemon(find_home(str(tmp_path), {}), {"invite": made, "invite.state": state}),
-        Terminal([*PROGRAM, "invite", "--code"], environ_of(tmp_path)) as screen,
+        Terminal([*PROGRAM, "invite", "--trust", "--code"], environ_of(tmp_path)) as screen,
     ):
         screen.until("is spent")
         state["joined"] = ["mini"]

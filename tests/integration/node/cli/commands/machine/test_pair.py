@@ -60,29 +60,22 @@ async def right_in_the_end(call) -> object:
     return JOINED
 
 
-def test_a_script_on_a_terminal_is_led_through_and_keeps_its_question(tmp_path):
-    script = {"pair": right_in_the_end, "config.set": {"key": "runs", "value": "ask", "applied": True}}
+def test_a_script_on_a_terminal_gets_the_same_dialogue(tmp_path):
     with (
-        FakeDaemon(find_home(str(tmp_path), {}), script) as daemon,
-        Terminal(in_script([*PROGRAM, "pair"]), environ_of(tmp_path)) as screen,
+        FakeDaemon(find_home(str(tmp_path), {}), {"pair": right_in_the_end}),
+        Terminal(in_script([*PROGRAM, "pair", "--yes"]), environ_of(tmp_path)) as screen,
     ):
-        screen.until("Enter for 1")
-        assert "On the other machine, run `hivemesh machine pair` and choose mini." in screen.text
-        assert "  1  studio   10.0.0.1:9847" in screen.text
-        screen.say("\n")
         screen.until("digits that studio shows: ")
-        assert "Is studio yours? By typing its digits, you make this machine one more" in screen.text
+        assert "  1  studio   10.0.0.1:9847" in screen.text
+        assert "Is studio yours? By typing its digits, you give it and all your other" in screen.text
         assert "123 456" in screen.text
         screen.say("123456\n")
         screen.until("these are the digits of this machine")
         screen.until("digits that the other machine shows: ")
         screen.say("654 321\n")
         screen.until("now type the digits of this machine on studio")
-        screen.until("[y/N] ")
-        screen.say("n\n")
         assert screen.end() == 0
         assert "joined as mini, a machine of ana: member; invited by studio" in screen.text
-    assert [verb for verb, _ in daemon.asked] == ["pair", "config.set"]
 
 
 @pytest.mark.parametrize("warning", [None, "it has the same name as this machine"])

@@ -1,0 +1,33 @@
+"""What the person has decided about each of their other machines, beside the settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from node.base.storage.state_file import Json, StateFile
+
+
+@dataclass(frozen=True, slots=True)
+class Decided:
+    """The answers, by the machines' ids.
+
+    Attributes:
+        asked: The machines about which the person is not asked again; it gives no right.
+        trusted: For each machine, those of ``BY_TRUST`` that it got by a yes. None until an older file is migrated.
+    """
+
+    asked: frozenset[str] = frozenset()
+    trusted: Mapping[str, list[str]] | None = None
+
+
+def open_decided(gate_dir: str) -> StateFile[Decided]:
+    """Read the file."""
+
+    def decode(stored: Json) -> Decided:
+        return Decided(frozenset(map(str, stored["machines"])), stored.get("trusted"))
+
+    def encode(state: Decided) -> Json:
+        return {"machines": sorted(state.asked), "trusted": state.trusted}
+
+    return StateFile(f"{gate_dir}/decided.json", Decided(), decode, encode)
