@@ -41,11 +41,11 @@ def test_edit_run_look_apply_and_take_back(pair: tuple[Node, Node, Path]) -> Non
     ran = laptop.run(
         "run", "mini", "--artifact", "out/*", "--artifact", "none", "--", "sh", "-c", script, cwd=shop, code=3
     )
-    assert "result: 2 files, 1 artifact\n" in ran.err
+    assert "result: 2 files, 1 artifact; " in ran.err
     task = laptop.ask("tasks")[0]
     check(task, shapes.TASK)
     assert f"artifacts are in {task['artifacts_in']}\n" in ran.err
-    assert f" apply {task['task'][:12]}\n" in ran.err, "one command a line"
+    assert f" apply {task['task'][:12]}\n" in ran.err
     assert task["result"]["artifacts"] == ["out/it"]
     assert (Path(task["artifacts_in"]) / "out" / "it").read_text() == "built\n"
     assert "no file matches the artifact 'none'" in laptop.run("task", task["task"]).out

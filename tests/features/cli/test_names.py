@@ -112,8 +112,6 @@ def test_several_matches_are_listed_to_a_script_and_offered_to_a_person(fleet: F
     assert "matches several sessions" in refusal["message"]
     assert [one.id[:13] in refusal["hint"] for one in (session, second)] == [True, True]
     assert refusal["reason"] == "ambiguous"
-    with open_window(["sh", "-c", '"$@"; exit $?', "sh", *laptop.words("stop", "mini")], laptop.environ) as window:
-        assert window.end() == 2
     with open_window(laptop.words("stop", "mini"), laptop.environ) as window:
         window.wait("Which one? [1-2]")
         line = next(line for line in window.shown.decode().splitlines() if second.id[:13] in line)

@@ -177,7 +177,7 @@ def test_the_tree_travels_as_it_is_and_stays_as_it_was(fleet: Fleet) -> None:
     assert "new.txt" in ran.err, "what travels untracked is listed"
     assert git(fleet.laptop, folder, "status", "--porcelain=v2", "--branch") == before
     assert git(fleet.laptop, folder, "for-each-ref", "refs/heads", "refs/tags", "refs/remotes") == refs
-    assert "result: 2 files\n" in ran.err
+    assert "result: 2 files; " in ran.err
     assert (folder / "a.txt").read_text() == "changed\n"
     assert not (folder / "made").exists()
     assert sh(fleet.laptop, "mini", "ls -A", "--no-tree", cwd=folder).out == ""

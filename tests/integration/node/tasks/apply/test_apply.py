@@ -11,12 +11,14 @@ from typing import Any
 
 import pytest
 
+from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault, Refused, Usage
 from node.tasks.apply.apply import ApplyJob
 from node.tasks.apply.plan import check_plan
 from node.tasks.apply.work_tree import FileStamp, WorkTree
 from node.tasks.gc import sweep_old
 from node.tasks.requester.request import RunRequest
+from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from tests.fakes.ref_stores import stored_refs
 from tests.fakes.trees import git, make_repository, write
@@ -153,6 +155,13 @@ async def test_conflicts_change_nothing_and_the_result_fits_on_a_branch(tmp_path
                 await results.branch(over, None, invalid)
 
 
+async def sweep_later(context: TaskContext) -> None:
+    """Sweep after the day for which an applied result stays."""
+    now = read_clock()
+    later = dataclasses.replace(now, wall_ms=now.wall_ms + 2 * 86_400_000)
+    await sweep_old(dataclasses.replace(context, clock=lambda: later))
+
+
 async def test_the_ref_of_an_applied_result_is_deleted_with_its_task(tmp_path: Path):
     async with pair(tmp_path) as p:
         applied, other = [await p.run(f"echo {name} > {name}") for name in ("applied", "other")]
@@ -160,8 +169,8 @@ async def test_the_ref_of_an_applied_result_is_deleted_with_its_task(tmp_path: P
         context = p.asks.context
         for over in (applied, other):
             await context.store.put(dataclasses.replace(over, ended_ms=1))
-        await sweep_old(context)
-        assert [context.store.get(over.key) for over in (applied, other)] == [None, None]
+        await sweep_later(context)
+        assert [context.store.get(over.key) is None for over in (applied, other)] == [True, False]
         assert other.result is not None
         assert stored_refs(p.asks.context.folder.parent, p.shop) == [other.result.ref]
 
@@ -174,7 +183,7 @@ async def test_an_applied_task_is_deleted_although_its_repository_cannot_be_ente
         p.shop.touch()
         context = p.asks.context
         await context.store.put(dataclasses.replace(applied, ended_ms=1))
-        await sweep_old(context)
+        await sweep_later(context)
         assert context.store.get(applied.key) is None
 
 
