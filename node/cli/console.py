@@ -122,7 +122,6 @@ class Console:
         self.yes = yes
         self.home: Home = find_home(home, environ)
         self._stated_home = home
-        self._is_typed: bool | None = None
         self._paths: dict[str, TreePaths] = {}
         self._filters: dict[str, TerminalFilter] = {}
 
@@ -299,18 +298,6 @@ class Console:
         """Return True if a question can be asked: stdin and stderr are terminals, and ``--json`` is not given."""
         return sys.stdin.isatty() and sys.stderr.isatty() and not self.as_json
 
-    def is_typed(self) -> bool:
-        """Return True if a person typed this command, and False if a script runs it, which no new question may stop."""
-        from node.cli.commands.say.typed import is_typed
-
-        if self._is_typed is None:
-            self._is_typed = is_typed()
-        return self._is_typed
-
-    def may_ask_person(self) -> bool:
-        """Return True if a question can be asked, and stops no script."""
-        return self.may_ask() and self.is_typed()
-
     def ask(self, question: str, *, default: bool = False) -> bool:
         """Ask a yes-or-no question; ``--yes`` answers it without asking.
 
@@ -333,7 +320,7 @@ class Console:
 
     def offer(self, question: str, *, default: bool = False) -> bool:
         """Ask about what the command does not name; without a terminal or with ``--yes``, the answer is no."""
-        return self.may_ask() and not self.yes and self.ask(question, default=default)
+        return self.asks_person() and self.ask(question, default=default)
 
     def ask_word(self, question: str, *others: str, default: bool = False) -> str:
         """Return ``yes``, ``no`` or one of some other words, of which the first letter is enough.
@@ -370,8 +357,8 @@ class Console:
         return list(each) if word == "yes" else []
 
     def asks_person(self) -> bool:
-        """Return True if a question may be asked that neither a script nor ``--yes`` answers."""
-        return self.may_ask() and self.is_typed() and not self.yes
+        """Return True if a question may be asked that ``--yes`` does not answer, and that flag is not given."""
+        return self.may_ask() and not self.yes
 
     def read_answer(self, question: str) -> str:
         """Print a question and return the typed line; it is empty after Ctrl-D, which is no consent."""
@@ -385,7 +372,7 @@ class Console:
             raise Refused(refusal, reason=reason, hint=hint)
 
     def confirm_deletion(self, question: str) -> None:
-        """Ask before work is deleted, but only on a terminal: scripts need no ``--yes``.
+        """Ask before work is deleted, but only on a terminal, since the command names the deletion.
 
         Raises:
             Refused: The answer is no.

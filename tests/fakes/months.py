@@ -25,7 +25,6 @@ import pytest
 import trio
 
 from node.base.home.paths import find_home
-from node.cli.console import Console
 from node.machines.upkeep.databases import delete_old_copies
 from node.tasks.gc import sweep_old
 from node.tasks.space.keeper import SpaceKeeper
@@ -230,7 +229,6 @@ def run_scripted_build(laptop: Node, top: Path, unit_bytes: int) -> None:
 
 def _play(folder: Path, amounts: Play, patch: pytest.MonkeyPatch) -> dict[str, Any]:
     clock, chance = ShiftedClock(patch), random.Random(78)
-    patch.setattr(Console, "is_typed", lambda _: True)
     with open_network(folder) as network:
         laptop, mini = (Machine(network.node(name), amounts, patch) for name in ("laptop", "mini"))
         network.pair(laptop.node, mini.node)

@@ -9,7 +9,6 @@ import select
 import subprocess
 import termios
 import time
-from collections.abc import Sequence
 from typing import Any
 
 
@@ -145,8 +144,3 @@ def digits_of(*screens: Screen) -> list[str]:
 def wrong_digits(*shown: str) -> str:
     """Six digits that no screen shows."""
     return next(digits for digits in ("000000", "000001", "000002") if digits not in shown)
-
-
-def in_script(words: Sequence[str]) -> list[str]:
-    """Return the command line of a script that runs a command, which then does not count as typed."""
-    return ["sh", "-c", '"$@"; exit $?', "sh", *words]

@@ -73,7 +73,7 @@ class Result(TypedDict, total=False):
     commits: Annotated[int, "The number of commits."]
     uncommitted: Annotated[bool, "The last commit holds changes that the task left uncommitted."]
     ref: Annotated[
-        str | None, "The commit, copied to your repository without a ref. Null without changes, and for a typed `run`."
+        str | None, "The commit, copied to your repository without a ref. Null without changes, and for your `run`."
     ]
     files_changed: Annotated[int, "The number of changed files."]
     insertions: Annotated[int, "The number of added lines."]

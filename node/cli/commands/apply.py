@@ -135,7 +135,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
 
 def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> int:
     """Write artifacts. The files that need a question come last, so that a no costs no second transfer."""
-    asks = console.may_ask() and not console.yes
+    asks = console.asks_person()
     applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
     code = console.show(applied, _print_artifacts)
     doubts = []

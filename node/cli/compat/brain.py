@@ -42,7 +42,7 @@ def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list
     settings, state, lines = load_settings(console.home, console.environ), read_state(console.home.gate_dir), []
     if settings.brain_url:
         model = Endpoint(api_base(settings.brain_url), settings.brain_model, settings.brain_key_file)
-    elif console.may_ask() and not console.yes and (chosen := choose_model(console)):
+    elif console.asks_person() and (chosen := choose_model(console)):
         model = chosen
         changes = {"brain.key_file": ""} if settings.brain_key_file else {}  # It is another server's key.
         lines = [

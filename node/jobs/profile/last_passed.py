@@ -18,8 +18,8 @@ def last_passed(newest_first: Iterable[Task], top: Path) -> str | None:
     """Return the last command that a person ran with this work tree, that runs all its tests, and that passed."""
     for task in newest_first:
         is_from_here = task.key.side == REQUESTED and task.origin == os.fsencode(top)
-        is_typed = task.spec.kind in (KIND_RUN, KIND_TTY) and task.spec.step is None and not task.agent_depth
-        if is_from_here and is_typed and task.exit_code == 0 and (command := check_of(task.spec.argv)):
+        is_persons = task.spec.kind in (KIND_RUN, KIND_TTY) and task.spec.step is None and not task.agent_depth
+        if is_from_here and is_persons and task.exit_code == 0 and (command := check_of(task.spec.argv)):
             return in_folder(os.fsdecode(task.spec.folder), command)
     return None
 

@@ -1,4 +1,4 @@
-"""The record of the ignored files that stay in a kept tree between typed runs, since no run has touched them.
+"""The record of the ignored files that stay in a kept tree between runs, since no run has touched them.
 
 They are copies, so they count as sent and never as output. A file counts only while it has its recorded state, so the
 record may name more than the tree has. Call these in a thread.

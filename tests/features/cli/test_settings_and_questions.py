@@ -40,7 +40,6 @@ def test_deleting_work_asks_only_on_a_terminal(tmp_path: Path, monkeypatch: pyte
         one, two = (mini.ask("hive", "learn", f"use the {word} database")["lesson"] for word in ("staging", "small"))
         mini.run("lesson", "remove", one)
         monkeypatch.setattr(Console, "may_ask", lambda _: True)
-        monkeypatch.setattr(Console, "is_typed", lambda _: True)
         for line in (f"lesson remove {two}", "job discard abcd", "lesson import --clear", "config unset rules"):
             assert "[y/N] hivemesh: nothing was deleted" in mini.run(*line.split(), stdin="\n", code=5).err
         assert mini.run("lesson", "remove", two, stdin="y\n").out.startswith(f"forgot {two}")

@@ -67,7 +67,6 @@ class Person:
 def person(monkeypatch: pytest.MonkeyPatch) -> Person:
     person = Person()
     monkeypatch.setattr(Console, "may_ask", lambda _: True)
-    monkeypatch.setattr(Console, "is_typed", lambda _: True)
     monkeypatch.setattr(Console, "read_answer", lambda _, question: person.answer(question))
     return person
 

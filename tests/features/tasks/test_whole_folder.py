@@ -69,7 +69,6 @@ def person(machines: tuple[Node, ...], monkeypatch: pytest.MonkeyPatch) -> Perso
         person.questions.append(question)
         return person.answers.pop(0) if person.answers else "\n"
 
-    monkeypatch.setattr(Console, "is_typed", lambda _: person.is_typing)
     monkeypatch.setattr(Console, "may_ask", lambda _: person.is_typing)
     monkeypatch.setattr(Console, "read_answer", read_answer)
     return person
@@ -339,7 +338,7 @@ def test_the_builds_of_meson_and_cargo_are_kept_and_a_marked_folder_is_named(per
 
 
 @pytest.mark.parametrize("mark", ["CMakeCache.txt", "meson-private/build.dat"])
-def test_a_configured_build_at_home_is_replaced_only_by_a_script_or_with_a_yes(person: Person, mark: str):
+def test_a_configured_build_at_home_is_replaced_only_with_a_yes(person: Person, mark: str):
     laptop = person.laptop
     top = person.project(f"bound-{mark[:5]}", {}, "build")
     write(top, {f"build/{mark}": "home", "build/build.ninja": "home"})
@@ -349,8 +348,7 @@ def test_a_configured_build_at_home_is_replaced_only_by_a_script_or_with_a_yes(p
     laptop.run(*offer.split(), "build/report.txt", cwd=top)
     assert "would break your build/" in person.sh(top, make, "--artifact", "build", "--apply", code=125).err
     assert [(top / "build" / name).read_text() for name in ("build.ninja", "report.txt")] == ["home", "there\n"]
-    person.is_typing = mark == "CMakeCache.txt"
-    laptop.run(*offer.split(), "build", *["--yes"] * person.is_typing, cwd=top)
+    laptop.run(*offer.split(), "build", "--yes", cwd=top)
     assert (top / "build/build.ninja").read_text() == "there\n"
 
 

@@ -194,9 +194,18 @@ def test_as_me_starts_a_program_of_the_workers_home(scene: Scene):
     assert scene.run(scene.laptop.user, "--as-me", "--", "A=1", "~/env", "printenv", "A").out == "1\n"
 
 
-def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
+def test_a_script_without_input_is_not_asked_on_a_terminal(scene: Scene):
     shop = scene.clone("script")
-    words = ["env", "-C", str(shop), *scene.laptop.words("run", "mini", "--", "sh", "-c")]
+    words = [
+        "sh",
+        "-c",
+        '"$@" </dev/null',
+        "sh",
+        "env",
+        "-C",
+        str(shop),
+        *scene.laptop.words("run", "mini", "--", "sh", "-c"),
+    ]
     with open_windows() as windows:
         window = windows.open([*words, "false"], scene.laptop.environ)
         window.wait("exit=1")

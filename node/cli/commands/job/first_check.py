@@ -1,4 +1,4 @@
-"""The question "Test with X?", with which a typed ``job start`` gets a repository's first profile in place."""
+"""The question "Test with X?", with which ``job start`` gets a repository's first profile in place."""
 
 from __future__ import annotations
 

@@ -285,7 +285,7 @@ def _default_project(console: Console) -> str | None:
     """Return the project around this folder, unless the person says on a terminal that all projects are meant."""
     tree = TreeFinder().nearest(working_folder() or "/")
     project = tree.project() if tree.git_dir else None
-    if not project or console.yes or not console.may_ask():
+    if not project or not console.asks_person():
         return project
     is_narrow = console.ask(f"Is this lesson only for {shown(project)}? No means all projects.", default=True)
     return project if is_narrow else None
@@ -390,7 +390,7 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
         )
     if is_one and not arguments.is_old_spelling:
         console.confirm_deletion(f"Forget lesson {shown(named[0])} on all your machines?")
-    elif not is_one and console.may_ask() and not console.yes:
+    elif not is_one and console.asks_person():
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
     args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
     found: Any = call(console.home, "hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)

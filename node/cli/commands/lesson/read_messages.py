@@ -1,4 +1,4 @@
-"""The part of a typed ``lesson distill`` that has a model read a project's messages, through the inbox's items."""
+"""The part of ``lesson distill`` that has a model read a project's messages, through the inbox's items."""
 
 from __future__ import annotations
 

@@ -113,7 +113,7 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
     digest = arguments.digest
     if digest is None:
         seen = _fetch(arguments, console)
-        if console.yes or not console.may_ask():
+        if not console.asks_person():
             raise Refused(
                 "nothing is installed unread: answer on a terminal without --yes, or give the digest",
                 reason="needs_yes",

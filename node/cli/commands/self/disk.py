@@ -199,7 +199,7 @@ def _delete_file(console: Console, args: dict[str, Any], *, is_dry: bool) -> int
             console.line(f"  saved from {shown(folder)}")
     console.flush()
     if machines and not is_dry:
-        if console.may_ask() and not console.yes:
+        if console.asks_person():
             _print_staying(console, answer)
         has_caches = any(not row["only_copies"] for machine in machines for row in _going(machine))
         caches = ", and these caches as a whole" if has_caches else ""

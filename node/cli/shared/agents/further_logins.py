@@ -15,7 +15,7 @@ def choose_logins(console: Console, settings: Settings, agent: str | None, *, wa
     found = [one for one in further_logins(console.home, settings, console.environ) if agent in (None, one.agent)]
     if wanted or not found:
         return found
-    if console.yes or not console.may_ask_person():
+    if not console.asks_person():
         for one in found:
             console.warn(describe_login(one))
         console.warn(f"  to fix: {ADD_LOGINS}")

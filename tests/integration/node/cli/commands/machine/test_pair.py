@@ -14,7 +14,7 @@ from node.cli.commands.machine.pair import ALONE_S, pair_with_rights
 from node.cli.console import Console
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal, in_script
+from tests.fakes.screens import Terminal
 
 DIGITS = {
     "kind": "digits",
@@ -63,7 +63,7 @@ async def right_in_the_end(call) -> object:
 def test_a_script_on_a_terminal_gets_the_same_dialogue(tmp_path):
     with (
         FakeDaemon(find_home(str(tmp_path), {}), {"pair": right_in_the_end}),
-        Terminal(in_script([*PROGRAM, "pair", "--yes"]), environ_of(tmp_path)) as screen,
+        Terminal([*PROGRAM, "pair", "--yes"], environ_of(tmp_path)) as screen,
     ):
         screen.until("digits that studio shows: ")
         assert "  1  studio   10.0.0.1:9847" in screen.text
