@@ -14,6 +14,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -26,7 +27,7 @@ from node.base.system.wheel import build_wheel
 from tests.effort import soak_only
 from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
-from tests.process.nodes import Node, open_network, until
+from tests.process.nodes import PROGRAM, Node, open_network, until
 from tests.process.ssh_host import SshHost
 from tests.released.installation import RELEASED, V0_1_0, Installation, chosen, version_of
 from tests.released.updates import (
@@ -430,8 +431,9 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
         installed = Installation(tmp_path / "installed", wheel)
         mini = installed.given_to(network.node("mini"))
         mini.settings = f'updates = "mine"\n{mini.settings}'
-        laptop = network.node("laptop").up()
-        network.pair(laptop, mini.up("--runs", "mine"))
+        laptop = network.node("laptop")
+        environ = dict(laptop.environ)
+        network.pair(installed.given_to(laptop).up(), mini.up("--runs", "mine"))
         (mini.user / ".claude").mkdir()
         mini.run("init", "--yes")
         mini.run("rules", "add", 'deny command="git push --force*"')
@@ -439,6 +441,9 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
         packages = installed.packages / "hivemesh/packages"
         task, verdicts = begin_task(pair, tmp_path), []
         try:
+            laptop.end()
+            laptop.program, laptop.environ = PROGRAM, environ
+            until("they are linked", partial(laptop.up().sees, mini))
             update = threads.submit(laptop.run, "--json", "update", "mini", timeout_s=WAIT_S)
             while wait([update], timeout=0.2).not_done:
                 before, verdict = packages.stat().st_ino, hook_verdict(mini)
