@@ -543,13 +543,17 @@ def exceed_budgets(world: World) -> None:
     world.say("a script sets disk.bytes_max to 100 MB on mini")
     world.mini.settings["disk.bytes_max"] = 100_000_000
     world.note_pressure(world.mini)
+    used_bytes = world.mini.used_bytes()
     world.mini.ask("config", "set", "disk.bytes_max", "100000000", "--yes")
-    _pass_hours(world, 1)  # After a change, the node pauses for a second before it checks.
+    # The node may sleep for a second before it checks, which looks like rest.
+    until("the limit takes effect", lambda: world.mini.used_bytes() <= used_bytes - LARGE_BYTES // 2)
 
 
 def run_short(world: World) -> None:
     _leave_large_output(world, LARGE_BYTES)
+    used_bytes = world.mini.used_bytes()
     _fill(world, world.mini)
+    until("the node makes room", lambda: world.mini.used_bytes() <= used_bytes - LARGE_BYTES // 2)
 
 
 def take_holiday(world: World) -> None:
