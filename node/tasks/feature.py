@@ -119,7 +119,7 @@ def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
     node.get(CALLERS).task_repository = lambda name: identity_of_task(tasks.task(name).spec)
     node.live.on_reload(tasks.queue.settings_changed.set)
     node.warnings.append(tasks.context.warnings)
-    tasks.context.space.drop_declined = partial(drop_everywhere, tasks.context)
+    tasks.context.space.drop_declined = partial(drop_everywhere, tasks.context, tasks.tracker)
     nursery.keep_running("notifications", notifier.run)
     given_up = GivenUpTasks(tasks.context, node.get(INBOX).questions, tasks.retry)
     tasks.context.store.on_state.append(given_up.observe)

@@ -12,7 +12,7 @@ from node.base import replies
 from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository, find_repository
 from node.base.operations.call import Call
-from node.tasks.requester.clone_answer import BUILD_NO, Machines, after_no, changing_answer, load_answer
+from node.tasks.requester.clone_answer import BUILD_NO, Machines, after_no, asked_id, changing_answer, load_answer
 from node.tasks.requester.clone_question import AGREED_MAX, keep_paths, secrets_in
 from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
@@ -39,6 +39,8 @@ async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> 
                 answer.folder = Machines([base32(member.node) for member in own])
                 answer.builds.pop("", None)
             elif ignored:
+                answer.asked += map(asked_id, answer.paths)
+                answer.builds_with_values = {}
                 answer.folder, answer.agents_folder, answer.paths = Machines(is_closed=True), Machines(), []
                 answer.builds = {"": BUILD_NO}
             if agents == "yes" and not answer.folder.agreed:
@@ -86,8 +88,11 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
         answer.kept = [path for path in answer.kept if path not in paths]
         answer.declined = [path for path in answer.declined if path not in paths]
     ignored = await list_ignored(context.own_git, context.own_git, top)
-    secrets = secrets_in(await search_folder(context, repository, ignored, ()))
+    parts = await search_folder(context, repository, ignored, ())
+    secrets = secrets_in(parts)
+    marks = [mark.hex() for part in parts if part.root.removesuffix("/") in paths for mark in part.marks]
     async with changing_answer(context, repository) as answer:
+        answer.builds_with_values |= dict.fromkeys(marks, True)
         named = (path for path in paths if path in secrets or path.startswith("../"))
         answer.paths = list(dict.fromkeys([*answer.paths, *named]))
         if len(answer.paths) > AGREED_MAX:

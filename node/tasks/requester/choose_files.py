@@ -59,6 +59,8 @@ async def choose_ignored(context: TaskContext, draft: Draft, snapshot: Snapshot)
         before, answer = answer, load_answer(context.store, repository)
         if (before.paths, before.withheld) != (answer.paths, answer.withheld):
             parts = await questions.search(snapshot.ignored)
+        if await questions.about_held_builds(parts):
+            return await choose_ignored(context, draft, snapshot)
     agreed, link_notes = agreed_paths(context, request, answer, repository.top)
     draft.request = request = dataclasses.replace(request, agreed_paths=tuple(agreed))
     draft.notes += link_notes
@@ -96,6 +98,7 @@ async def extra_files_for(
         answers=request.answers,
         worker=request.node,
         agreed=agreed,
+        is_kept=load_answer(context.store, repository).withholds,
         of_folder=of_folder or None,
     )
 

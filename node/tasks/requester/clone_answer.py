@@ -62,7 +62,7 @@ class CloneAnswer:
         declined: Untracked files that stay here.
         kept: Files and folders that stay here even after ``--ask-setup``.
         builds: The answer about each build for delegated agents, by its folder or a pattern.
-        builds_with_values: The answers about builds that have something of a withheld file.
+        builds_with_values: Whether commands get a build that has something of a withheld file, by the mark of that.
     """
 
     install: bool | None = None
@@ -83,6 +83,11 @@ class CloneAnswer:
     def withheld(self) -> list[str]:
         """The paths that have a no by their name."""
         return [*self.declined, *self.kept]
+
+    @property
+    def allowed_marks(self) -> set[bytes]:
+        """The marks with which the person's commands get a build."""
+        return {bytes.fromhex(mark) for mark, is_allowed in self.builds_with_values.items() if is_allowed}
 
     def withholds(self, path: str) -> bool:
         """Check whether a path has such a no, or a folder above it."""
@@ -120,10 +125,10 @@ async def changing_answer(
         await store.replace_agreed_setups(old, [_start("answer", clone) + json.dumps(asdict(answer)).encode()])
 
 
-async def after_no(context: TaskContext, repository: Repository) -> list[str]:
-    """Delete the sent copies of what has just been declined; returns notes for the person."""
+async def after_no(context: TaskContext, repository: Repository, paths: Collection[str] = ()) -> list[str]:
+    """Refuse the waiting tasks and delete the sent copies that a no concerns; returns notes for the person."""
     drop = context.space.drop_declined
-    return await drop(repository.project, repository.repository_id) if drop else []
+    return await drop(repository, paths) if drop else []
 
 
 @dataclass(frozen=True, slots=True)

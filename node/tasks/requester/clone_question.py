@@ -161,7 +161,9 @@ class CloneQuestions:
             ignored = await list_ignored(git_for(context, self.repository), context.own_git, top)
         agreed, _ = agreed_paths(context, request, self._answer, top)
         names = checked_names(context, top, request.cwd or top, (*request.with_paths, *agreed))
-        return [] if "." in names else await search_folder(context, self.repository, ignored, names)
+        if "." in names:
+            return []
+        return await search_folder(context, self.repository, ignored, names, is_for_command=request.use is Use.COMMAND)
 
     async def about_files(self, parts: list[Part]) -> None:
         """Ask about the folder as it is, and about new secrets."""
@@ -169,6 +171,31 @@ class CloneQuestions:
             await self._ask_about_folder(offer)
         if self.may_offer_paths():
             await self._ask_about_secrets(parts)
+
+    async def about_held_builds(self, parts: list[Part]) -> bool:
+        """Ask whether the builds may go that have something of a withheld file; True after a yes."""
+        answers, given = self.request.answers, self._answer.builds_with_values
+        is_wanted = goes(self._answer, "", Kind.IGNORED, self.request.use, self._member) is not False
+        held = [part for part in parts if part.marks and given.keys().isdisjoint(mark.hex() for mark in part.marks)]
+        if not (held and is_wanted and self.request.use is Use.COMMAND and answers.may_offer("held_builds")):
+            return False
+        held = held[:OFFERS_MAX]
+        marks = sorted(mark.hex() for part in held for mark in part.marks)
+        named = ", ".join(f"{escaped_exactly(part.root)} ({part.cause})" for part in held)
+        question = Question(
+            f"Tests may need a build that stays here for what it has of a withheld file: {named}",
+            "Send it with your commands from now on? No agent gets it.",
+            reason="held_builds",
+            hint="add --with PATH",
+            about=marks,
+            is_lasting=True,
+        )
+        is_agreed = answers.require(question).choice == YES
+        async with changing_answer(self.context, self.repository) as answer:
+            answer.builds_with_values |= dict.fromkeys(marks, is_agreed)
+        if not is_agreed:
+            await answers.tell(await after_no(self.context, self.repository))
+        return is_agreed
 
     async def _ask_first(self) -> None:
         context, request = self.context, self.request
@@ -334,7 +361,7 @@ async def keep_paths(context: TaskContext, repository: Repository, typed: Sequen
     if kept:
         async with changing_answer(context, repository) as answer:
             answer.kept = sorted(kept.union(answer.kept))
-        notes = await after_no(context, repository)
+        notes = await after_no(context, repository, kept)
     if wrong:
         raise Usage(f"{escaped_exactly(wrong[0])} is no ignored or untracked path")
     return notes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import stat
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -125,7 +125,8 @@ async def prepare_extra_files(
     yes: bool,
     answers: Answers,
     worker: NodeId,
-    agreed: Collection[str] = (),
+    agreed: Collection[str],
+    is_kept: Callable[[str], bool],
     of_folder: Mapping[str, os.stat_result] | None = None,
 ) -> tuple[ExtraFiles, dict[str, os.stat_result], list[str]]:
     """Store the files of ``--with``, and return their part of the offer, their states, and notes for the user.
@@ -139,6 +140,7 @@ async def prepare_extra_files(
         answers: The caller's answers about them.
         worker: The machine that gets them.
         agreed: Those of the names that only the clone's answer sends.
+        is_kept: Tells the files in these that the answer keeps here.
         of_folder: The ignored files of a folder that is sent as it is, or None.
 
     Raises:
@@ -158,6 +160,10 @@ async def prepare_extra_files(
         for name in names:
             _check_no_link_in_the_way(listing, name)
             await listing.add(context.own_git, name)
+        typed = set(names).difference(agreed)
+        for path in list(filter(is_kept, listing.files)):
+            if typed.isdisjoint((".", path, *parents(path))):
+                del listing.files[path]
         withheld = _withhold_secrets(listing, names, agreed, load_answer(context.store, repository).withheld)
         optional = {path: state for path, state in (of_folder or {}).items() if path not in in_tree}
         listing.files |= optional

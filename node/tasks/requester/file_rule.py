@@ -74,18 +74,18 @@ def goes(
     return for_commands if for_agents else for_agents
 
 
-def covers(answer: CloneAnswer, task: Task, member: Member | None, path: str, *, in_tree: bool = False) -> bool:
-    """Check whether the present answer lets a path of a stored task go to a machine. ``--with`` needs no answer."""
+def covers(answer: CloneAnswer, task: Task, member: Member | None, path: str) -> bool:
+    """Check that an extra file of a stored task has not been declined for a machine. ``--with`` needs no answer."""
     extra = task.spec.extra_files
-    if in_tree or extra is None:
-        return bool(goes(answer, path, Kind.UNTRACKED, Use.OTHER, member))
+    assert extra is not None
     around = [name for name in extra.names if is_below(path, name) or (name == "." and not extra.is_whole)]
     if any(name not in extra.lasting_names for name in around):
         return True
     use = Use.AGENTS_COMMAND if task.agent_depth else Use.COMMAND
     if task.spec.agent:
         use = Use.DELEGATE
-    return bool(goes(answer, path, Kind.PRIVATE if around else Kind.IGNORED, use, member))
+    # It had a yes, and is without an answer only while --ask-setup asks again.
+    return goes(answer, path, Kind.PRIVATE if around else Kind.IGNORED, use, member) is not False
 
 
 def _is_in_build(path: str, pattern: str) -> bool:

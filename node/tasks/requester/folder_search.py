@@ -26,13 +26,20 @@ from node.tasks.state.context import TaskContext
 
 
 async def search_folder(
-    context: TaskContext, repository: Repository, ignored: Sequence[str], sent: Collection[str]
+    context: TaskContext,
+    repository: Repository,
+    ignored: Sequence[str],
+    sent: Collection[str],
+    *,
+    is_for_command: bool = False,
 ) -> list[Part]:
     """Search the ignored files of a work tree, but for those that are sent by their names or were declined."""
     if not ignored or not can_be_sent(context, repository.top, "."):
         return []
-    declined = load_answer(context.store, repository).withheld
-    return await run_sync(find_parts, repository.top, ignored, sent, declined, tracked_lister(context, repository))
+    answer, tracked = load_answer(context.store, repository), tracked_lister(context, repository)
+    allowed = answer.allowed_marks if is_for_command else ()
+    key = context.signing_key.seed
+    return await run_sync(find_parts, repository.top, ignored, sent, answer.withheld, tracked, allowed, key)
 
 
 async def folder_for(

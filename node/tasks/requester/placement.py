@@ -38,7 +38,6 @@ from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.base.peers.versions import awaits_update, why_away
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.context import TaskContext
-from node.tasks.state.space_signals import DROP_ROW
 from node.tasks.state.task import REQUESTED, Key, Task
 
 ASKED_MAX = 64
@@ -408,10 +407,6 @@ class Placement:
         if member.node == task.worker:
             return True
         if terms is None:
-            return False
-        # The person has declined some of its files since, and no deletion would follow them to a further machine.
-        extra = task.spec.extra_files
-        if extra and extra.is_whole and context.store.agreed_setups(DROP_ROW + context.me + extra.source):
             return False
         # A worker that reads no lessons gets them with the task, and they were chosen from the folder.
         if task.spec.agent and context.needs_briefing(member.node) != context.needs_briefing(task.worker):

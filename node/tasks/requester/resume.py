@@ -33,8 +33,9 @@ from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
 from node.tasks.requester.clone_options import usable_paths
+from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.extra_files import list_again
-from node.tasks.requester.request import RunRequest, has_only_builds
+from node.tasks.requester.request import RunRequest
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
@@ -146,6 +147,7 @@ async def _continue(
     key = Key(REQUESTED, context.me, TaskId(context.entropy(16)), 1)
     folder = context.folder_of(key)
     make_folder(folder)
+    mark_checked = context.space.begin_check(key)
     async with removed_on_failure(folder):
         earlier = await _with_present_tree(context, submitter, before, follow_up, folder)
         origin = os.fsencode(follow_up.applied_in) if earlier and follow_up.applied_in else before.origin
@@ -155,7 +157,9 @@ async def _continue(
             prompt += prompt_for(agent_request.agent, note, Author.OTHER)
             if len(prompt.encode()) > PROMPT_BYTES_MAX:
                 prompt = follow_up.prompt
-        earlier = earlier or await _with_agents_tree(context, before, folder)
+        earlier = earlier or await _with_agents_tree(
+            context, await _without_declined(context, before, follow_up), folder
+        )
         tree = earlier.tree
         auto_setup = before.spec.auto_setup
         if tree and auto_setup is not None and not before.spec.setup:  # The agent may have added a lock file.
@@ -191,6 +195,7 @@ async def _continue(
         async with limited_task(context, new_task, follow_up.calling_agent) as limited:
             task = await with_earlier_config(context, limited, before)
             await context.store.put(task)
+    mark_checked()
     context.env_values.put(key, follow_up.env)
     await tracker.track(key)
     return task
@@ -278,13 +283,23 @@ async def _with_agents_tree(context: TaskContext, before: Task, folder: Path) ->
     tree = await _prepare_tree(context, before, folder)
     setup = await setup_in(context.isolated_git, folder / "sent", tree) if tree and before.spec.setup else b""
     git_state = await _next_git_state(context, before, folder / "sent")
-    spec = dataclasses.replace(before.spec, tree=tree, setup=setup, git_state=git_state)
-    extra, mirror = spec.extra_files, context.extra_mirror_of(before)
-    # Nobody named the builds, so the conversation must not end with their stored copy.
-    if extra and mirror and spec.agent and has_only_builds(spec) and not mirror.has_tree(extra.commit):
-        agent = dataclasses.replace(spec.agent, lacking="all of them")
-        return dataclasses.replace(spec, extra_files=None, agent=agent)
-    return spec
+    return dataclasses.replace(before.spec, tree=tree, setup=setup, git_state=git_state)
+
+
+async def _without_declined(context: TaskContext, before: Task, follow_up: FollowUp) -> Task:
+    """Take away the files that only the clone's answer sent, if they cannot all go again; raises Refused for others."""
+    spec, extra = before.spec, before.spec.extra_files
+    try:
+        await check_files(context, before, before.worker)
+    except Refused as refusal:
+        if extra is None or spec.agent is None or extra.names != extra.lasting_names:
+            hint = f"apply its changes, so that it continues on your files: hivemesh apply {before.text_id[:12]}"
+            raise Refused(refusal.message, reason=refusal.reason, hint=hint) from None
+        agent = dataclasses.replace(spec.agent, lacking="all of them") if extra.is_whole else spec.agent
+        without = dataclasses.replace(before, spec=dataclasses.replace(spec, extra_files=None, agent=agent))
+        follow_up.note(f"the agent continues without ignored files, since {refusal.message}")
+        return await _without_declined(context, without, follow_up)
+    return before
 
 
 async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str | None:

@@ -17,6 +17,7 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
+from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.placement import Placement
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
@@ -88,6 +89,7 @@ async def retry_task(
         _check(context, tracker, task, env)
         worker = await _worker_of_retry(context, placement, task)
         submitter.check_can_submit(worker, task.spec.cluster)
+        await check_files(context, task, worker)
         async with (
             removed_on_failure(context.folder_of(fresh_key)),
             limited_task(context, await new_attempt(context, task, worker), calling_agent) as limited,

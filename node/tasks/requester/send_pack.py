@@ -144,6 +144,8 @@ class PackSender:
                 with trio.move_on_after(_POLL_S):
                     await written.wait()
                 continue
+            if (task := self._context.store.get(key)) and task.final:
+                raise Refused("the task has ended", reason="cancelled")
             piece = await trio.to_thread.run_sync(os.pread, pack, _READ_BYTES, sent_bytes)
             for at in range(0, len(piece), PACK_CHUNK_BYTES_MAX):
                 chunk = PackChunk(piece[at : at + PACK_CHUNK_BYTES_MAX], resumes=0 < skipped_bytes == sent_bytes + at)

@@ -157,6 +157,8 @@ class TaskSubmitter:
             for draft in drafts:
                 draft.request = dataclasses.replace(draft.request, keep_dirty=False)
                 draft.notes += ("all parts get the same tree, so none gets --keep-dirty",)
+        for draft in drafts:
+            context.space.begin_check(draft.key)()  # Its files are chosen by the present answer.
         folders = [context.folder_of(draft.key) for draft in drafts]
         async with removed_on_failure(*folders):
             for folder in folders:

@@ -49,6 +49,7 @@ from node.base.supervisor import contained
 from node.base.system.files import opened_folder
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
+from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.import_result import import_result
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
@@ -198,21 +199,34 @@ class TaskTracker:
         log = self._logs.get(key)
         return log.end if log else 0
 
-    async def cancel(self, key: Key) -> None:
+    async def cancel(self, key: Key, refusal: str = "") -> None:
         """Record a cancellation and send it to the worker, now or when the worker is reachable again.
 
         If cancelled: the cancellation may or may not be recorded.
         """
-        step = await self._context.advance_requested(key, CancelAsked())
+        step = await self._context.advance_requested(key, CancelAsked(refusal))
         self.wake(key)
         if step.task.has_moved:
-            await self.cancel(key.next_attempt)
+            await self.cancel(key.next_attempt, refusal)
         elif Action.SEND_CANCEL in step.actions:
             with trio.move_on_after(CANCEL_WAIT_S):
                 try:
                     await self.send_cancel(step.task)
                 except (Unreachable, PeerFault) as fault:
                     _log.info("the cancellation of task %s could not be sent yet: %s", step.task.text_id, fault)
+
+    async def refuse_if_declined(self, task: Task) -> bool:
+        """End a task that has not started, if a no covers one of its files; returns whether it does."""
+        if task.key in self._context.space.checked or task.started_ms is not None or task.cancel_asked:
+            return False
+        mark_checked = self._context.space.begin_check(task.key)
+        try:
+            await check_files(self._context, task, task.worker)
+        except Refused as refusal:
+            await self.cancel(task.key, f"{refusal.message}; start the task again")
+            return True
+        mark_checked()
+        return False
 
     async def withdraw(self, task: Task) -> None:
         """End an attempt only if it is certain not to have started; raises Unreachable or PeerFault."""
@@ -448,7 +462,7 @@ class TaskTracker:
         if task.cancel_asked:
             await self.send_cancel(task)
             task = self._context.store.get(task.key) or task
-        if task.final:
+        if task.final or await self.refuse_if_declined(task):
             return
         if task.state not in ("queued", "offered"):
             await self._watch(task)

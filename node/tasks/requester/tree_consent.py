@@ -29,7 +29,7 @@ async def agreed_snapshot(
                 raise
             async with changing_answer(context, repository) as answer:
                 answer.declined += declined.paths
-            await answers.tell(await after_no(context, repository))
+            await answers.tell(await after_no(context, repository, declined.paths))
             await remove_folder(sent)
 
 

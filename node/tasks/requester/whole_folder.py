@@ -150,9 +150,7 @@ def find_parts(
         # Git lists a folder that has only ignored files, and those files too.
         if not (parts and parts[-1].root.endswith("/") and root.startswith(parts[-1].root)):
             parts.append(around(os.path.dirname(root.removesuffix("/"))) or _search(str(top), root, reasons, tracked))
-    private = [path for part in parts for path, why in part.left_out.items() if why == SECRET]
-    generated = tuple(part.root for part in parts if part.is_generated)
-    withheld = WithheldFiles(str(top), [*private, *set(declined).difference(sent)], generated, tracked)
+    withheld = find_withheld(top, parts, set(declined).difference(sent), tracked)
     files = {path: state for part in parts for path, state in part.files.items()}
     found = withheld.search(files, {path for part in parts for path in part.archives})
     for part in parts:
@@ -160,12 +158,26 @@ def find_parts(
     return [part for part in parts if part.files or part.left_out or part.why_not]
 
 
+def find_withheld(
+    top: Path, parts: list[Part], declined: Collection[str], tracked: Callable[[], TrackedFiles]
+) -> WithheldFiles:
+    """Collect the private files of some parts, and the declined ones. It blocks."""
+    private = [path for part in parts for path, why in part.left_out.items() if why == SECRET]
+    generated = tuple(part.root for part in parts if part.is_generated)
+    return WithheldFiles(str(top), [*private, *declined], generated, tracked)
+
+
+def mark_of(root: str, secret: bytes, key: bytes) -> bytes:
+    """Name something of a withheld file in one build."""
+    return digest(os.fsencode(root), secret, size=16, key=key, person=b"hivemesh-mark")
+
+
 def _withhold(part: Part, found: Mapping[str, list[Finding]], allowed: Collection[bytes], key: bytes) -> None:
     """Take what the search has found out of a part, and then keep all of it here if it is of no use without."""
     may_go = (part.is_build or part.is_generated) and not any(why in WITHHELD for why in part.left_out.values())
     for path, findings in found.items():
         for why, source, secret in findings:
-            mark = digest(os.fsencode(part.root), secret, size=16, key=key)
+            mark = mark_of(part.root, secret, key)
             if secret and mark in allowed:
                 continue
             may_go = may_go and bool(secret)

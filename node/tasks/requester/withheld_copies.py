@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import stat
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache, partial
 from typing import NamedTuple
@@ -103,7 +103,7 @@ class WithheldFiles:
                 return False
         return True
 
-    def search(self, files: Mapping[str, os.stat_result], archives: set[str]) -> dict[str, list[Finding]]:
+    def search(self, files: Mapping[str, os.stat_result], archives: Container[str]) -> dict[str, list[Finding]]:
         """Return what some files have of the withheld ones, and no tracked file has."""
         if not self._is_complete:
             return {path: [Finding(UNSEARCHED)] for path in files}

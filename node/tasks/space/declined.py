@@ -1,12 +1,14 @@
-"""Deletes the copies of ignored files that a person has declined, here and on the workers that got them.
+"""Deletes the copies of files that a person has declined, here and on the workers that got them.
 
 Nothing can be cut out of a git pack, so all ignored files of the work tree go, and the next run sends the others again.
+An untracked file was part of the tree, so for that the cached trees and the workspaces of the project go.
 The requester keeps a row for each machine until that has confirmed it. What a run has written or changed stays.
 """
 
 from __future__ import annotations
 
 import math
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -14,40 +16,62 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
+from node.base.git.repository import Repository
 from node.base.messages.space import SPACE_MESSAGES, DropSent
 from node.base.peers.asking import ask
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SESSION_ENDED
 from node.base.system.cache import remove_aside
+from node.tasks.requester.declined_files import in_tree
+from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext
 from node.tasks.state.space_signals import DROP_ROW
+from node.tasks.state.task import REQUESTED, Task
 from node.tasks.worker.in_place import find_untouched, read_in_place
 from node.tasks.worker.listed_paths import delete_paths
 from node.tasks.worker.siblings import EXTRA
+from node.tasks.worker.workspace.discard import discard_kept, save_discarded
 from node.tasks.worker.workspace.state import read_state
 from node.tasks.worker.workspace_parts import WORKSPACE
 
 RETRY_S = 10.0
 ANSWER_S = 20.0
 _NODE_BYTES = 16
+_TREES = bytes(16)
+"""The ``source`` that stands for the trees of a project."""
 
 
-async def drop_everywhere(context: TaskContext, project: str, repository: bytes | None) -> list[str]:
-    """Delete what a repository's tasks got by the yes to the folder; returns notes about the copies that remain."""
-    rows = set()
-    for task in context.store.recent(0):
-        spec, extra = task.spec, task.spec.extra_files
-        if task.origin and extra and extra.is_whole and (spec.project, spec.repository) == (project, repository):
-            rows |= {DROP_ROW + node + extra.source + project.encode() for node in (task.worker, context.me)}
+async def drop_everywhere(
+    context: TaskContext, tracker: TaskTracker, repository: Repository, paths: Collection[str]
+) -> list[str]:
+    """Carry out a no that was just stored, which may name some paths; returns notes about the copies that remain."""
+    context.space.checked = {}
+    rows, project = set(), repository.project.encode()
+    tasks = [task for task in context.store.recent(0) if task.origin and _is_of(task, repository)]
+    for task in tasks:
+        extra, of_trees = task.spec.extra_files, DROP_ROW + task.worker + _TREES + project
+        if extra and extra.commit and extra.lasting:
+            rows |= {DROP_ROW + node + extra.source + project for node in (task.worker, context.me)}
+        with suppress(MeshError):  # Its tree is no longer stored.
+            if of_trees not in rows and await in_tree(context, task, repository, paths):
+                rows.add(of_trees)
+    await context.store.replace_agreed_setups([], sorted(rows))
+    async with trio.open_nursery() as nursery:
+        nursery.cancel_scope.shield = True
+        for task in context.store.live(REQUESTED):
+            nursery.start_soon(tracker.refuse_if_declined, task)
     if not rows:
         return []
-    await context.store.replace_agreed_setups([], sorted(rows))
     notes = [await _carry_out(context, row) for row in sorted(rows)]
     context.space.declined.set()
     if not any(notes):
         notes = ["deleted the stored copies on all machines that got them"]
     notes.append("what runs copied or changed stays; to delete that too: hivemesh self disk --delete-file PATH")
     return list(dict.fromkeys(filter(None, notes)))
+
+
+def _is_of(task: Task, repository: Repository) -> bool:
+    return (task.spec.project, task.spec.repository) == (repository.project, repository.repository_id)
 
 
 async def run_dropper(context: TaskContext) -> None:
@@ -64,9 +88,9 @@ async def _carry_out(context: TaskContext, row: bytes) -> str:
     node, rest = NodeId(row[len(DROP_ROW) :][:_NODE_BYTES]), row[len(DROP_ROW) + _NODE_BYTES :]
     request = DropSent(rest[:16], rest[16:].decode())
     member = context.directory.me if node == context.me else context.directory.member(node)
-    if member is None or member.state == "expelled":
+    if member is None or member.state == "expelled" or not member.mine:
         await context.store.replace_agreed_setups([row], [])
-        return f"copies remain on {member.label if member else 'a machine'}, which has left the fleet"
+        return f"copies remain on {member.label if member else 'a machine'}, which is not one of yours"
     reply = None
     if node == context.me:
         reply = await drop_here(context, b"", request)
@@ -74,7 +98,7 @@ async def _carry_out(context: TaskContext, row: bytes) -> str:
         with trio.move_on_after(ANSWER_S), suppress(MeshError):
             reply = await ask(context.channels, node, PURPOSE_SESSION_ENDED, SPACE_MESSAGES, request, DropSent)
     if reply is None:
-        return f"{member.label} was not reached; its copies are deleted when it is back"
+        return f"{member.label} was not reached; any copies there are deleted when it is back"
     if reply.is_needed:
         return f"copies remain on {member.label} until its unfinished tasks have ended"
     await context.store.replace_agreed_setups([row], [])
@@ -83,9 +107,13 @@ async def _carry_out(context: TaskContext, row: bytes) -> str:
 
 async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> DropSent:
     """Delete this machine's copies, and return the reply. An empty ``sender`` means those from which it sends."""
-    mirror = context.mirrors.for_extra_files(context.directory.me.owner, sender, request.source).folder
-    context.mirrors.drop(mirror, context.trees_in_use())
-    is_needed = mirror.exists()
+    mirrors = {context.mirrors.for_extra_files(context.directory.me.owner, sender, request.source).folder}
+    if request.source == _TREES:
+        tasks = [task for task in context.store.recent(0) if task.spec.project == request.project]
+        mirrors = {one for task in tasks if task.key.requester == sender for one in context.mirrors_needed_by(task)}
+    for mirror in mirrors:
+        context.mirrors.drop(mirror, context.trees_in_use())
+    is_needed = any(mirror.exists() for mirror in mirrors)
     if sender:
         # Nothing is awaited here, so no task takes or returns a workspace in between.
         taken = (read_state(workspace) for workspace in context.folder.glob(f"*/{WORKSPACE}"))
@@ -93,6 +121,9 @@ async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> D
         for workspace in context.mirrors.folders(".ws"):
             if (state := read_state(workspace)) and state.project == request.project:
                 is_needed |= not _drop_from(workspace)
+                if request.source == _TREES and not is_needed:
+                    discard_kept(workspace, "declined")
+    await save_discarded(context)
     await remove_aside(context.mirrors.folder)
     return DropSent(request.source, request.project, is_needed)
 

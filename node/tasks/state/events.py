@@ -72,7 +72,9 @@ class Superseded:
 
 @dataclass(frozen=True, slots=True)
 class CancelAsked:
-    """Either side: cancellation was requested."""
+    """Either side: cancellation was requested; with a ``refusal``, because the task's files may no longer be sent."""
+
+    refusal: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
+from functools import partial
 
 import trio
 
 from mesh.base.names import NodeId
+from node.base.git.repository import Repository
 from node.base.messages.output import LeftOutput
 from node.base.operations.caller import CallingAgent
+from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
-from node.tasks.state.task import Task
+from node.tasks.state.task import Key, Task
 
+_CHECKED_MAX = 1_024
 DROP_ROW = b"drop sent:"
 """Start of the stored row of a waiting deletion of declined files; the machine and the files' ``source`` follow."""
 
@@ -28,7 +32,8 @@ class SpaceSignals:
         forecast: Adds to the report of a task what the budget will do to its output.
         untold: Set when a notice of deleted output waits to be sent.
         declined: Set when the deletion of declined files must be tried again.
-        drop_declined: Deletes the sent copies of a project's and repository's files, and returns notes.
+        drop_declined: Carries out a no in a clone, which may name some paths, and returns notes.
+        checked: The tasks whose files were chosen or checked after the last no. A no replaces this table.
         news: A sentence about deleted output, for the user of the next task.
         removable: On a full disk, what only a person deletes, each with its size and the command.
         sessions: The agents here that have a workspace, by its worker and its ``caller``.
@@ -42,7 +47,8 @@ class SpaceSignals:
     forecast: Callable[[Task, LeftOutput], Awaitable[LeftOutput]] | None = None
     untold: Wakeup = field(default_factory=Wakeup)
     declined: Wakeup = field(default_factory=Wakeup)
-    drop_declined: Callable[[str, bytes | None], Awaitable[list[str]]] | None = None
+    drop_declined: Callable[[Repository, Collection[str]], Awaitable[list[str]]] | None = None
+    checked: dict[Key, None] = field(default_factory=dict)
     news: str = ""
     removable: list[tuple[str, str]] = field(default_factory=list)
     sessions: dict[tuple[NodeId, bytes], CallingAgent] = field(default_factory=dict)
@@ -53,6 +59,10 @@ class SpaceSignals:
         """Ask for a check of the budget."""
         self.is_urgent |= is_urgent
         self.changed.set()
+
+    def begin_check(self, key: Key) -> Callable[[], None]:
+        """Return the function that marks a task as checked, which counts unless a no comes first."""
+        return partial(put_newest, self.checked, key, None, _CHECKED_MAX)
 
     def ways_to_free(self) -> str:
         """Return the end of a refusal for a full disk."""

@@ -46,7 +46,16 @@ from node.tasks.state.events import (
     WorkerReported,
 )
 from node.tasks.state.result import ImportedResult
-from node.tasks.state.task import DETAIL_BYTES_MAX, WITHDRAWN, Task, TerminalState, state_rank, with_end, with_state
+from node.tasks.state.task import (
+    DECLINED,
+    DETAIL_BYTES_MAX,
+    WITHDRAWN,
+    Task,
+    TerminalState,
+    state_rank,
+    with_end,
+    with_state,
+)
 
 CANCELLED_CODE = 130
 TIMED_OUT_CODE = 124
@@ -100,7 +109,7 @@ def apply_requester_event(task: Task, event: RequesterEvent, now_ms: int) -> Tra
             )
             return _settle(task, "lost", now_ms, "superseded", detail)
         case CancelAsked():
-            return _cancel_request(task, now_ms)
+            return _cancel_request(task, _bounded(event.refusal), now_ms)
 
 
 def _send_offer(task: Task, event: OfferSending, now_ms: int) -> Transition:
@@ -148,6 +157,10 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
         # The replies to a cancel and to a repeated offer have neither.
         caps=TaskCaps(report.is_sandboxed or task.caps.sandbox, timeout_s=report.limit_s or task.caps.timeout_s),
     )
+    if task.cancel_asked and task.reason == DECLINED and (state == "cancelled" or not final):
+        updated = dataclasses.replace(updated, reason=DECLINED, detail=task.detail)
+        if final and report.started_ms is None:
+            updated = dataclasses.replace(updated, state="refused", exit_code=None)
     if task.spec.terminal is not None and report.started_ms is not None and not task.cancel_asked:
         # The request is fulfilled. A terminal lives on its own machine, so no channel or lease is kept for it.
         opened = updated if final else with_end(updated, "done", report.started_ms, reason="opened")
@@ -191,7 +204,13 @@ def _give_up(task: Task, cause: str, now_ms: int) -> Transition:
     return _settle(task, "failed", now_ms, "unreachable", detail)
 
 
-def _cancel_request(task: Task, now_ms: int) -> Transition:
+def _cancel_request(task: Task, refusal: str, now_ms: int) -> Transition:
+    if refusal and task.started_ms is not None:
+        return Transition(task)
+    if refusal and task.state == "queued":
+        return _settle(task, "refused", now_ms, DECLINED, refusal)
+    if refusal:
+        task = dataclasses.replace(task, reason=DECLINED, detail=refusal)
     if task.state == "queued":
         return _settle(task, "cancelled", now_ms, "cancelled", "cancelled before it was sent", exit_code=CANCELLED_CODE)
     return Transition(dataclasses.replace(task, cancel_asked=True), (Action.SEND_CANCEL,))

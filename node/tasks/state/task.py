@@ -67,6 +67,8 @@ class Key:
 OUTPUT_ONLY = "output_only"
 """The ``reason`` of a task that has expired. Only its record stays so that its output can be fetched."""
 
+DECLINED = "declined"
+"""Reason of a task that has files which may no longer be sent."""
 WITHDRAWN = "withdrawn"
 """The ``reason`` of an attempt that its worker gave back before it started."""
 COVERED_MAX = 256

@@ -208,24 +208,6 @@ def test_the_folder_as_it_is_moves_only_to_machines_that_the_answer_names(pool: 
     assert (pool.listed(tasks[0])["name"], pool.listed(tasks[0])["attempt"]) == ("mini", 1)
 
 
-def test_a_file_that_is_declined_while_its_task_waits_reaches_no_further_machine(pool: Pool) -> None:
-    top = repository(pool.laptop, "declined")
-    (top / ".gitignore").write_text("rows.csv\n")
-    (top / "rows.csv").write_text("1,2\n")
-    answer = partial(operate, pool.laptop, "run.answer", cwd=str(top), folder=[pool.mini.id, pool.tower.id])
-    answer()
-    pool.occupy("mini")
-    pool.full.add("tower")
-    args = {"argv": ["cat", "rows.csv"], "cwd": str(top), "tree": True, "typed": True, "detach": True}
-    task = operate(pool.laptop, "run", node="any", **args)["task"]
-    pool.reaches(task, "accepted")
-    answer(toggle=["rows.csv"])
-    plain = pool.send("any", "--", "true")
-    pool.full.clear()
-    assert pool.reaches(plain, "done")["name"] == "tower", "a younger task has moved past it"
-    assert (pool.listed(task)["name"], pool.listed(task)["attempt"]) == ("mini", 1)
-
-
 def test_an_agents_task_moves_with_its_configuration(pool: Pool) -> None:
     pool.occupy("mini")
     pool.full.add("tower")

@@ -23,6 +23,7 @@ _CAUSES = {
     "detached": "since nobody has fetched it from a detached run",
     "unusable": "since the workspace was replaced",
     "killed": "since a killed task may leave half-written files",
+    "declined": "since you declined a file of its tree",
     "evicted": "since the workspace was old or space was short",
 }
 

@@ -53,6 +53,7 @@ REASONS = {
     "killed": "a task that was killed",
     "evicted": "the clean-up of workspaces",
     "ended": "the end of an agent's session",
+    "declined": "a file that was declined after it was sent",
 }
 """Causes for which output is set aside, with their words in the list of ``undo``."""
 _NOTE_BYTES_MAX = 8_192

@@ -1,0 +1,126 @@
+"""Checks the files of a stored task against its clone's present answer, before they leave."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId
+from node.base.config.sandbox_paths import is_below
+from node.base.git.command import GitFailed
+from node.base.git.repository import Repository, find_repository
+from node.base.git.snapshot import PATHSPECS_MAX
+from node.base.git.unpack import list_tree
+from node.base.messages.extra_files import EMPTY_MARK, TIMES, shown_path, some_paths
+from node.tasks.requester.clone_answer import CloneAnswer, load_answer
+from node.tasks.requester.file_rule import covers
+from node.tasks.requester.folder_search import search_folder
+from node.tasks.requester.ignored_here import list_files, list_ignored
+from node.tasks.requester.send_pack import sent_tree
+from node.tasks.requester.tracked_files import read_blob_id, read_once, tracked_lister
+from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, find_withheld, mark_of
+from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import parents
+from node.tasks.state.space_signals import DROP_ROW
+from node.tasks.state.task import DECLINED, Task
+
+_refusal = partial(Refused, reason=DECLINED, hint="start a new task")
+
+
+async def check_files(context: TaskContext, task: Task, worker: NodeId) -> None:
+    """Raise Refused unless the present answer lets all files of a task go to a machine."""
+    extra = task.spec.extra_files
+    if not task.origin or (extra and extra.is_plain_folder):
+        return
+    repository = await find_repository(context.own_git, Path(os.fsdecode(task.origin)))
+    if repository is None:
+        # The answer cannot be found without the work tree, but each no leaves this row.
+        if extra and context.store.agreed_setups(DROP_ROW + context.me + extra.source):
+            raise _refusal("you have declined files that the task may have, and its work tree is gone")
+        return
+    answer = load_answer(context.store, repository)
+    try:
+        declined = await in_tree(context, task, repository, answer.withheld)
+        declined += await _beside_tree(context, task, worker, repository, answer)
+    except GitFailed as failed:
+        raise _refusal("the files of the task cannot be read", reason="no_tree") from failed
+    if declined:
+        raise _refusal(f"the task has files that may no longer be sent: {some_paths(declined)}")
+
+
+async def in_tree(context: TaskContext, task: Task, repository: Repository, paths: Collection[str]) -> list[str]:
+    """List the untracked files of a task's tree at or below some paths; raises GitFailed or Refused."""
+    if not (paths and task.spec.tree):
+        return []
+    named, below = set(paths), ["."] if len(paths) > PATHSPECS_MAX else paths
+    stored = await list_tree(context.isolated_git, sent_tree(context, task), task.spec.tree, below)
+    listed = [path for path in stored if not named.isdisjoint((path, *parents(path)))]
+    tracked = await list_files(context.own_git, repository.top, "--recurse-submodules") if listed else []
+    return sorted(set(listed).difference(tracked))
+
+
+async def _beside_tree(
+    context: TaskContext, task: Task, worker: NodeId, repository: Repository, answer: CloneAnswer
+) -> list[str]:
+    extra, mirror = task.spec.extra_files, context.extra_mirror_of(task)
+    if extra is None or mirror is None or not extra.lasting:
+        return []
+    # The worker may still have that commit, and would not ask for it.
+    if not mirror.has_tree(extra.commit):
+        raise _refusal("the ignored files of the task are no longer stored here", reason="no_tree")
+    stored = await list_tree(context.isolated_git, mirror.folder, extra.commit, ["."])
+    entries = {shown_path(path): entry for path, entry in stored.items() if not is_below(path, TIMES)}
+    member = context.directory.member(worker)
+    declined = await run_sync(lambda: [path for path in entries if not covers(answer, task, member, path)])
+    if declined or not extra.is_whole:
+        return [path.removesuffix(EMPTY_MARK) for path in declined]
+    # A file that was declined since may have left its traces in the others.
+    names = set(extra.names) - {"."}
+    entries = {path: entry for path, entry in entries.items() if names.isdisjoint((path, *parents(path)))}
+    ignored = await list_ignored(context.own_git, context.own_git, repository.top)
+    parts = await search_folder(context, repository, ignored, names)
+    tracked = tracked_lister(context, repository)
+    withheld = await run_sync(find_withheld, repository.top, parts, set(answer.withheld) - names, tracked)
+    with tempfile.TemporaryDirectory(prefix="with-", dir=context.folder_of(task.key)) as scratch:
+        places = await _find_places(context, repository.top, mirror.folder, entries, Path(scratch))
+        files = await run_sync(lambda: {place: os.lstat(repository.top / place) for place in places})
+        found = await run_sync(withheld.search, files, files)
+    allowed = set() if task.spec.agent or task.agent_depth else answer.allowed_marks
+    key = context.signing_key.seed
+    for place, findings in found.items():
+        path = places[place]
+        roots = [path, *(f"{folder}/" for folder in parents(path))]
+        if any(allowed.isdisjoint(mark_of(root, one.secret, key) for root in roots) for one in findings):
+            declined.append(path)
+    return declined
+
+
+async def _find_places(
+    context: TaskContext, top: Path, mirror: Path, entries: Mapping[str, str], scratch: Path
+) -> dict[str, str]:
+    """Return the path of each stored file by its place from ``top``. Those that have changed there are checked out."""
+
+    def is_same(path: str) -> bool:
+        with suppress(OSError):
+            state = os.lstat(place := f"{top}/{path}")
+            if state.st_size <= FOLDER_BYTES_MAX and not os.path.islink(place):
+                return entries[path].endswith(f" {read_once(read_blob_id, place, state)}")
+        return False
+
+    same = await run_sync(set, filter(is_same, entries))
+    changed = [path for path in entries if path not in same]
+    (files := scratch / "files").mkdir()
+    if changed:
+        env = {"GIT_DIR": str(mirror), "GIT_WORK_TREE": str(files), "GIT_INDEX_FILE": str(scratch / "index")}
+        feed = os.fsencode("".join(f"{entries[path]}\t{path}\0" for path in changed))
+        await context.isolated_git.run(["update-index", "-z", "--index-info"], cwd=files, env=env, feed=feed)
+        await context.isolated_git.run(["checkout-index", "-a"], cwd=files, env=env)
+    above = await run_sync(os.path.relpath, files, top)
+    return {path: path for path in same} | {f"{above}/{path}": path for path in changed}
