@@ -15,6 +15,7 @@ from node.base.system.fast_json import dumps, loads
 from node.hooks.count_before_limit import count_by_file, revalidate
 from node.hooks.directions import DIRECTIONS_FILE, held_back
 from node.hooks.gate.pauses import EVERY_SESSION, LIMITS, PAUSES
+from node.hooks.mcp.tools import SERVER, starts_work
 from node.hooks.program import Hook, lock_session
 from node.hooks.protocol import BY_OWN_RULES, DECIDED, SUBAGENT_START, TRIGGERS_FILE
 from node.hooks.task_socket import MAIL_MARK, fetch_mail, fetch_objections
@@ -159,6 +160,8 @@ class TaskHook(Hook):
         if verdict in ("none", "allow") and self._was_uncounted:
             verdict = "ask"
             reason = ""  # An ordinary prompt, since only the count was missing.
+        if verdict == "none" and self._starts_nothing():
+            verdict = "allow"
         if verdict in ("none", "allow") and not self._report["tool"].endswith("__read_inbox"):
             self._context = self._mail()
             self._add_lessons()
@@ -180,6 +183,12 @@ class TaskHook(Hook):
         if answer["behavior"] == "allow":
             self._reply("allow", "HiveMesh: a person allowed this call.")
         self._reply("deny", f"{reason} The answer is no: {answer['message']}".lstrip())
+
+    def _starts_nothing(self) -> bool:
+        """Check for a call of one of the task's own tools that needs no permission."""
+        server, _, tool = self._report["tool"].rpartition("__")
+        given = self._fields.get("tool_input")
+        return server == f"mcp__{SERVER}" and isinstance(given, dict) and not starts_work(tool, given)
 
     def _has_new_count(self, counted_ms: int) -> bool:
         """Tell that the limit which holds the call was raised or removed, or has got the count that it lacked."""

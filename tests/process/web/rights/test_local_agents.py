@@ -168,6 +168,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             agents = fleet.agents[name] = stack.enter_context(open_agents(node, namespace))
             base = f"http://{agents.models.address}"
             node.environ |= {"ANTHROPIC_BASE_URL": base, "ANTHROPIC_API_KEY": "key-of-the-worker", "HTTP_PROXY": base}
+            node.environ |= {"OPENAI_BASE_URL": f"{base}/v1", "OPENAI_API_KEY": "key-of-the-worker-2"}
             fleet.nodes.append(node.up("--runs", "mine"))
             stack.callback(kill_tasks, node.home)
         (laptop, mini), agents = fleet.nodes, fleet.agents["laptop"]
@@ -261,6 +262,28 @@ def test_codex_starts_nothing_after_a_no_to_the_whole_call(scene: Scene):
 def test_a_read_only_codex_starts_nothing_and_nobody_is_asked(scene: Scene):
     asked = scene.play("codex", scene.all_rows(), "--sandbox", "read-only", answer=("allow",))
     assert (scene.effects(), asked) == ([], [])
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_a_delegated_agent_asks_before_it_starts_another(scene: Scene, agent: str):
+    laptop, prompt = scene.laptop, f"Pass it on, {agent}."
+    steps = tool("whoami"), tool("submit_task", prompt="Do nothing.", on="laptop", agent="claude")
+    scene.far.models.scripts[prompt] = "\n".join(steps)
+    task = laptop.ask("delegate", "mini", "--agent", agent, "--detach", prompt, cwd=scene.shop)["task"]
+
+    def submitted() -> list[object]:
+        return [row for row in operate(scene.mini, "tasks", all=True) if row["side"] == "requested"]
+
+    def requests() -> list[Any]:
+        return [item for item in operate(laptop, "inbox") if item["kind"] == "permission"]
+
+    until("it asks", lambda: requests() or submitted(), WAIT_S)
+    assert not submitted()
+    [item] = requests()
+    assert "submit_task" in item["what"]
+    laptop.run("deny", item["id"])
+    laptop.run("wait", task)
+    assert not submitted()
 
 
 def ten_runs(agent: str) -> list[str]:
