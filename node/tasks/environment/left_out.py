@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 
 from mesh.base.printable import escaped_exactly
 from node.base.messages.auto_setup import Install
@@ -26,12 +26,12 @@ _OTHER_MANIFESTS = {
 _OWN_ENVIRONMENT = ("uv", "uvx", "pipenv", *_CONDA)
 
 
-def is_needless(install: Install, program: str, unused: Collection[str]) -> bool:
-    """Check whether a command provides what an install would, or uses other languages, so that it may fail."""
+def is_needless(install: Install, program: str) -> bool:
+    """Check whether a command provides what an install would, so that it may fail."""
     if install.tool not in INSTALLERS:
         return False
     language = INSTALLERS[install.tool].language
-    return program == "pixi" or language in unused or (program in _OWN_ENVIRONMENT and language == PYTHON)
+    return program == "pixi" or (program in _OWN_ENVIRONMENT and language == PYTHON)
 
 
 def left_out_notes(start: str, program: str, read: Callable[[str], bytes]) -> Iterator[str]:

@@ -26,13 +26,13 @@ from mesh.base.names import project_name
 from node.base.config.sandbox_paths import refused_path
 from node.base.config.task_environment import PATH_FALLBACK
 from node.base.messages.auto_setup import Install
-from node.base.messages.tasks import SETUP_PATH, has_setup, is_trusted_command, program_words
+from node.base.messages.tasks import SETUP_PATH, has_setup, program_words
 from node.base.system.files import inner_place, opened_folder, read_plain
 from node.base.system.open_at import open_file
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE, PNPM_STORE, PROJECT_PROGRAMS, PYTHON, Installer
-from node.tasks.environment.languages import LANGUAGES, installed_languages, only_reads, used_languages
+from node.tasks.environment.languages import LANGUAGES, only_reads
 from node.tasks.environment.left_out import is_needless, left_out_notes
 from node.tasks.environment.pins import PIN_FILES, UNREADABLE, Pin, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
@@ -314,10 +314,9 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
         path = visible_path(context, path, [*project.binds, *shown_binds(context)])
     if spec.auto_setup is not None:
         program = posixpath.basename(_program(task))
-        unused = installed_languages(spec) - used_languages(spec) if is_trusted_command(spec) else set()
         # A job's check must notice a step that broke the install.
         installs = (
-            replace(one, may_fail=True) if spec.step is None and is_needless(one, program, unused) else one
+            replace(one, may_fail=True) if spec.step is None and is_needless(one, program) else one
             for one in spec.auto_setup.installs
         )
         _add_installs(project, installs, path, context.directory.me.name)

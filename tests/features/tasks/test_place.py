@@ -360,10 +360,10 @@ def test_in_a_large_tree_a_file_that_appears_between_two_runs_is_named(fleet: Fl
 
 
 @pytest.mark.skipif(not shutil.which("npm", path=PATH), reason="needs npm")
-def test_a_failed_install_stops_only_a_command_of_its_language(fleet: Fleet, person: Person):
+def test_a_failed_install_stops_a_command_of_any_language(fleet: Fleet, person: Person):
     top = fleet.project("two-languages", {})
     write(top, {"package.json": "{"})
-    assert there(fleet, top, "python3 -V") == here(top, "python3 -V")
+    assert there(fleet, top, "python3 -V") == (125, "")
     assert there(fleet, top, "npm test") == (125, "")
     person.agrees_to = ("without the setup",)
     assert there(fleet, top, "npm -v", "--yes") == (125, "")
