@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from functools import partial
 
 from mesh.base.clock import read_clock
-from mesh.base.errors import OurFault
 from mesh.records.kinds import INTRODUCTION
 from mesh.replica.forgotten import ForgottenMachines
 from node import VERSION
@@ -24,8 +22,9 @@ from node.machines.handlers import MachineHandlers
 from node.machines.introductions import Introductions
 from node.machines.invite_answers import InviteAnswers
 from node.machines.joint_introductions import JointIntroductions
-from node.machines.managed import Managed
+from node.machines.managed import Managed, open_note
 from node.machines.mesh import MESH
+from node.machines.migrate_rights import migrate_notes
 from node.machines.node_handlers import NodeHandlers
 from node.machines.other_versions import OtherVersions
 from node.machines.pool.load import report_load
@@ -109,20 +108,14 @@ POOL: Feature[object] = Feature(
 )
 
 
-async def _note_filled(node: Node) -> None:
-    """Tell the list that an older version has left from what a person adds to it later."""
-    with suppress(OurFault):  # A node also starts on a full disk.
-        await node.live.note_filled()
-
-
 async def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
-    managed = Managed(node)
+    note = open_note(node)
+    await migrate_notes(node, note)
+    managed = Managed(node, note)
     await managed.review()  # Before any link, and before `join --managed` can set it for the new fleet.
     node.live.write_on_reload(managed.update_note)
     node.wrap(replies.CONFIG_SET, managed.confirm)
-    node.warnings.append(managed.warnings)
     nursery.keep_running(MACHINE_TRUST.name, managed.run)
-    nursery.start_soon(_note_filled, node)
     terminals = node.find(TERMINALS)
     access = dict if terminals is None else terminals.fleet_access
     answers = InviteAnswers(node.replica, node.sealer)

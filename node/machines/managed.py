@@ -7,30 +7,31 @@ ends. A note beside the settings decides, so this also works if the settings fil
 from __future__ import annotations
 
 import logging
-import os
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 
-from mesh.base.clock import version_ms
 from mesh.base.errors import MeshError, OurFault
 from mesh.records.kinds import EXPULSION
-from mesh.replica import former_meshes
 from node.base import replies
 from node.base.config.settings import unset_setting
 from node.base.features import Node
-from node.base.home.files import NODE_KEY
+from node.base.messages.inbox import PROBLEM
 from node.base.operations.call import Call
 from node.base.operations.server import HandlerOf
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.storage.state_file import Json, StateFile
+from node.base.system.build import IS_TRIAL
+from node.inbox.feature import INBOX
+from node.inbox.sources.questions import Question
 
 ENDED = "ended"
 """Stands for a membership that is over, and whose id is unknown."""
 DOUBT = (
-    "your admin machines have all rights here by the setting managed, which may be left from an earlier fleet; "
-    "to keep that: hivemesh config set managed on; to end it: hivemesh config set managed off"
+    "It gave your admin machines all rights here, and may have been left from an earlier fleet.\n"
+    "To switch it on again, there: hivemesh config set managed on"
 )
+_KEY = "doubtful managed"
 
 _log = logging.getLogger(__name__)
 
@@ -41,7 +42,7 @@ class ManagedNote:
 
     Attributes:
         membership: This machine's first id in that fleet; empty while the setting is off, or waits for a join.
-        is_doubtful: Version 0.8.0 has left the setting, perhaps from an earlier fleet.
+        is_doubtful: It was ended since it may be from an earlier fleet, and the person has not seen that yet.
     """
 
     membership: str = ""
@@ -51,29 +52,11 @@ class ManagedNote:
 class Managed:
     """Keeps the note, and ends the setting."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, file: StateFile[ManagedNote | None]) -> None:
         self._node = node
         self._live = node.live
-        self._file: StateFile[ManagedNote | None] = StateFile(
-            f"{node.home.gate_dir}/managed.json", None, _read_note, _fields
-        )
-        self._note = self._file.state or self._judge_earlier_setting()
-
-    def _judge_earlier_setting(self) -> ManagedNote:
-        """Tell what can be told of a setting without a note."""
-        node = self._node
-        is_new_home = self._live.filled.state is None  # Version 0.8.0 wrote that file at its first start.
-        if is_new_home or not self._live.current.managed:
-            return ManagedNote()
-        edited_s = os.path.getmtime(node.home.config_file)
-        if former := former_meshes.load(node.databases["mesh.db"].reader, 0):
-            left_s = version_ms(former[-1].record.version) / 1000
-            if edited_s < left_s or not self._is_in_fleet():
-                return ManagedNote(ENDED)
-            return ManagedNote(is_doubtful=True)
-        # A removal leaves no trace. `join --managed` edits the file after the join, but so does a no, with `runs`.
-        joined_s = os.path.getmtime(os.path.join(node.home.data_dir, NODE_KEY))
-        return ManagedNote(is_doubtful=edited_s < joined_s or "runs" in self._live.current.stated)
+        self._file = file
+        self._note = file.state or ManagedNote()
 
     def _is_in_fleet(self) -> bool:
         return len(self._node.replica.members_now.certificates) > 1
@@ -83,17 +66,19 @@ class Managed:
         replica = self._node.replica
         membership = replica.members_now.certificates[replica.me.node].lineage.hex()
         if not self._live.current.managed:
-            self._note = ManagedNote()
+            self._note = replace(self._note, membership="")
         elif not self._note.membership and self._is_in_fleet():
             self._note = replace(self._note, membership=membership)
         self._live.managed_has_ended = self._note.membership not in ("", membership) or not replica.me.is_in
+        if IS_TRIAL:  # The old version must find its consent if the update is taken back.
+            return
         with suppress(OurFault):  # A node also starts on a full disk.
             await self._file.save(self._note, if_changed=True)
 
     async def review(self) -> None:
         """Switch the setting off if its membership is over."""
         await self.update_note()
-        if self._live.current.managed and self._live.managed_has_ended:
+        if self._live.current.managed and self._live.managed_has_ended and not IS_TRIAL:
             try:
                 await self._live.edit(partial(unset_setting, self._node.home, "managed"))
             except MeshError as error:
@@ -104,6 +89,10 @@ class Managed:
         with self._node.replica.changes({MEMBER_CHANGED, EXPULSION}) as changes:
             while True:
                 await self.review()
+                if self._note.is_doubtful:
+                    what = "the setting managed was switched off"
+                    question = Question(_KEY, PROBLEM, what, DOUBT, self._dismiss, ("ok",))
+                    await self._node.get(INBOX).questions.ask_person(question)
                 await changes.receive()
 
     async def confirm(self, change: HandlerOf[replies.Changes], call: Call) -> replies.Changes:
@@ -111,14 +100,19 @@ class Managed:
         changes = await change(call)
         if call.args.get("key") == "managed":
             self._note = ManagedNote()
+            self._node.get(INBOX).questions.withdraw(_KEY)
             await self._live.reload()
         return changes
 
-    def warnings(self) -> list[str]:
-        """Name a setting that may be left from an earlier fleet."""
-        if self._note.is_doubtful and self._live.is_managed():
-            return [DOUBT]
-        return []
+    async def _dismiss(self, option: str, words: str) -> str:
+        self._note = replace(self._note, is_doubtful=False)
+        await self.update_note()
+        return "noted"
+
+
+def open_note(node: Node) -> StateFile[ManagedNote | None]:
+    """Read the note; None if it was never written."""
+    return StateFile(f"{node.home.gate_dir}/managed.json", None, _read_note, _fields)
 
 
 def _read_note(stored: Json) -> ManagedNote:

@@ -1,4 +1,4 @@
-"""Version 0.8.0 kept ``managed`` on when a machine changed fleets. The update ends it, or warns."""
+"""Version 0.8.0 kept ``managed`` on when a machine changed fleets. The update ends it; a guess is told."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.released.installation import V0_8_0, Installation, restart_updated
 
 
 @pytest.mark.parametrize(
-    ("past", "keeps_rights", "warns"), [("joined", True, False), ("left", False, False), ("removed", True, True)]
+    ("past", "keeps_rights", "warns"), [("joined", True, False), ("left", False, False), ("removed", False, True)]
 )
 def test_after_the_update(tmp_path: Path, past: str, keeps_rights: bool, warns: bool) -> None:
     with open_network(tmp_path) as network:
@@ -29,4 +29,4 @@ def test_after_the_update(tmp_path: Path, past: str, keeps_rights: bool, warns: 
             assert runs_unasked(admin, box, "--as-me")
         wait_for_link(restart_updated(box), restart_updated(admin))
         assert runs_unasked(admin, box, "--as-me") == keeps_rights
-        assert ("earlier fleet" in " ".join(ask(box, "status")["warnings"])) == warns
+        assert ("managed was switched off" in box.run("inbox").out) == warns

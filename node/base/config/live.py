@@ -201,17 +201,10 @@ class LiveSettings:
 
     def approvers(self) -> frozenset[NodeId]:
         """Return the machines that a person has named for approvals."""
-        filled = self._filled_ids()
-        listed = [node for node in _machine_ids(self._settings.answer_from) if base32(node) not in filled]
-        return self.managers().union(listed, _machine_ids(self._settings.approvers))
-
-    def _filled_ids(self) -> frozenset[str]:
-        if self.filled.state is not None:
-            return self.filled.state
-        # Versions up to 0.7.0 kept no note, and put all of the owner's machines into the list.
+        filled = self.filled.state
         listed = _machine_ids(self._settings.answer_from)
-        own = (member for member in self.members() if member.mine and member.node in listed)
-        return frozenset(base32(member.node) for member in own if "admin" not in member.roles)
+        named = [node for node in listed if filled is not None and base32(node) not in filled]
+        return self.managers().union(named, _machine_ids(self._settings.approvers))
 
     async def note_filled(self, filled: Collection[str] = (), named: Collection[str] = ()) -> None:
         """Store the ids that HiveMesh is about to put into ``answer_from``, or that a person has put there.
@@ -219,7 +212,9 @@ class LiveSettings:
         Raises:
             OurFault: The note could not be written.
         """
-        await self.filled.change(lambda _: self._filled_ids().union(filled).difference(named), if_changed=True)
+        await self.filled.change(
+            lambda before: frozenset({*(before or ()), *filled}.difference(named)), if_changed=True
+        )
 
     def rights(self) -> RightSettings:
         """Return the settings that give other machines their rights here."""

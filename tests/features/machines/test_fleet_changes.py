@@ -15,7 +15,7 @@ import pytest
 
 from tests.effort import soak_only
 from tests.features.fleet import open_network
-from tests.features.machines.test_introductions import rights
+from tests.features.machines.test_introductions import only_item, rights
 from tests.features.machines.test_many_machines import MINE, link_in, typed
 from tests.lan.fleet_life import printed
 from tests.process.nodes import Network, Node, until
@@ -201,7 +201,7 @@ def test_a_no_that_managed_would_override_is_refused(network: Network) -> None:
     laptop, box = network.node("laptop").up(), network.node("box")
     box.run("config", "set", "managed", "on")  # Before its first start, as an image does.
     join(box.up(), laptop)
-    assert not [warning for warning in ask(box, "status")["warnings"] if "managed" in warning]
+    assert not box.ask("inbox")
     for words in (("--sessions", "no"), ("--approvals", "no"), ("--terminals", "ask")):
         fault = box.fault("machine", "trust", "laptop", *words, code=5)
         assert fault["reason"] == "managed"
@@ -225,8 +225,11 @@ def test_a_setting_that_an_older_version_took_to_another_fleet(network: Network,
         os.utime(settings, (edited_s, edited_s))
     wait_for_link(box.up(), ben)
 
-    assert runs_unasked(ben, box, "--as-me") == is_edited_since
-    assert ("earlier fleet" in " ".join(ask(box, "status")["warnings"])) == is_edited_since
+    assert not runs_unasked(ben, box, "--as-me")
+    if is_edited_since:
+        box.end()
+        only_item(box.up(), "managed was switched off")
+        wait_for_link(box, ben)
     box.run("config", "set", "managed", "on")
     assert runs_unasked(ben, box, "--as-me")
-    assert "earlier fleet" not in " ".join(ask(box, "status")["warnings"])
+    until("nothing is left to ask", lambda: not box.ask("inbox"))
