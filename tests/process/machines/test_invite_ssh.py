@@ -83,7 +83,7 @@ def test_only_a_typed_answer_gives_the_rights_on_both_machines(tmp_path: Path, a
         laptop.up()
         is_script = answer == "--yes"
         with open_window(laptop, laptop.words("invite", "--ssh", "mini", *["--yes"] * is_script), (80, 80)) as window:
-            for line in {"y": "yyy", "c": "ycyyynnny", "--yes": ""}[answer]:
+            for line in {"y": "yyyn", "c": "ycyyynnnyn", "--yes": ""}[answer]:
                 window.keys(line, "Enter")
             until("it has ended", lambda: "exit=" in window.text(), 300)
             window.ends(0)

@@ -260,6 +260,7 @@ ITEMS: dict[str, list[Effect]] = {
     "limits/quota/resume.py": [ONLY_THERE],
     "machines/introductions.py": [GIVES_RIGHT],
     "machines/joint_introductions.py": [ONLY_THERE],
+    "machines/managed.py": [DISMISSES],
     "machines/membership/promote.py": [DISMISSES],
     "machines/membership/scripted_joins.py": [ONLY_THERE],
     "machines/other_versions.py": [DISMISSES],
