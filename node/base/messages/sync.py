@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, added_later
 
 FILE_BYTES_MAX = 128 * 1024
 """Bytes of one offered file; an offer with a larger one is neither sent nor taken."""
@@ -14,10 +14,12 @@ OFFER_BYTES_MAX = 256 * 1024
 FILES_MAX = 64
 """Files of one skill; a skill with more is neither sent nor taken."""
 RULES_MAX = 1000
-"""Allow rules of one offer; with more, none is sent or taken."""
+"""Allow rules of one offer, and its other rules; with more, none is sent or taken."""
 RULE_BYTES_MAX = 1000
 """Bytes of an allow rule; a longer one stays on its machine."""
 CHUNK_BYTES = 48 * 1024
+Restrictions = Annotated[tuple[Annotated[str, Size(1, RULE_BYTES_MAX + 5)], ...], Count(RULES_MAX)]
+"""Permissions, each after ``deny`` or ``ask`` and a space."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,11 +32,17 @@ class OfferedFile:
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """Content that a person accepts or declines as a whole; its name is ``CLAUDE.md``, ``rules`` or ``skills/NAME``."""
+    """Content that a person accepts or declines as a whole; its name is ``CLAUDE.md``, ``rules`` or ``skills/NAME``.
+
+    Attributes:
+        rules: Permissions that allow.
+        restrictions: All of the sender's; allowances without them are never applied.
+    """
 
     name: Annotated[str, Size(1, 200)]
     files: Annotated[tuple[OfferedFile, ...], Count(FILES_MAX)] = ()
     rules: Annotated[tuple[Annotated[str, Size(1, RULE_BYTES_MAX)], ...], Count(RULES_MAX)] = ()
+    restrictions: Restrictions | None = added_later(None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,7 +53,9 @@ def check_offer(offer: Offer) -> None:
     """Refuse an offer that names other files than its kind has, or that a person cannot read in full."""
     paths = [file.path for file in offer.files]
     if offer.name == RULES:
-        is_valid = not paths and all(map(_is_rule, offer.rules))
+        if offer.restrictions is None:
+            raise unusable("it", "was offered without its denials; on its machine: hivemesh lesson sync --mine")
+        is_valid = not paths and all(map(_is_rule, offer.rules)) and all(map(_is_restriction, offer.restrictions))
     elif offer.name == MEMORY:
         is_valid = paths == [MEMORY] and not offer.rules
     else:
@@ -64,7 +66,7 @@ def check_offer(offer: Offer) -> None:
             and not offer.rules
         )
     if not is_valid:
-        raise unusable("it", "is not CLAUDE.md, plain allow rules, or a skill with a plain name and a SKILL.md")
+        raise unusable("it", "is not CLAUDE.md, plain permissions, or a skill with a plain name and a SKILL.md")
     check_files(offer)
 
 
@@ -114,6 +116,16 @@ def _is_rule(rule: str) -> bool:
     )
 
 
+def _is_restriction(line: str) -> bool:
+    action, _, rule = line.partition(" ")
+    # An exception, as in Read(!sample.env), would cancel one of the receiver's own denials.
+    return action in ("ask", "deny") and _is_rule(rule) and "(!" not in rule
+
+
+def _rule_has_secret(rule: str) -> bool:
+    return _has_secret(rule.partition("(")[2].removesuffix(")").removesuffix(":*") or rule)
+
+
 def _has_secret(text: str) -> bool:
     return contains_secret(text) or any(without_split_secrets(part) != part for part in text.split("\n\n"))
 
@@ -151,7 +163,7 @@ def collect(folder: Path, named: Sequence[str], exported: Collection[str]) -> tu
                 if name == MEMORY
                 else read_skill(folder, name)
             )
-            if offer.files or offer.rules:
+            if offer.files or offer.rules or offer.restrictions:
                 check_offer(offer)
                 offers[name] = encode_offer(offer)
         except Refused as error:
@@ -182,19 +194,27 @@ def _memory(folder: Path) -> Offer:
 
 def _rules(folder: Path, exported: Collection[str], withheld: dict[str, str]) -> Offer:
     path = files.own_path(folder / LIBRARY.rules)
-    rules, sent = settings.parse_rules_untrusted(files.text_of(files.read(path), path), path)["allow"], []
-    if len(rules) > RULES_MAX:
-        raise unusable(path, f"has more than {RULES_MAX} allow rules")
+    permissions, sent = settings.parse_rules_untrusted(files.text_of(files.read(path), path), path), []
+    rules, restrictions = permissions["allow"], []
+    for action in ("ask", "deny"):
+        for number, rule in enumerate(permissions[action], 1):
+            if not _is_rule(rule) or _rule_has_secret(rule):
+                raise unusable(f"{action} rule {number}", "is no plain rule or has a secret, so all permissions stay")
+            # The other machine may have its home folder elsewhere.
+            spellings = dict.fromkeys((rule, rule.replace(f"(/{Path.home()}/", "(~/")))
+            restrictions += [f"{action} {one}" for one in spellings if "(!" not in one]
+    if max(len(rules), len(restrictions)) > RULES_MAX:
+        raise unusable(path, f"has more than {RULES_MAX} allow rules, or other rules")
     for number, rule in enumerate(rules, 1):
         if not _is_rule(rule):
             withheld[f"allow rule {number}"] = "it is too long, or no plain rule on one line"
-        elif _has_secret(rule.partition("(")[2].removesuffix(")").removesuffix(":*") or rule):
+        elif _rule_has_secret(rule):
             withheld[f"allow rule {number}"] = "it seems to contain a secret"
         elif rule in exported:
             withheld[f"allow rule {number}"] = "it is an exported lesson; accept and export that there"
         else:
             sent.append(rule)
-    return Offer(RULES, rules=tuple(sent))
+    return Offer(RULES, rules=tuple(sent), restrictions=tuple(restrictions))
 
 
 def read_skill(folder: Path, name: str) -> Offer:

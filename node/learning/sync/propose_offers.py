@@ -91,7 +91,7 @@ class OfferProposer:
             except Refused as error:
                 text = f"# This cannot be applied now: {error.message}"
             if offer and text:
-                what = f"{sender} offers {'allow rules' if offer.name == RULES else offer.name} for Claude Code"
+                what = f"{sender} offers {'permissions' if offer.name == RULES else offer.name} for Claude Code"
                 found[key] = Proposal(
                     f"offer {key}",
                     what,

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import Count, Range, Size, added_later
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base.agents.extras import LIBRARY
-from node.base.messages.sync import FILES_MAX, RULE_BYTES_MAX, RULES_MAX, Offer
+from node.base.messages.sync import FILES_MAX, RULE_BYTES_MAX, RULES_MAX, Offer, Restrictions
 from node.inbox.items.call_text import call_text_untrusted
 from node.learning.sync import files, section, settings
 from node.learning.sync.offer import MEMORY, OFFERS_MAX, RULES, check_offer
@@ -54,6 +54,7 @@ class Backup:
     old: Annotated[tuple[OldFile, ...], Count(FILES_MAX)] = ()
     rules: Annotated[tuple[Annotated[str, Size(1, RULE_BYTES_MAX)], ...], Count(RULES_MAX)] = ()
     created: Annotated[tuple[Annotated[str, Size(1, 16)], ...], Count(8)] = ()
+    restrictions: Restrictions = added_later(())
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,17 +93,19 @@ class Received:
             ordered = sorted(offer.files, key=lambda file: file.path == "SKILL.md")
             return self._replacement(offer.name, [OldFile(file.path, file.data) for file in ordered])
         path, before, text, present = self._settings()
-        rules = tuple(rule for rule in dict.fromkeys(offer.rules) if rule not in present)
-        text, created = settings.add_rules(text, "allow", rules)
-        lines = [
-            f"--- {path}",
-            *(f"+allow {rule}" for rule in rules),
-            "# Claude Code will make these calls without asking.",
-        ]
+        rules = tuple(rule for rule in dict.fromkeys(offer.rules) if f"allow {rule}" not in present)
+        restrictions = tuple(line for line in dict.fromkeys(offer.restrictions or ()) if line not in present)
+        added, created = _lines(rules, restrictions), set()
+        for action in settings.ACTIONS:
+            text, made = settings.add_rules(text, action, _rules_of(action, added))
+            created |= made
+        lines = [f"--- {path}", *(f"+{line}" for line in added)]
+        if rules:
+            lines.append("# Claude Code will make the allowed calls without asking.")
         if wide := sum("*" in rule or "(" not in rule for rule in rules):
             lines.insert(0, f"# Caution: {wide} with * or for a whole tool, which may cover dangerous calls.")
-        backup = Backup(RULES, (), rules, (*sorted(created), *["file"] * (before is None)))
-        return Preview([files.Change(path, before, files.bytes_of(text))] if rules else [], "\n".join(lines), backup)
+        backup = Backup(RULES, (), rules, (*sorted(created), *["file"] * (before is None)), restrictions)
+        return Preview([files.Change(path, before, files.bytes_of(text))] if added else [], "\n".join(lines), backup)
 
     def accept(self, key: str, shown: str) -> None:
         """Apply a waiting offer, if its preview still has the text that was shown."""
@@ -167,13 +170,16 @@ class Received:
     def _settings(self) -> tuple[Path, bytes | None, str, set[str]]:
         path = files.own_path(self._agent_dir() / LIBRARY.rules)
         text = files.text_of(before := files.read(path), path)
-        return path, before, text, set(settings.parse_rules_untrusted(text, path)["allow"])
+        rules = settings.parse_rules_untrusted(text, path)
+        return path, before, text, {f"{action} {rule}" for action in rules for rule in rules[action]}
 
     def _rule_removal(self, backup: Backup) -> Preview:
         path, before, text, present = self._settings()
-        text = settings.remove_rules(text, "allow", backup.rules, backup.created)
+        added = _lines(backup.rules, backup.restrictions)
+        for action in reversed(settings.ACTIONS):
+            text = settings.remove_rules(text, action, _rules_of(action, added), backup.created)
         after = None if not text and (before is None or "file" in backup.created) else files.bytes_of(text)
-        lines = [f"--- {path}", *(f"-allow {rule}" for rule in backup.rules if rule in present)]
+        lines = [f"--- {path}", *(f"-{line}" for line in added if line in present)]
         return Preview([files.Change(path, before, after)], "\n".join(lines), Backup(RULES))
 
     def _replacement(self, name: str, wanted: list[OldFile]) -> Preview:
@@ -200,6 +206,14 @@ class Received:
         return Preview(
             changes, "\n".join([*cautions, *diffs, f"# change {files.fingerprint(changes)}"]), Backup(name, tuple(old))
         )
+
+
+def _lines(allowed: Sequence[str], restrictions: Sequence[str]) -> list[str]:
+    return [*(f"allow {rule}" for rule in allowed), *restrictions]
+
+
+def _rules_of(action: str, lines: Sequence[str]) -> list[str]:
+    return [line.removeprefix(f"{action} ") for line in lines if line.startswith(f"{action} ")]
 
 
 def _free_name(path: Path) -> Path:

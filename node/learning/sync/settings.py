@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from node.learning.sync.files import line_end, unusable
 
-ACTIONS = ("allow", "deny")
+ACTIONS = ("allow", "ask", "deny")
 _BLANK = " \t\r\n"
 _GAP = re.compile(r"[ \t\r\n,:]*")
 
@@ -27,7 +27,7 @@ class _Member(NamedTuple):
 
 
 def parse_rules_untrusted(text: str, name: object) -> dict[str, list[str]]:
-    """Return the allow and deny rules; ``Refused`` names the cause if the text cannot be edited."""
+    """Return the rules by action; ``Refused`` names the cause if the text cannot be edited."""
     body = text.removeprefix("\ufeff")
     try:
         found = json.loads(body) if body.strip(_BLANK) else {}

@@ -35,7 +35,10 @@ def take_settings(data: bytes) -> None:
 SYNC = {
     "node.learning.sync.offer.decode_offer_untrusted": Target(
         take_offer,
-        (encode(Offer("skills/a", (OfferedFile("SKILL.md", b"text\n"),))), encode(Offer("rules", rules=("Bash(ls)",)))),
+        (
+            encode(Offer("skills/a", (OfferedFile("SKILL.md", b"text\n"),))),
+            encode(Offer("rules", rules=("Bash(ls)",), restrictions=("deny Read",))),
+        ),
     ),
     "node.learning.sync.settings.parse_rules_untrusted": Target(
         take_settings, (b'{\n "a": [1],\n "permissions": {"deny": ["Read"]}\n}', b"{ }")

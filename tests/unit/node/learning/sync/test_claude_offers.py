@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from dataclasses import replace
 from functools import partial
@@ -81,7 +82,8 @@ def test_hostile_offers_are_refused() -> None:
         b"\xff",
         *(f"a{char}b".encode() for char in "\x1b\r\u202e\u200b\u200d\ufe01\U000e0041\U000e0100\u2028"),
     ]
-    rules = [Offer("rules", rules=(rule,)) for rule in ("Read\nBash", 'Read", "Bash', "Bash(\u202e)")]
+    rules = [Offer("rules", (), (rule,), ()) for rule in ("Read\nBash", 'Read", "Bash', "Bash(\u202e)")]
+    rules += [Offer("rules", (), ("Read",), lines) for lines in (None, ("allow Bash",), ("deny Read(!.env)",))]
     for offer in [
         *map(skill, names),
         *(skill(path=path) for path in paths),
@@ -222,3 +224,20 @@ async def test_an_offer_travels_in_chunks_and_a_refusal_does_not_stop_the_next(t
         ["refused", "refused", "offered"],
         {"taken": large},
     )
+
+
+def test_allowances_come_and_go_only_with_their_denials(tmp_path: Path) -> None:
+    permissions = {"allow": ["Bash(git *)"], "ask": ["Bash(git gc)"], "deny": ["Bash(git push *)"]}
+    for name in ("laptop", "mini"):
+        (tmp_path / name).mkdir()
+    sent, received = tmp_path / "laptop/settings.json", tmp_path / "mini/settings.json"
+    sent.write_text(json.dumps({"permissions": permissions}))
+    store = Received(tmp_path / "store", lambda: tmp_path / "mini")
+    shown = accept(store, decode_offer_untrusted(collect(sent.parent, ["rules"], ())[0]["rules"]))
+    assert "+deny Bash(git push *)" in shown
+    assert json.loads(received.read_text()) == {"permissions": permissions}
+    undo(store)
+    assert not received.exists()
+    sent.write_text(json.dumps({"permissions": {**permissions, "deny": [f"Bash(git push {TOKEN})"]}}))
+    offers, withheld = collect(sent.parent, ["rules"], ())
+    assert (offers, "deny rule 1" in withheld["rules"]) == ({}, True)
