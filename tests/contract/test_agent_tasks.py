@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from node.base.agents.catalog import JOB_AGENTS, TASK_AGENTS, TERMINAL_AGENTS, task_part, terminal_part
 from node.base.agents.config import Collector, Installation, Origin, Target
 from node.base.agents.event_stream import EventParser
@@ -102,28 +102,10 @@ def test_settings_that_stay_behind_are_named(tmp_path: Path, agent: str, path: s
     config = collect(found := Collector(ProjectFiles("", []), origin))
     assert (config.model, [one.data for one in config.files]) == ("a/b", [b"private"])
     assert left_out_line(found, may_add_auto=True) == (
-        f"left out: the agent's own permissions in ~/{path}; these entries of the agent's settings: odd"
+        f"left out: the agent's own permissions, except denials, in ~/{path}; "
+        "these entries of the agent's settings: odd"
     )
     assert collect(Collector(ProjectFiles("", []), replace(origin, is_own=False))) == AgentConfig()
-
-
-@pytest.mark.parametrize(
-    ("agent", "path", "text"),
-    [
-        ("gemini", ".gemini/settings.json", '{"tools": {"exclude": ["web_fetch"]}}'),
-        ("gemini", ".gemini/settings.json", '{"tools": {"core": ["read_file"]}}'),
-        ("gemini", ".gemini/policies/mine.toml", '[[rule]]\ntoolName = "web_fetch"\ndecision = "deny"\n'),
-        ("copilot", ".copilot/settings.json", '{"deniedUrls": ["x"]}'),
-        ("opencode", ".config/opencode/opencode.json", '{"permission": {"bash": {"git push *": "deny"}}}'),
-        ("opencode", ".config/opencode/opencode.json", '{"permissions": [{"action": "shell", "effect": "deny"}]}'),
-        ("opencode", ".config/opencode/opencode.json", '{"agent": {"build": {"tools": {"bash": false}}}}'),
-    ],
-)
-def test_a_task_that_would_lose_denials_is_refused(tmp_path: Path, agent: str, path: str, text: str):
-    write(tmp_path / path, text)
-    origin = Origin(str(tmp_path), str(tmp_path / get_agent(agent).folder))
-    with pytest.raises(Refused, match=f"would ignore the denials in ~/{path}"):
-        task_part(agent).config().collect(Collector(ProjectFiles("", []), origin))
 
 
 def test_only_the_key_of_one_provider_is_taken_from_opencodes_database(tmp_path: Path):

@@ -20,15 +20,15 @@ def as_rules(permissions: Sequence[str]) -> list[Pairs]:
     rules = []
     for match in filter(None, map(PERMISSION.fullmatch, permissions)):
         tool, pattern = match[1], (match[2] or "*").strip()
-        if pattern == "*":
+        if tool == "url":
+            rules.append({"url": pattern})
+        elif pattern == "*":
             is_server = tool.startswith("mcp__") and tool.count("__") == 1
             rules.append({"tool": f"{tool}__*" if is_server else tool})
         elif tool == "Bash":
             rules.append(_command(pattern.removesuffix(":*").removesuffix(" *")))
         elif tool == "WebFetch":
             rules.append({"tool": tool, "url": pattern.removeprefix("domain:")})
-        elif tool == "url":
-            rules.append({"url": pattern})
         elif tool not in (*_READING, *_WRITING):
             rules.append({"tool": tool})
         elif not pattern.startswith("!"):

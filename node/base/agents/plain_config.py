@@ -1,31 +1,31 @@
 """Carries the instructions, skills and model of an agent into a task, and names all its other settings as left out.
 
-A task would lose the denials in those settings, so it is refused if there are any.
+The denials in those settings become rules of the task's gate.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from mesh.base.errors import Refused
 from node.base.agents.config import Collector, ConfigFormat, Installation, Target, decoded, table
 from node.base.agents.denials import as_rules
 from node.base.agents.parts.plugin import at, parse_settings
+from node.base.agents.registry import hook_of
+from node.base.agents.tool_table import TranslatingHook
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
-PERMISSIONS = "the agent's own permissions in"
-_DENIED_POLICY = re.compile(r"""decision\s*=\s*["']deny""")
+PERMISSIONS = "the agent's own permissions, except denials, in"
+UNTRANSLATABLE = "a denial that no rule can express:"
 
 
-def _lost_denials(found: Collector, path: str) -> Refused:
-    return Refused(
-        f"this agent's task would ignore the denials in {found.shown(path)}",
-        reason="agent_config",
-        hint="turn them into rules with hivemesh rule add, and remove them there; or choose another agent",
-    )
+def permission(agent: str, tool: str, pattern: str = "") -> str:
+    """Write a denial with the gate's name for an agent's tool."""
+    hook = hook_of(agent)
+    assert isinstance(hook, TranslatingHook)
+    return f"{hook.call(tool, {}, {})[0]}({pattern})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class PlainConfig:
         project_folder: A project's folder for the agent.
         model: Path of keys to the chosen model.
         permissions: Dotted keys of the settings that allow or deny.
-        denies: Tells whether the content of a file of settings denies something.
+        denials: Yields the denials, by :func:`permission`, given the content of each file of settings.
         ignored: Dotted keys of those without meaning for a task.
         others: Further files and folders in the person's or the project's folder, each with its kind.
         locked: See :class:`Installation`.
@@ -57,14 +57,14 @@ class PlainConfig:
     project_folder: str
     model: Sequence[str]
     permissions: Sequence[str]
-    denies: Callable[[dict[str, Any]], object]
+    denials: Callable[[Collector, Sequence[dict[str, Any]]], Iterable[str]]
     ignored: Sequence[str]
     others: Mapping[str, str]
     locked: Sequence[str]
 
     def as_format(self) -> ConfigFormat:
-        """Return the functions for the part ``task``; no denials are carried."""
-        return ConfigFormat(lambda _: [], self._collect, self._install, as_rules, as_rules)
+        """Return the functions for the part ``task``."""
+        return ConfigFormat(self._denials, self._collect, self._install, as_rules, as_rules)
 
     def _own_folder(self, found: Collector) -> str:
         origin = found.origin
@@ -73,11 +73,16 @@ class PlainConfig:
         above = origin.environment.get("XDG_CONFIG_HOME") or f"{origin.home}/.config"
         return f"{above}/{self.folder.removeprefix('.config/')}"
 
+    def _settings_files(self, found: Collector) -> list[str]:
+        paths = [f"{self._own_folder(found)}/{name}" for name in self.settings]
+        return paths + [f"{level}/{name}" for level in found.origin.levels for name in self.project_settings]
+
+    def _denials(self, found: Collector) -> list[str]:
+        return list(self.denials(found, [_parse(found, path) for path in self._settings_files(found)]))
+
     def _collect(self, found: Collector) -> AgentConfig:
         own, levels = self._own_folder(found), found.origin.levels
-        paths = [f"{own}/{name}" for name in self.settings]
-        paths += [f"{level}/{name}" for level in levels for name in self.project_settings]
-        models = [at(self._read_settings(found, path), *self.model) for path in paths]
+        models = [at(self._read_settings(found, path), *self.model) for path in self._settings_files(found)]
         self._add_instructions(found, own)
         folders = [own, *(f"{level}/{self.project_folder}" for level in levels)]
         for folder in (*(f"{level}/.agents" for level in (found.origin.home, *levels)), *folders):
@@ -87,9 +92,6 @@ class PlainConfig:
         for folder in folders:
             for name in sorted(self.others.keys() & found.names_in(folder)):
                 inside = found.names_in(f"{folder}/{name}")
-                for path in (f"{folder}/{name}/{one}" for one in inside if self.others[name] == PERMISSIONS):
-                    if _DENIED_POLICY.search(decoded(found.read(path) or b"")):
-                        raise _lost_denials(found, path)
                 if "." in name or any(one.partition(".")[0] != "hivemesh" for one in inside):
                     found.leave_out(self.others[name], found.shown(f"{folder}/{name}"))
         return found.finish({}, next(filter(None, reversed(models)), None), None, has_own_server=False)
@@ -99,13 +101,7 @@ class PlainConfig:
 
     def _read_settings(self, found: Collector, path: str) -> dict[str, Any]:
         """Read a file of settings, and record those that stay behind."""
-        text = decoded(found.read(path) or b"")
-        settings = parse_settings(text.encode()) if text.strip() else {}
-        if not isinstance(settings, dict):
-            found.leave_out("the invalid", found.shown(path))
-            return {}
-        if self.denies(settings):
-            raise _lost_denials(found, path)
+        settings = _parse(found, path)
         known = ("$schema", ".".join(self.model), *self.permissions, *self.ignored)
         flat: dict[str, Any] = {}
         for key, value in settings.items():
@@ -137,3 +133,11 @@ class PlainConfig:
             if one.name == f"{self.folder}/{self.instructions}" or (target.is_own and skill.fullmatch(one.name))
         ]
         return Installation(files, locked=self.locked)
+
+
+def _parse(found: Collector, path: str) -> dict[str, Any]:
+    text = decoded(found.read(path) or b"")
+    settings = parse_settings(text.encode()) if text.strip() else {}
+    if not isinstance(settings, dict):
+        found.leave_out("the invalid", found.shown(path))
+    return table(settings)

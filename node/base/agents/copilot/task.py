@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from node.base.agents.copilot.output import Reader
@@ -14,7 +14,9 @@ from node.base.agents.registry import plugin_of
 from node.base.agents.task_events import Event
 
 if TYPE_CHECKING:
-    from node.base.agents.config import ConfigFormat
+    from node.base.agents.config import Collector, ConfigFormat
+
+_DENIED_TOOLS = {"shell": "Bash", "write": "Edit", "edit": "Edit", "read": "Read", "domain": "url"}
 
 _TOKEN = "COPILOT_GITHUB_TOKEN"
 """``GH_TOKEN`` is not taken in its place, because that would open the person's repositories to the task."""
@@ -29,6 +31,18 @@ def _has_own_providers(source: LoginSource) -> bool:
         return True
     path = source.environ.get("COPILOT_PROVIDERS_CONFIG", "").strip() or f"{source.folder}/providers.json"
     return bool(read_json_settings(path, parse_settings).get("providers"))
+
+
+def _denials(_: Collector, layers: Sequence[dict[str, Any]]) -> Iterator[str]:
+    """Yield the denied addresses, and the denials such as ``shell(git push)``."""
+    from node.base.agents.config import texts
+
+    for settings in layers:
+        yield from (f"url({url})" for url in texts(settings.get("deniedUrls")))
+        for entry in texts(at(settings, "permissions", "deny")):
+            kind, _bracket, pattern = entry.removesuffix(")").partition("(")
+            tool = _DENIED_TOOLS.get(kind.lower(), kind)
+            yield f"{tool}(/{pattern})" if pattern.startswith("/") and tool != "Bash" else f"{tool}({pattern})"
 
 
 class _Task(TaskPart):
@@ -93,7 +107,7 @@ class _Task(TaskPart):
             project_folder=".github",
             model=("model",),
             permissions=("allowedUrls", "deniedUrls", "permissions"),
-            denies=lambda settings: settings.get("deniedUrls") or at(settings, "permissions", "deny"),
+            denials=_denials,
             ignored=("theme", "banner", "beep", "mouse", "ide", "autoUpdate", "trustedFolders", "statusLine"),
             others={
                 "hooks": "the hooks in",

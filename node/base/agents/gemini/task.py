@@ -64,11 +64,6 @@ def _chosen_method(folder: str, environ: Mapping[str, str]) -> str:
     return "vertex-ai" if environ.get("GOOGLE_GENAI_USE_VERTEXAI") == "true" else ""
 
 
-def _denies(settings: dict[str, Any]) -> bool:
-    """Check for excluded tools, a list of the only ones, or further files of policies."""
-    return bool(at(settings, "tools", "exclude") or at(settings, "tools", "core") or settings.get("policyPaths"))
-
-
 class _Task(TaskPart):
     keys = (("GEMINI_API_KEY", "GEMINI_API_KEY"),)
     address = "GOOGLE_GEMINI_BASE_URL"
@@ -114,6 +109,7 @@ class _Task(TaskPart):
         return Reader().read_line
 
     def config(self) -> ConfigFormat:
+        from node.base.agents.gemini.denials import denials
         from node.base.agents.plain_config import PERMISSIONS, PlainConfig
 
         return PlainConfig(
@@ -126,7 +122,7 @@ class _Task(TaskPart):
             project_folder=".gemini",
             model=("model", "name"),
             permissions=("tools.allowed", "tools.exclude", "tools.core", "policyPaths"),
-            denies=_denies,
+            denials=denials,
             ignored=("ui", "ide", "general", "privacy", "telemetry", "security.auth", "security.folderTrust"),
             others={
                 "policies": PERMISSIONS,

@@ -31,16 +31,6 @@ _DOMAINS = {
 """Servers of its usual providers. Another one needs an address in its settings, or ``tasks.network_allow``."""
 
 
-def _denies(settings: Any) -> bool:
-    """Check for a denied permission or a tool that is switched off, also in the settings of one of its agents."""
-    if isinstance(settings, list):
-        return any(map(_denies, settings))
-    if not isinstance(settings, dict):
-        return bool(settings == "deny")
-    tools = settings.get("tools")
-    return (isinstance(tools, dict) and False in tools.values()) or any(map(_denies, settings.values()))
-
-
 class _Task(TaskPart):
     keys = tuple((variable, KEY) for variable in USUAL_KEYS.values())
     address = ADDRESS
@@ -85,6 +75,7 @@ class _Task(TaskPart):
         return Reader().read_line
 
     def config(self) -> ConfigFormat:
+        from node.base.agents.opencode.denials import denials
         from node.base.agents.plain_config import PlainConfig
 
         names = ("opencode.json", "opencode.jsonc")
@@ -98,7 +89,7 @@ class _Task(TaskPart):
             project_folder=".opencode",
             model=("model",),
             permissions=("permission", "permissions", "tools"),
-            denies=_denies,
+            denials=denials,
             ignored=("provider", "providers", "theme", "keybinds", "tui", "autoupdate", "share", "server"),
             others={
                 **dict.fromkeys(("plugin", "plugins", "tool", "tools"), "the plugins in"),

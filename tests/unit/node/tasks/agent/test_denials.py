@@ -119,6 +119,7 @@ def test_a_denial_of_claude_becomes_a_rule(home: Path, denial: str, denied: str,
         ("claude", ".claude/settings.json", '{"permissions": {"deny": ["Bash"],'),
         ("codex", ".codex/config.toml", "[permissions"),
         ("codex", ".codex/rules/a.rules", 'prefix_rule(words(), "forbidden")'),
+        ("opencode", ".config/opencode/opencode.json", '{"permission": '),
         ("claude", "src/shop/.hivemesh/rules", "deny pth=a"),
     ],
 )
@@ -126,6 +127,41 @@ def test_denials_that_cannot_be_read_keep_the_work_at_home(home: Path, agent: st
     write(home / path, text)
     with pytest.raises(Refused, match=Path(path).name):
         _of_agent(home, agent) + _of_machine(home)
+
+
+_OPENCODE, _GEMINI, _POLICY = ".config/opencode/opencode.json", ".gemini/settings.json", ".gemini/policies/a.toml"
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "denied"),
+    [
+        (_OPENCODE, '{"permission": {"bash": {"*": "allow", "git push *": "deny"}}}', "git push"),
+        (_OPENCODE, '{"permission": {"read": {"src/*.key": "deny"}, "external_directory": "deny"}}', "cat src/a/b.key"),
+        (_OPENCODE, '{"permissions": [{"action": "edit", "resource": "~/src/*.md", "effect": "deny"}]}', "Write a.md"),
+        (
+            _OPENCODE,
+            '{"agent": {"build": {"tools": {"webfetch": false}}, "plan": {"permission": "deny"}}}',
+            "WebFetch a",
+        ),
+        (_GEMINI, '{"tools": {"exclude": ["run_shell_command(rm)"]}}', "rm a"),
+        (_GEMINI, '{"tools": {"core": ["read_file", "run_shell_command"]}}', "Write a"),
+        (_POLICY, '[[rule]]\ntoolName = ["web_fetch"]\ndecision = "deny"', "WebFetch a"),
+        (_POLICY, '[[rule]]\ncommandPrefix = "git push"\ndecision = "deny"', "git push"),
+        (".copilot/settings.json", '{"deniedUrls": ["example.org"]}', "curl https://example.org/a"),
+        (".copilot/settings.json", '{"permissions": {"deny": ["shell(git push)"]}}', "git push"),
+        (_OPENCODE, '{"permission": {"bash": {"*": "deny", "git *": "allow"}}}', ""),
+        (_GEMINI, '{"tools": {"core": ["run_shell_command(git)"]}}', ""),
+        (_POLICY, '[[rule]]\ntoolName = "run_shell_command"\ncommandRegex = "a|b"\ndecision = "deny"', ""),
+    ],
+)
+def test_a_denial_of_another_agent_becomes_a_rule_or_a_refusal(home: Path, path: str, text: str, denied: str):
+    write(home / path, text)
+    agent = Path(path.removeprefix(".config/")).parts[0].removeprefix(".")
+    if not denied:
+        with pytest.raises(Refused, match="no rule can express"):
+            _of_agent(home, agent)
+        return
+    assert [_in_copy(home, _of_agent(home, agent), call) for call in (denied, "cat a.md")] == ["deny", "none"]
 
 
 def test_moved_work_keeps_its_rules_and_asks_if_they_are_damaged(home: Path):
