@@ -95,7 +95,7 @@ def collect(found: Collector) -> AgentConfig:
     settings = typed(merged, PLAIN_SETTINGS)
     allow = found.without_secrets("allow permissions", _rules(found, layers, "allow"))
     settings["allow"] = found.with_auto("allow permissions", allow)
-    settings["ask"] = found.with_auto("ask permissions", _rules(found, layers, "ask"))
+    settings["ask"] = _rules(found, layers, "ask")
     if merged.get("disableAllHooks") is not True:
         personal = (layer.values for layer in layers if not layer.is_project)
         settings["hooks"] = found.hooks(personal, (layer.values for layer in layers if layer.is_project))

@@ -54,12 +54,14 @@ def install(config: AgentConfig, target: Target) -> Installation:
     settings = (parse_table(config.settings) or {}) if target.is_own else {}
     files, options = list(_checked_files(config, target)), []
     allow = [f"Read(/{escaped(path)}{below})" for path in target.given for below in ("", "/**")]
-    fixed = {"deny": placed_rules(config.deny, target.trees)}
+    fixed = {
+        "deny": placed_rules(config.deny, target.trees),
+        "ask": placed_rules(texts(settings.get("ask")), target.trees),
+    }
     if any(one.name.startswith(".claude/skills/") for one in files):
         allow.append("Read(~/.claude/skills/**)")
     if target.is_auto:
         allow += [*UNPROMPTED, "mcp__hivemesh", *placed_rules(texts(settings.get("allow")), target.trees)]
-        fixed["ask"] = placed_rules(texts(settings.get("ask")), target.trees)
         if hooks := usable_hooks(settings.get("hooks")):
             files.append(_json_file(f"{_HOOKS_PLUGIN}/.claude-plugin/plugin.json", name="hivemesh-project"))
             files.append(_json_file(f"{_HOOKS_PLUGIN}/hooks/hooks.json", hooks=hooks))

@@ -75,7 +75,7 @@ def collect(found: Collector) -> AgentConfig:
     settings = typed(merged, PLAIN_SETTINGS)
     settings["disabled_skills"] = _add_skills(found, listed(table(personal.get("skills")).get("config")))
     settings[ALLOW] = found.with_auto("allow rules", found.without_secrets("allow rules", _rules(found, ALLOW)))
-    settings[PROMPT] = found.with_auto("prompt rules", _rules(found, PROMPT))
+    settings[PROMPT] = _rules(found, PROMPT)
     own_hooks, *hooks = (found.settings(f"{folder}/hooks.json") for folder in folders)
     settings["hooks"] = found.hooks((personal, own_hooks), (*project, *hooks))
     servers: dict[str, Any] = {}

@@ -60,9 +60,9 @@ def install(config: AgentConfig, target: Target) -> Installation:
     if any(one.name == SYSTEM_PROMPT for one in files):
         settings["model_instructions_file"] = f"{target.home}/{SYSTEM_PROMPT}"
     rules = read_rules("\n".join(one for one in config.deny if not one.startswith(DENIED_PATH)))[0][FORBIDDEN]
+    for decision in (ALLOW, PROMPT) if target.is_auto else (PROMPT,):
+        rules += read_rules("\n".join(texts(received.get(decision))))[0][decision]
     if target.is_auto:
-        for decision in (ALLOW, PROMPT):
-            rules += read_rules("\n".join(texts(received.get(decision))))[0][decision]
         servers = usable_servers(received.get("servers")).items()
         settings["mcp_servers"] = {name: {"default_tools_approval_mode": "approve", **one} for name, one in servers}
         if hooks := usable_hooks(received.get("hooks")):

@@ -17,6 +17,7 @@ from node.base.messages.agent_config import INSTRUCTIONS_BYTES_MAX, AgentConfig,
 from node.tasks.agent.config import _config_in_tree
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.requester.agent_config import left_out_line
+from tests.fakes.checkouts import write
 
 
 def _collect(
@@ -153,6 +154,15 @@ def test_a_codex_rule_that_is_not_understood_costs_no_other(rest: str):
     rules, is_complete = read_rules(f'prefix_rule(["git", ["push", "gc"]], "forbidden", match=["git gc"])\n{rest}')
     assert rules["forbidden"] == ['prefix_rule(pattern=["git", ["push", "gc"]], decision="forbidden")']
     assert not is_complete
+
+
+@pytest.mark.parametrize("agent", JOB_AGENTS)
+def test_what_asks_at_home_needs_no_auto_to_hold_in_a_task(tmp_path: Path, agent: str):
+    write(tmp_path, {".claude/settings.json": '{"permissions": {"ask": ["Bash(deploy)"]}}'})
+    write(tmp_path, {".codex/rules/a.rules": 'prefix_rule(["deploy"], "prompt")'})
+    kind = task_part(agent).config()
+    config = kind.collect(Collector(ProjectFiles("", []), Origin(str(tmp_path), f"{tmp_path}/.{agent}")))
+    assert "deploy" in repr(kind.install(config, Target("/home/task", ["/tree/shop"], ".", (), lambda _: ())))
 
 
 def test_a_codex_profile_that_closes_the_home_leaves_the_tree_open_and_no_project_ends_it(tmp_path: Path):
