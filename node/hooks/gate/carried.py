@@ -20,13 +20,13 @@ TREE = "$TREE"
 _KIND = "carried"
 
 
-def store_carried(gate_dir: str, key: str, folder: str, rules: list[dict[str, Any]]) -> None:
+def store_carried(gate_dir: str, key: str, folder: str, rules: list[dict[str, Any]], *, durable: bool = True) -> None:
     """Replace the compiled lines of a tree's top or a session's id; they stay while a folder exists.
 
     Raises:
         OurFault: The disk failed.
     """
-    Entry(gate_dir, _KIND, key).replace({"common_dir": folder, "rules": rules})
+    Entry(gate_dir, _KIND, key).replace({"common_dir": folder, "rules": rules}, durable=durable)
 
 
 def read_carried(gate_dir: str, keys: Iterable[str]) -> list[dict[str, Any]]:

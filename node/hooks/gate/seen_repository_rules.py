@@ -51,9 +51,9 @@ class Entry:
         except OSError:
             return
 
-    def replace(self, fields: dict[str, Any]) -> None:
+    def replace(self, fields: dict[str, Any], *, durable: bool) -> None:
         """Write an entry that no hook changes; raises OurFault."""
-        store_object(self.path, fields)
+        store_object(self.path, fields, durable=durable)
         _prune(os.path.dirname(self.path))
 
     def change(self, changed: Callable[[dict[str, Any]], dict[str, Any]]) -> bool:

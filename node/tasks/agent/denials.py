@@ -213,7 +213,7 @@ def gate_rules(agent: str, config: AgentConfig) -> list[dict[str, Any]]:
 def store_inheritance(folder: Path, agent: str, config: AgentConfig) -> list[str]:
     """Store and return all denials of a task as lines; raises OurFault."""
     lines = [*config.rules, *denial_lines(task_part(agent).config().as_rules(config.deny))]
-    store_object(str(folder / _INHERITANCE), {"lines": lines}, durable=False)
+    store_object(str(folder / _INHERITANCE), {"lines": list(dict.fromkeys(lines))}, durable=False)
     return lines
 
 

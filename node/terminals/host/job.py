@@ -225,7 +225,7 @@ class TerminalJobs:
                 # The agent has this machine's settings, so the gate enforces all denials that came with the copy.
                 lines = store_inheritance(task_folder, spec.agent, config_of(context, task, cwd))
                 top = os.path.realpath(task_folder / "tree")
-                store_carried(self.home.gate_dir, top, top, compile_carried(lines))
+                store_carried(self.home.gate_dir, top, top, compile_carried(lines), durable=False)  # At each start.
             login = terminal_login(context, spec)
             as_login = with_variables(login_variables(context, spec.agent, login)) if login else []
             hooks = None if self._has_plugin(spec.agent, login) else hooks_config(self.home, spec.agent)
