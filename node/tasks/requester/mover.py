@@ -195,7 +195,7 @@ class TaskMover:
         return before.worker
 
     async def _next_attempt(self, ended: Task, worker: NodeId, moves: int) -> Task:
-        """Build the next attempt from the stored files alone; raises Refused, OurFault or OSError."""
+        """Build the next attempt from the stored files and the present denials; raises Refused, OurFault or OSError."""
         assert ended.any_machine is not None
         context, key = self._context, ended.key.next_attempt
         async with removed_on_failure(context.folder_of(key)):
