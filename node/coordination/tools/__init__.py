@@ -2,8 +2,9 @@
 
 The way of ``submit_task``:
 
-1. The node proves the session, and calls the operation of ``delegate`` or ``job add`` for it (``start``). It remembers
-   whom to tell of the end in ``gate/work.json`` (``service``).
+1. The node proves the session, asks a person if its agent has not (``approval``), and calls the operation of
+   ``delegate`` or ``job add`` for it (``start``). It remembers whom to tell of the end in ``gate/work.json``
+   (``service``).
 2. On the worker the agent gets the MCP server with its gate (``node.tasks.agent.task_gate``,
    ``node.hooks.mcp.task_server``), and the node serves a socket there (``task_socket``).
 3. While the task has or expects mail, a file makes its hook ask there (``node.hooks.task_socket``, ``task_mail``).

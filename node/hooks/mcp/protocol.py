@@ -25,8 +25,8 @@ MESSAGE_BYTES_MAX = 1 << 20
 
 _SERVER = {"name": SERVER, "version": VERSION}
 _TYPES = {"string": (str,), "integer": (int,), "number": (int, float), "boolean": (bool,), "array": (list,)}
-_SANDBOX_STATE = "codex/sandbox-state-meta"
-"""Capability for which Codex describes its sandbox with each call, under the same name."""
+_TURN, _SANDBOX_STATE = "x-codex-turn-metadata", "codex/sandbox-state-meta"
+"""Keys under which Codex describes a call; it sends the second only to a server with a capability of that name."""
 _CACHED = {"ttlMs": 0, "cacheScope": "private"}
 
 
@@ -145,7 +145,7 @@ def _call(request: Request, tools: Mapping[str, Tool], name: object, given: obje
             )
     stated = {
         CALLER_SESSION: meta.get("threadId"),
-        CALLER_SANDBOX: _inner(meta, "x-codex-turn-metadata", "sandbox_mode"),
+        CALLER_SANDBOX: _inner(meta, _TURN, "sandbox_mode"),
         CALLER_NETWORK: _inner(meta, _SANDBOX_STATE, "permissionProfile", "network"),
     }
     arguments = tool.operation_arguments(given) | {name: value for name, value in stated.items() if is_name(value)}

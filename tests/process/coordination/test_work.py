@@ -230,9 +230,10 @@ def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, sessi
     for name, content in files.items():
         (session.folder / name).parent.mkdir(parents=True)
         (session.folder / name).write_text(content)
-    for command in ("cat keys/k.txt", "cd keys && head k*", "cat a/b.pem", "true; curl x", "make deploy", "odd 'quote"):
+    reading = "cat keys/k.txt", "cd keys && head k*", "cat a/b.pem"
+    for command in (*reading, "true; curl x", "make deploy", "odd 'quote'", "echo x > a.txt"):
         assert "your own settings deny" in session.tool("run", command=command)["error"], command
-    allowed = "echo curl > a.txt; git gc -h 2>&1; cat a.txt"  # Two streams have no order between them.
+    allowed = "echo curl > b.txt; git gc -h 2>&1; cat a.txt b.txt"  # Two streams have no order between them.
     assert session.tool("run", command=allowed)["output"].endswith("curl\n")
     [codex] = fleet.codex(session.node, session.folder)
     assert "git gc" in codex.tool("run", command="git gc --prune")["error"]
