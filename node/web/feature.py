@@ -32,6 +32,7 @@ from node.base.system.port_owner import port_taken
 from node.machines.feature import MACHINES
 from node.sessions.feature import CALLERS, FLEET
 from node.web.handlers import TokenHandlers
+from node.web.left_orders import LeftOrders
 from node.web.listener_rules import Entrance
 from node.web.machine_views import MachineViews
 from node.web.metrics.feature import METRICS
@@ -152,6 +153,11 @@ async def _serve(node: Node, web: WebServer, listener: trio.SocketListener, entr
     await web.serve(listener, entrance)
 
 
+async def _follow_orders(node: Node, orders: LeftOrders) -> None:
+    await node.ready.wait()
+    await orders.run()
+
+
 async def _open(node: Node, nursery: Supervisor) -> Web:
     settings = node.live.current
     tokens = TokenStore(node.home.tokens_dir, read_clock, node.is_restored, node.journal.record)
@@ -164,7 +170,11 @@ async def _open(node: Node, nursery: Supervisor) -> Web:
     bound = [Endpoint(*listener.socket.getsockname()[:2]) for listener in listeners]
     handlers = TokenHandlers(tokens, next(iter(bound), None), trouble)
     operations = Operations(node.handlers, node.get(CALLERS).admit)
-    web = WebServer(WebParts(tokens, operations, _changes(node), node.get(METRICS).body))
+    orders = LeftOrders(node.home.tokens_dir, tokens, operations)
+    tokens.after_loss = orders.withdraw_void
+    node.warnings.append(orders.warnings)
+    nursery.keep_running("the HTTP interface", _follow_orders, node, orders)
+    web = WebServer(WebParts(tokens, operations, _changes(node), node.get(METRICS).body, orders))
     node.on_resume.append(tokens.void_stored)
     remove_api_files(node.home)
     nursery.keep_running("the HTTP interface", web.run)

@@ -14,6 +14,7 @@ from node.base import replies
 from node.base.agents.prompt_text import COMPACT
 from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
 from node.sessions.say.typed import approval_note
+from node.web.left_orders import MESSAGE, LeftOrders
 from node.web.route import Request, Route, pass_on
 from node.web.tokens import FULL, ORDINARY_ONLY, START
 
@@ -143,14 +144,14 @@ async def _put(request: Request, upload: _Upload) -> str:
     return str(stored["path"])
 
 
-def message_routes() -> list[Route]:
+def message_routes(orders: LeftOrders) -> list[Route]:
     """Return their part of the table."""
     post = partial(Route, "POST")
     return [
         post(
             "/api/sessions/{session}/say",
             "say",
-            _say,
+            orders.noting(MESSAGE, _say),
             "Send a message to a session. With `resume` and the right `manage`, also end the pause of a Stop. "
             "With `as_text`, it is never typed.",
             {"text": str, "resume": bool, "as_text": bool},

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import trio
 
+from node.web.left_orders import LeftOrders
 from node.web.operations import Operations
 from node.web.route import Route
 from node.web.tokens import TokenStore
@@ -30,4 +31,5 @@ class WebParts:
     operations: Operations
     changes: Mapping[str, Changes]
     metrics: Callable[[], Awaitable[bytes]]
+    orders: LeftOrders
     routes: list[Route] = field(default_factory=list)

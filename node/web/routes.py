@@ -18,13 +18,14 @@ from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.base.agents.catalog import keeps_budget
 from node.base.agents.registry import all_agents
-from node.base.messages.inbox import EITHER
+from node.base.messages.inbox import EITHER, PASS
 from node.inbox.items.offers import read_picks
 from node.tasks.state.task import FINAL
 from node.web.actions import answer_kind, answer_refusal, with_item_actions, with_lesson_actions, with_task_actions
 from node.web.agent_output import agent_conversation
 from node.web.feed import TOPICS, WHOLE_BYTES, Feed
 from node.web.job_routes import job_routes
+from node.web.left_orders import TASK, YES
 from node.web.mail_routes import mail_routes
 from node.web.message_routes import message_routes
 from node.web.phone_routes import phone_routes
@@ -84,7 +85,8 @@ async def _answer(request: Request) -> object:
         args = {**args, "once_a_day": True}
     if row["kind"] == "proposal" and do == "deny" and "always" not in request.rights:
         args = {**args, "limited": True}
-    return await request.call("answer", {**args, "id": row["id"], "no_wake": "say" not in request.rights})
+    reply = await request.call("answer", {**args, "id": row["id"], "no_wake": "say" not in request.rights})
+    return {**reply, "passes_once": row.get("mode") == PASS and do != "deny"}
 
 
 async def _start_task(request: Request) -> object:
@@ -323,7 +325,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "A session's commits and uncommitted changes.",
             reply="Diff",
         ),
-        *message_routes(),
+        *message_routes(parts.orders),
         get(
             "/api/tasks",
             "read",
@@ -335,7 +337,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         post(
             "/api/tasks",
             "work",
-            _start_task,
+            parts.orders.noting(TASK, _start_task),
             "Start a command or an agent on another machine.",
             task,
             ("node",),
@@ -363,7 +365,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         post(
             "/api/tasks/{task}/say",
             "work",
-            _say_to_task,
+            parts.orders.noting(TASK, _say_to_task),
             "Continue an agent's task as a new one.",
             text,
             ("text",),
@@ -391,7 +393,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         post(
             "/api/inbox/{id}",
             "answer",
-            _answer,
+            parts.orders.noting(YES, _answer),
             "Answer an inbox item; `digest` is the hash of the text that you read.",
             answer,
             ("answer", "digest"),

@@ -15,7 +15,7 @@ import logging
 import math
 import os
 import secrets
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import astuple, dataclass, field, replace
 from pathlib import Path
@@ -226,12 +226,14 @@ class TokenStore:
 
     Attributes:
         changed: Set and replaced whenever a token is made, changed or revoked.
+        after_loss: Awaited once a token is revoked, or has other rights.
     """
 
     def __init__(
         self, folder: Path, clock: Callable[[], Now], is_restored: Callable[[], bool], record: Callable[..., None]
     ) -> None:
         self.changed = Wakeup()
+        self.after_loss: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         self._folder = folder
         self._clock = clock
         self._is_restored = is_restored
@@ -373,6 +375,7 @@ class TokenStore:
         self._record(
             "token.changed", token=device.id, kind=device.kind, label=device.name, rights=sorted(changed.rights)
         )
+        await self.after_loss()
         return changed
 
     async def revoke(self, named: str, kinds: Collection[str] = RIGHTS) -> list[Token]:
@@ -388,6 +391,7 @@ class TokenStore:
                 f"no token has the id or name {named[:NAME_CHARS_MAX]!r}", hint="list them: hivemesh dashboard tokens"
             )
         await self._remove(found)
+        await self.after_loss()
         return found
 
     def end_pages(self) -> None:

@@ -364,6 +364,7 @@ PARTS = (
             "tokens/",
             DataFile("tokens/tokens.json", "json", RENEW, "the tokens of dashboards, phones and watch links"),
             DataFile("tokens/devices.json", "json", RENEW, "when and from where phones were last seen"),
+            DataFile("tokens/orders.json", "checksum", RENEW, "which phone or token has left a waiting order"),
             DataFile("tokens/push.json", "checksum", RENEW, "the phones' subscriptions to notifications"),
         ),
     ),

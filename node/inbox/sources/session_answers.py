@@ -12,6 +12,7 @@ from dataclasses import replace
 import trio
 
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
+from mesh.base.names import NodeId
 from mesh.base.ports import Directory, Member
 from mesh.base.printable import escaped_exactly
 from node.base.agents.parts.prompts import Decision, SendDecision
@@ -19,7 +20,7 @@ from node.base.agents.say_label import DENIED
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
-from node.base.peers.rights import naming_command
+from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.always_allow import folder_waiver
 from node.inbox.check_answer import ALLOW, DENY
@@ -50,7 +51,7 @@ class AnswerHandler:
         self._watcher = watcher
         self._journal = journal
         self._rights = rights
-        self._passes: dict[bytes, tuple[OpenItem, int]] = {}
+        self._passes: dict[bytes, tuple[OpenItem, int, NodeId]] = {}
         self.listeners: list[Callable[[HookEvent, bool, str], None]] = []
         self.repeats: RepeatRequests | None = None
 
@@ -60,9 +61,17 @@ class AnswerHandler:
         """
         if asked.bound in self._passes:
             await trio.lowlevel.checkpoint_if_cancelled()  # A hook that has given up must not use up the pass.
-        answered, until_ms = self._passes.pop(asked.bound, (asked, 0))
+        me = self._directory.me
+        answered, until_ms, by = self._passes.pop(asked.bound, (asked, 0, me.node))
         if self.repeats is not None and until_ms:
             self.repeats.withdraw(answered)
+        rights = RightSettings(self._rights.session_answerers())
+        if (
+            answered.reply.verdict == "allow"
+            and by != me.node
+            and not may(SPEAK, me, self._directory.member(by), rights)
+        ):
+            return None
         if answered.reply.verdict == "allow" and asked.caution > answered.caution:
             return None  # The person has not seen the new cause, and their phone may have no right to allow it.
         return answered.reply if self._items.now_ms() < until_ms and answered.files == asked.files else None
@@ -75,6 +84,8 @@ class AnswerHandler:
             Usage, Damaged, OurFault: Its rule could not be written.
         """
         one = self._items.find(answer.request)
+        if one is None and answer.is_limited and answer.decision == DENY:
+            return self._withdraw_pass(answer.request, answerer)
         if one is not None and one.press is not None and _is_for_keys(one, answer):
             if not self._check(one, answer, answerer):  # Its denial is a key too.
                 raise Refused(
@@ -89,6 +100,14 @@ class AnswerHandler:
             return await one.press(one, answer, answerer)
         return None if one is None or one.is_question else await self._apply(one, answer, answerer)
 
+    def _withdraw_pass(self, request: bytes, answerer: Member) -> Answered | None:
+        """Drop a yes that the agent has not used yet, because the phone that gave it has lost its right."""
+        for bound, (answered, _, by) in self._passes.items():
+            if (answered.item.body.request, by) == (request, answerer.node):
+                del self._passes[bound]
+                return Answered(True, "", "")
+        return None
+
     async def deny_prompts(self, session: tuple[str, str]) -> list[OpenItem]:
         """Deny the open prompts of a stopped session, and return them. That judges no call, so it teaches nothing."""
         me, denied = self._directory.me, []
@@ -100,7 +119,7 @@ class AnswerHandler:
                 continue
             answer = AnswerBody(me.node, one.item.body.request, one.item.body.digest, DENY, self._items.now_ms())
             with suppress(Refused):  # Its dialog has changed.
-                if await self._deliver(one, False, "", answer) is not None:
+                if await self._deliver(one, False, "", answer, me) is not None:
                     await self._items.record_answer(one, answer, me)
                     denied.append(one)
         return denied
@@ -134,7 +153,7 @@ class AnswerHandler:
                 one.settling = False
         if written and one.mode != DIALOG:
             await self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
-        if (notes := await self._deliver(one, allowed, answer.reason if speaks else "", answer)) is None:
+        if (notes := await self._deliver(one, allowed, answer.reason if speaks else "", answer, answerer)) is None:
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
         notes += await self._items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
@@ -206,10 +225,12 @@ class AnswerHandler:
             f"a file has changed since this was shown; look again: hivemesh inbox {one.short_id}", reason="changed"
         )
 
-    async def _deliver(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody) -> list[str] | None:
+    async def _deliver(
+        self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody, by: Member
+    ) -> list[str] | None:
         """Close an answered item and pass the answer on; returns notes for the person, or None if it is too late."""
         if one.send is None or one.call is None:
-            return [] if await self._reply(one, allowed, words, answer) else None
+            return [] if await self._reply(one, allowed, words, answer, by) else None
         reply = _hook_reply(one.item, one.call, allowed, words, answer)
         answers = (reply.tool_input or {}).get("answers", {})
         decision = Decision(allowed, reply.text, bool(words) and not allowed, answers, one.lasting.get(answer.also))
@@ -232,7 +253,7 @@ class AnswerHandler:
             self._watcher.prompt_answered(*one.session)
         return [note] if note else []
 
-    async def _reply(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody) -> bool:
+    async def _reply(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody, by: Member) -> bool:
         """Give an answer to the hook that waits, or keep it as a pass; returns False if the hook left without it."""
         if not one.closed.is_set():  # It may have expired while its rule was written; the answer came before.
             self._items.close(one)
@@ -244,7 +265,7 @@ class AnswerHandler:
         if one.mode == PASS:
             now_ms = self._items.now_ms()
             self._passes = {bound: kept for bound, kept in self._passes.items() if now_ms < kept[1]} | {
-                one.bound: (one, now_ms + PASS_MS)
+                one.bound: (one, now_ms + PASS_MS, by.node)
             }
             return True
         report, taken = trio.open_memory_channel[bool](1)

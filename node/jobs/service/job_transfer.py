@@ -229,7 +229,9 @@ class Handover:
                 return await jobs.create(
                     transfer.job,
                     transfer.brief,
-                    Origin(base, given_by=base32(sender.node), approval=text if is_asked else ""),
+                    Origin(
+                        base, given_by=base32(sender.node), approval=text if is_asked else "", is_unasked=not is_asked
+                    ),
                 )
             except BaseException:
                 with trio.CancelScope(shield=True):

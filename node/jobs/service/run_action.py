@@ -12,6 +12,8 @@ import msgspec
 import trio
 
 from mesh.base.errors import MeshError, Refused
+from mesh.base.names import NodeId, unbase32
+from node.base.messages.tasks import KIND_RUN, TaskSpec
 from node.base.peers.approvals import job_effect
 from node.base.supervisor import Supervisor
 from node.inbox.sources.questions import NodeQuestions, Question
@@ -40,13 +42,14 @@ from node.jobs.state.actions import (
     RunCommand,
     WriteFiles,
 )
-from node.jobs.state.events import STOPPING, Answered, Done, Ended, Event, Rebased, Started
+from node.jobs.state.events import STOPPING, Answered, Done, Ended, Event, Failed, Rebased, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.steps.environment import SETUP_HINT
 from node.jobs.steps.escalation import REPLACE_HINT
 from node.jobs.work.ports import JobSite
 from node.jobs.work.submit import UNPROVED_NOTE
 from node.jobs.work.work import Work
+from node.tasks.policy import Allow, Deny, decide
 from node.tasks.state.context import TaskContext
 
 
@@ -124,6 +127,9 @@ class ActionRunner:
     async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
         """Carry out an action; see :meth:`node.jobs.service.runner.Surroundings.perform`."""
         if isinstance(action, RunAgent | RunCommand):
+            if not run.job.pending[action.id].task and self._has_lost_right(run.origin):
+                begin()
+                return Failed(id=action.id, reason="the machine that gave this job has lost the right to run it here")
             with suppress(MeshError):  # The task says that the repository is away.
                 await JobBranch(self.context, run.id, run.origin.base).refs.lend()
             return await self._run_task(run, action, begin)
@@ -145,6 +151,17 @@ class ActionRunner:
             await self._ask(run, action)
             return None
         return await self.work.perform(action, site_of(run.job, run.origin), None)
+
+    def _has_lost_right(self, origin: Origin) -> bool:
+        """Check a job of another machine again, since its tasks count as this machine's own."""
+        if not origin.given_by:
+            return False
+        context, base = self.context, origin.base
+        giver = context.directory.member(NodeId(unbase32(origin.given_by)))
+        repository = bytes.fromhex(base.repository_id) or None
+        spec = TaskSpec(KIND_RUN, (), base.project, repository, base.commit, context.settings.timeout_s)
+        verdict = decide(context.settings, context.directory.me, giver, spec, sandbox=context.sandbox != "none")
+        return isinstance(verdict, Deny) or (origin.is_unasked and verdict != Allow())
 
     async def _rebase(self, run: JobRun, action: Rebase) -> Rebased | Done:
         origin, update = run.origin, None

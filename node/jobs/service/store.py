@@ -61,6 +61,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
         stack: Its pull requests, if it is delivered so.
         is_from_ref: Its base is a commit that was named, not the work tree.
         commands: The commands that its agent has chosen, as one line.
+        is_unasked: The machine that gave it needed no approval.
     """
 
     base: Base
@@ -74,6 +75,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
     stack: Stack | None = None
     is_from_ref: bool = False
     commands: str = ""
+    is_unasked: bool = False
 
 
 @dataclass(frozen=True, slots=True)

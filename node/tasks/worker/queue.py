@@ -20,11 +20,21 @@ from node.base.wakeup import Wakeup
 from node.inbox.inbox import Inbox
 from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.state.context import FULL_DISK_PAUSE_S, TaskContext
-from node.tasks.state.events import Action, AskExpired, CancelAsked, PersonDecided, PolicyDecided, SlotFree, WorkerEvent
+from node.tasks.state.events import (
+    Action,
+    AskExpired,
+    CancelAsked,
+    CannotStart,
+    PersonDecided,
+    PolicyDecided,
+    SlotFree,
+    WorkerEvent,
+)
 from node.tasks.state.start_conditions import UNREADABLE, Wait, unreadable
 from node.tasks.state.state_machine import Transition, apply_worker_event
 from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of
 from node.tasks.worker.approvals import Approvals
+from node.tasks.worker.lapsed_rights import lapsed_right
 from node.tasks.worker.runner import TaskRunner
 
 POSITIONS_SENT_MAX = 8
@@ -114,6 +124,7 @@ class TaskQueue:
                 if task.state == "asking" and self._context.now_ms() < task.until_ms and self.approvals.has_right(task):
                     await self.advance(task.key, PersonDecided(True, "", ""))
             await self.settings_changed.wait()
+            await self._fill_slots()
 
     async def admit(self, task: Task, judged: PolicyDecided) -> Task:
         """Record a task that passed the policy, and start it at once if a slot is free.
@@ -251,9 +262,13 @@ class TaskQueue:
                 await self.runner.clean_up(task.key)
 
     async def _fill_slots(self) -> None:
-        """Give free slots to the tasks that are next in the queue."""
+        """Give free slots to the tasks that are next in the queue, and end those whose right is gone."""
         async with self._slots:
             live = self._context.store.live(WORKED)
+            for task in live:
+                if task.state == "accepted" and (why := lapsed_right(self._context, task)):
+                    await self._perform(await self._context.advance_worked(task.key, CannotStart("policy", why)))
+                    live = [other for other in live if other is not task]
             waits = {task.key: self._context.wait_of(task) for task in live if task.state == "accepted"}
             for key in {*waits, *self._waits}:
                 self._note_wait(key, waits.get(key))

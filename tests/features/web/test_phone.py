@@ -94,7 +94,7 @@ def test_revoking_tells_what_a_phone_can_have_left_behind(world: World) -> None:
     for say, start in ((True, False), (False, True)):
         world.phone(say=say, start=start)
         notes = world.laptop.run("dashboard", "phone", "revoke", "--all").err
-        assert ("say list" in notes, "terminal list" in notes) == (say, start), notes
+        assert ("terminal list" in notes) == start, notes
 
 
 def test_a_code_works_once_and_a_revoked_device_loses_its_open_stream(world: World) -> None:

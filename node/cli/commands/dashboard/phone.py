@@ -336,7 +336,5 @@ def _print_revoked(console: Console, reply: Any) -> None:
         return
     console.text(shown(f"revoked {', '.join(phone['name'] for phone in phones)}"))
     console.flush()
-    if any(phone.get("say") for phone in phones):
-        console.note("any waiting messages are still delivered; to see them: hivemesh say list")
     if any(phone.get("start") for phone in phones):
         console.note("any agents that a phone started keep running; to see them: hivemesh terminal list")

@@ -25,6 +25,7 @@ from node.web import connections, feed
 from node.web.actions import answer_refusal
 from node.web.feature import open_api_listeners
 from node.web.feed import TOPICS, Topic
+from node.web.left_orders import LeftOrders
 from node.web.listener_rules import Entrance
 from node.web.openapi import openapi_document
 from node.web.operations import Operations
@@ -45,9 +46,9 @@ class Served:
         self.tokens.accept_for_run(Ticket("script", "test"), "T")
         self.changes, self.rows, self.reads, self.port = KindWatchers(), [{"node": "a"}], 0, 0
         operations = Operations({"peers": self._peers, "status": self._broken}, lambda call: None)
-        self.parts = WebParts(
-            self.tokens, operations, dict.fromkeys(TOPICS, partial(self.changes.watch, {0})), self._metrics
-        )
+        changes = dict.fromkeys(TOPICS, partial(self.changes.watch, {0}))
+        orders = LeftOrders(folder / "tokens", self.tokens, operations)
+        self.parts = WebParts(self.tokens, operations, changes, self._metrics, orders)
 
     async def _peers(self, call: Call) -> object:
         self.reads += 1
