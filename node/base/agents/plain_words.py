@@ -32,7 +32,9 @@ _ORDERS = re.compile(
     r"\s(?:To waive that here: hivemesh rule add '[^']*'?|Give your user the command\.|To go on, a person [^.]*\."
     r"|This session is paused: end your turn\.)"
 )
-_END_OF_REASON = re.compile(r"\n|\.? (?:A person must allow this call first|It waits in the inbox as|Command: |Tool: )")
+_END_OF_REASON = re.compile(
+    r"\n|</tool_use_error>|\.? (?:A person must allow this call first|It waits in the inbox as|Command: |Tool: )"
+)
 _GOING_ON = re.compile(r"HiveMesh(?: restarted this session|: take over from ([\w ]{1,40})) \(checkpoint ")
 _GOAL = re.compile(r"""^The user's first prompt: "((?:[^"\\\n]|\\["\\bfnrt]|\\u[0-9a-f]{4})*)""", re.MULTILINE)
 _ANSWER = re.compile(r'"="(.*?)(?:"(?=, "|\. (?:You can|Read the)| selected preview|\.?\Z)|\Z)', re.DOTALL)

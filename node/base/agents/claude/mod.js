@@ -38,8 +38,8 @@ async function afterHooks($, event, next) {
   const call = calls.get(tool_use_id);
   Object.assign(call, { verdict, fields: { tool_name: tool, tool_use_id, tool_input: input } });
   // Only Claude Code itself opens the dialog of a question, and ends the turn at a pause. So these are left to it,
-  // unless a trial shows that a mod above this one would overrule them.
-  if (verdict.deny === undefined || verdict.deny.includes("end your turn")) {
+  // like the denials of other hooks, unless a trial shows that a mod above this one would overrule them.
+  if (!verdict.deny?.includes("HiveMesh") || verdict.deny.includes("end your turn")) {
     const trial = await $.tool.check({ tool, input }).catch(() => ({ decision: "allow" }));
     if (trial.decision !== "allow") return verdict;
   }

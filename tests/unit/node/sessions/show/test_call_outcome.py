@@ -32,6 +32,7 @@ async def outcomes(conversations: Conversations, agent: str, session: str) -> li
 
 async def test_calls_of_claude_code(conversations: Conversations, tmp_path):
     results = {
+        f"<tool_use_error>{reason('deny')}</tool_use_error>": ("denied", "Your rule: never run git commit"),
         f"PreToolUse:Bash hook error: {reason('deny')}": ("denied", "Your rule: never run git commit"),
         f"{DENIED} Their reason: not yet": ("denied", "Denied in the inbox: not yet"),
         "Exit code 143": ("stopped", None),
