@@ -117,6 +117,8 @@ def _type_name(schema: dict[str, Any]) -> str:
     if "$ref" in schema:
         name = schema["$ref"].rpartition("/")[2]
         return f"[{name}](#{_REPLY_HEADINGS.get(name, name).lower().replace(' ', '-')})"
+    if "enum" in schema and "type" not in schema:
+        return "string"
     if schema["type"] == "array":
         return f"{_type_name(schema['items'])}[]"
     return schema["type"]
