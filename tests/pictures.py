@@ -45,7 +45,7 @@ def dashboard(browser: Browser, folder: Path) -> None:
                 assert str(folder) not in page.text()
                 save(f"{name}.png", browser.screenshot())
         finally:
-            laptop.run("cancel", ids["tests"])
+            laptop.run("task", "cancel", ids["tests"])
             laptop.run("wait", ids["tests"], code=None)
 
 

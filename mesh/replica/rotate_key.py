@@ -383,7 +383,7 @@ def only_one(asking: Sequence[PendingRotation], name: str, fingerprint: str) -> 
         raise Refused(
             f"no new key of {name} is waiting for approval",
             reason="nothing_asked",
-            hint="start it there: hivemesh mesh rotate-key",
+            hint="start it there: hivemesh machine key rotate",
         )
     listed = ", ".join(fingerprint_text(asked.said.new_key) for asked in found)
     raise Refused(

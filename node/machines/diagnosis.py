@@ -252,7 +252,8 @@ def judge_certificate(own: Certified, name: str, now_s: int) -> list[Check]:
             "certificate",
             "warn",
             found,
-            f"start an admin machine, which renews it once they are linked; at once, there: hivemesh mesh renew {name}",
+            f"start an admin machine, which renews it once they are linked; at once, there: "
+            f"hivemesh machine key renew {name}",
             "certificate",
         )
     ]

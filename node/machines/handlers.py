@@ -199,7 +199,7 @@ class MachineHandlers:
                 ]
             return [
                 f"this machine's certificate expired at {self._expiry(me)}; renew it on an admin machine, "
-                f"there: hivemesh mesh renew {me.name}{self.replica.advise_without_admin()}"
+                f"there: hivemesh machine key renew {me.name}{self.replica.advise_without_admin()}"
             ]
         if "admin" not in me.roles:
             return []

@@ -151,7 +151,7 @@ def open_machines(program: list[str] | None = None) -> Iterator[Machines]:
             if clients is None or shutil.which("rsync") is None:
                 raise SystemExit("this benchmark needs sshd and rsync")
             ask(other, "join", str(ask(one, "invite", "--trust")["link"]))  # type: ignore[index]
-            while not (peers := ask(one, "peers")) or not peers[0]["link"]:  # type: ignore[index]
+            while not (peers := ask(one, "machine", "list")) or not peers[0]["link"]:  # type: ignore[index]
                 time.sleep(0.05)
             yield Machines(folder, [*program, "--home", str(one), "run", str(peers[0]["node"])], *clients)  # type: ignore[index]
 

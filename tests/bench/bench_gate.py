@@ -85,7 +85,7 @@ def main() -> None:
         here, there = Session(laptop, repository(laptop)), Session(tower, repository(tower), "codex")
         write_denials(here, [f"make old-{number}" for number in range(LESSONS)])
         verb(laptop, "hive.learn")
-        tower.run("allow", tower.ask("gate", "starter")["id"])
+        tower.run("allow", tower.ask("rule", "suggest", "--starter")["id"])
         print(f"gate: median and slowest; load {os.getloadavg()[0]:.1f}")
         for way in ("inbox", "transcript"):
             report(f"a deny by {way} until advice on the other", partial(spread, here, there, way), 10)

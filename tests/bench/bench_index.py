@@ -26,7 +26,7 @@ UPDATES = 15
 def index(folder: Path) -> dict[str, Any]:
     """Run ``query index``, and add the whole command's elapsed and processor time to its report."""
     began_s, used_s = time.monotonic(), sum(os.times()[2:4])
-    words = [*PROGRAM, "--home", str(folder / "home"), "query", "index", str(folder / "clone"), "--json"]
+    words = [*PROGRAM, "--home", str(folder / "home"), "share", "index", "build", str(folder / "clone"), "--json"]
     report = json.loads(subprocess.run(words, cwd=ROOT, check=True, capture_output=True).stdout)
     return {
         **report,

@@ -41,7 +41,7 @@ def measure_chain(fleet: Fleet, count: int) -> None:
         for at in range(count)
     ]
     shown = run(fleet, steps, 1)
-    fleet.home.lines("events")
+    fleet.home.lines("self", "events")
     with closing(sqlite3.connect(fleet.home.home / "journal.db")) as journal:
         rows = [
             (at_ms, event, json.loads(fields))

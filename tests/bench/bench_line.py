@@ -150,7 +150,7 @@ def measure_bulk(ends: Ends, line: Line, rounds: int) -> None:
 def measure_keys(ends: Ends) -> None:
     laptop, mini = ends.laptop, ends.mini
     with ExitStack() as stack:
-        screen = Screen(stack, laptop.words("attach", new_shell(laptop, mini)), laptop.environ)
+        screen = Screen(stack, laptop.words("terminal", "attach", new_shell(laptop, mini)), laptop.environ)
         screen.settle(2)
         idle_ms = statistics.median(screen.echo_ms(key) for key in KEYS * 3)
         ends.flood(stack, ends.run("sh", "-c", "cat >/dev/null", reads=True))

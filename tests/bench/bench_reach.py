@@ -74,7 +74,7 @@ def main() -> None:
             compare("run -t, key to screen", 100, partial(key, ours), partial(key, theirs))
         id_, file, tunnel_port = new(laptop, "mini", "--agent", "shell"), Path(text, "file"), free_port()
         file.write_bytes(os.urandom(BULK_BYTES))
-        put = partial(timed, laptop.words("put", id_, str(file)), env=laptop.environ)
+        put = partial(timed, laptop.words("terminal", "put", id_, str(file)), env=laptop.environ)
         compare(
             "put, 50 MB",
             3,

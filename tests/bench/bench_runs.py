@@ -72,7 +72,7 @@ def main() -> None:
         with node(one), node(other, "--runs", "mine"):
             ask(other, "config", "set", "tasks.slots", str(SLOTS))
             ask(other, "join", str(ask(one, "invite", "--trust")["link"]))  # type: ignore[index]
-            while not (peers := ask(one, "peers")) or not peers[0]["link"]:  # type: ignore[index]
+            while not (peers := ask(one, "machine", "list")) or not peers[0]["link"]:  # type: ignore[index]
                 time.sleep(0.05)
             name = str(peers[0]["node"])  # type: ignore[index]
             run = [*binary(), "--home", str(one), "run", name, "--"]

@@ -223,9 +223,9 @@ def compare_learning(network: Network, folder: Path, files: int, commit: str) ->
     for node, what in ((new, "first start"), (old, "upgrade")):
         warm(paths)
         begun_s = time.monotonic()
-        node.up().run("hive", "learn", timeout_s=600)
+        node.up().run("lesson", "add", timeout_s=600)
         took_s = time.monotonic() - begun_s
-        lessons = dict(Counter(one["category"] for one in node.ask("hive", "lessons")))
+        lessons = dict(Counter(one["category"] for one in node.ask("lesson", "list")))
         print(
             f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {lessons}"
         )
@@ -235,7 +235,7 @@ def compare_learning(network: Network, folder: Path, files: int, commit: str) ->
 def watch(node: Node, empty: Node, seconds: float) -> None:
     """Measure the idle node, once it has stored and published what its scan taught."""
     scanned_s = cpu_s(pid_of(node))
-    node.run("hive", "learn", timeout_s=600)
+    node.run("lesson", "add", timeout_s=600)
     time.sleep(2 * ROUND_PERIOD_S)
     print(f"  learning after the scan: {cpu_s(pid_of(node)) - scanned_s:.2f} s of CPU")
     before = [cpu_s(pid_of(one)) for one in (node, empty)]

@@ -122,7 +122,7 @@ def measure_keys(title: str, near: Node, far: Node, plain: Windows, ssh: list[st
     with ExitStack() as stack:
         screens = [
             Screen(stack, words, near.environ)
-            for words in (near.words("attach", new_shell(near, far)), [*ssh, *plain_session(plain, "keys")])
+            for words in (near.words("terminal", "attach", new_shell(near, far)), [*ssh, *plain_session(plain, "keys")])
         ]
         for screen in screens:
             screen.wait("\x1b[?1h")
@@ -161,7 +161,7 @@ def measure_cat(near: Node, far: Node, plain: Windows) -> None:
 
     for title, our_words, their_words in (
         ("unwatched", None, None),
-        ("attached", near.words("attach", terminal), theirs),
+        ("attached", near.words("terminal", "attach", terminal), theirs),
     ):
         rounds = [
             (
@@ -179,7 +179,7 @@ def measure_cat(near: Node, far: Node, plain: Windows) -> None:
     for _ in range(9):
         with ExitStack() as stack:
             began = time.perf_counter()
-            Screen(stack, near.words("attach", terminal), near.environ).wait("over2")
+            Screen(stack, near.words("terminal", "attach", terminal), near.environ).wait("over2")
             times.append((time.perf_counter() - began) * 1000)
     print(
         f"attach from another node after that, whole process until the picture: p50 {statistics.median(times):.0f} ms"

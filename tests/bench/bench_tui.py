@@ -90,7 +90,10 @@ def main() -> None:
         for session in sessions:
             session.hook("Stop", "").communicate()
         until("all are listed", lambda: len(verb(node, "fleet")) == SESSIONS)
-        subjects = {"tui": (node.words("tui"), b"claude"), "empty": ([sys.executable, "-c", EMPTY_APP], b"painted")}
+        subjects = {
+            "tui": (node.words("fleet", "tui"), b"claude"),
+            "empty": ([sys.executable, "-c", EMPTY_APP], b"painted"),
+        }
         times: dict[str, list[tuple[float, float]]] = {name: [] for name in subjects}
         for _ in range(ROUNDS):
             for name, subject in subjects.items():

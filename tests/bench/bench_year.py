@@ -29,13 +29,13 @@ UP = ("up", "-d", "--listen", "127.0.0.1:0", "--no-discovery", "--api", "off", "
 COMMANDS = (
     "status",
     "fleet",
-    "tasks",
-    "tasks --all",
-    "events --since 1h",
-    "report",
+    "task list",
+    "task list --all",
+    "self events --since 1h",
+    "fleet report",
     "spend --since 365d",
-    "stats",
-    "metrics",
+    "rule stats",
+    "self metrics",
 )
 
 

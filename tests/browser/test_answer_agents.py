@@ -73,7 +73,7 @@ class Desk:
             return Asker(agent, folder, terminal.screen)
         self.agents._trust_folder(agent, folder)
         options = ["--", "--permission-mode", "default"] if agent == "claude" else []
-        opened = self.mini.run("new", "--agent", agent, "--prompt", prompt, *options, cwd=folder)
+        opened = self.mini.run("terminal", "new", "--agent", agent, "--prompt", prompt, *options, cwd=folder)
         return Asker(agent, folder, partial(picture, self.mini, opened.out.strip()))
 
     def items(self, command: str) -> list[dict[str, Any]]:

@@ -30,7 +30,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     with open_job_fleet(folder, 2, agents=["claude"], real=True, settings=SETTINGS, api=True) as opened:
         laptop, mini = opened.nodes
         name_answerers(mini, laptop)
-        laptop.ask("profile", "edit", "check", "true", "--anyway", cwd=opened.shop)
+        laptop.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=opened.shop)
         Agent(laptop, opened.shop, "Morning").reply("Hello.").write()
         old = Agent(mini, "/srv/shop", "Invoices", age_s=90_000, prompt="Why is the total one cent off?")
         old.reply("Each line is **rounded** by itself.").write()

@@ -159,7 +159,7 @@ def test_always_adds_a_rule_after_a_confirmation(page: Page, machines: list[Node
     page.click("button", "Allow always")
     page.confirm()
     assert reply(hook) == ALLOW
-    until("the rule is written", lambda: "make docs" in laptop.run("rules").out)
+    until("the rule is written", lambda: "make docs" in laptop.run("rule").out)
 
 
 def test_a_machine_that_is_not_named_can_only_deny_and_is_told_what_to_type(page: Page, machines: list[Node]):

@@ -37,7 +37,9 @@ def test_a_suggested_lesson_is_read_accepted_and_forgotten(page: Page, machines:
     laptop = machines[0]
     Agent(laptop, "/srv/shop", "Run the tests").step("Testing.", "Bash", command="pytest -q").reply("Done.").write()
     verb(laptop, "hive.learn")
-    laptop.run("hive", "import", "-", stdin=laptop.run("hive", "export").out.replace("project:shop", "project:other"))
+    laptop.run(
+        "lesson", "import", "-", stdin=laptop.run("lesson", "export").out.replace("project:shop", "project:other")
+    )
     page.go("hive")
     page.click("a.lesson", "in other")
     page.find(".detail .badge", "suggested")
@@ -109,10 +111,10 @@ def test_a_late_reply_does_not_change_the_view(page: Page, machines: list[Node])
 
 
 def test_a_hold_is_shown_until_it_ends(page: Page, machines: list[Node]):
-    machines[1].run("hold", "on", "--reason", "over budget")
+    machines[1].run("fleet", "hold", "--reason", "over budget")
     page.find(".banner", "over budget")
     assert page.count(".banner") == 1
-    machines[1].run("hold", "off")
+    machines[1].run("fleet", "release")
     page.lacks(".banner")
 
 

@@ -25,7 +25,7 @@ OVERFLOWING = (
 def day(network: Network):
     nodes, ids = working_day(network)
     yield nodes, ids
-    nodes[0].run("cancel", ids["tests"])
+    nodes[0].run("task", "cancel", ids["tests"])
     nodes[0].run("wait", ids["tests"], code=130)
 
 

@@ -21,7 +21,7 @@ def test_each_node_has_its_own_variables_and_the_process_is_left_as_it_was(tmp_p
     with open_fleet(tmp_path, 2) as fleet:
         laptop, mini = fleet.nodes
         for node in fleet.nodes:
-            assert str(node.user / ".claude") in node.run("config", "show").out
+            assert str(node.user / ".claude") in node.run("config", "list").out
         assert laptop.run("run", "mini", "--", "echo", "hello").out == "hello\n"
         assert mini.end() == 0
         assert mini.fault("status", code=3)["kind"] == "not_running"
@@ -41,5 +41,5 @@ def test_a_secret_in_a_log_fails_the_test(tmp_path: Path):
 
 
 def test_a_command_that_does_not_end_fails_the_test(tmp_path: Path):
-    with open_fleet(tmp_path, 1) as fleet, pytest.raises(pytest.fail.Exception, match="events --follow goes on"):
-        fleet.nodes[0].run("events", "--follow", timeout_s=0.2)
+    with open_fleet(tmp_path, 1) as fleet, pytest.raises(pytest.fail.Exception, match="self events --follow goes on"):
+        fleet.nodes[0].run("self", "events", "--follow", timeout_s=0.2)

@@ -34,7 +34,7 @@ def two(folder: Path) -> Iterator[tuple[Node, Node]]:
 @contextmanager
 def screens(network: Network, *nodes: Node) -> Iterator[list[Screen]]:
     with ExitStack() as stack:
-        yield [stack.enter_context(Screen(node.words("--json", "pair"), node.environ)) for node in nodes]
+        yield [stack.enter_context(Screen(node.words("--json", "machine", "pair"), node.environ)) for node in nodes]
     for node in nodes:
         assert node.process is not None
         assert node.process.poll() is None, "the node goes on"
@@ -59,8 +59,8 @@ def test_two_machines_pair_by_their_digits_after_wrong_ones_changed_nothing(tmp_
     """
     with two(tmp_path) as (studio, mini):
         network = studio.network
-        assert "terminal" in studio.run("pair", code=5).err
-        assert studio.fault("pair", code=5, HIVEMESH_TASK="t")["reason"] == "agent_caller"
+        assert "terminal" in studio.run("machine", "pair", code=5).err
+        assert studio.fault("machine", "pair", code=5, HIVEMESH_TASK="t")["reason"] == "agent_caller"
         with screens(network, studio, mini) as (here, there):
             choose(here, mini.name)
             choose(there, studio.name)
@@ -72,7 +72,7 @@ def test_two_machines_pair_by_their_digits_after_wrong_ones_changed_nothing(tmp_
             assert "nothing changed" in found["error"]["message"]
         with screens(network, studio, mini) as (here, there):
             here.until("looking")
-            assert "another `pair`" in studio.fault("pair", code=5)["message"]
+            assert "another `pair`" in studio.fault("machine", "pair", code=5)["message"]
             choose(here, mini.name)
             choose(there, studio.name)
             shown = digits_of(here, there)
@@ -103,7 +103,7 @@ def test_two_machines_pair_by_their_digits_after_wrong_ones_changed_nothing(tmp_
             assert found["node"] == found_there["node"] == joiner.id
         until("they are linked", lambda: studio.sees(mini) and mini.sees(studio))
         assert issuer.ask("invite", "list") == [], "the invite is closed after its one use"
-        assert joiner.fault("pair", code=5)["reason"] == "role", "no admin machine: it can let nobody in"
+        assert joiner.fault("machine", "pair", code=5)["reason"] == "role", "no admin machine: it can let nobody in"
 
 
 def test_a_removed_machine_says_so_and_leaves_only_for_a_person_and_with_its_work(tmp_path: Path):
@@ -113,20 +113,20 @@ def test_a_removed_machine_says_so_and_leaves_only_for_a_person_and_with_its_wor
         until("they are linked", lambda: studio.sees(mini) and mini.sees(studio))
         shop = repository(mini)
         mini.run("run", studio.name, "--", "sh", "-c", "echo only > copy.txt", cwd=shop)
-        (task,) = mini.ask("tasks")
-        studio.ask("expel", mini.name, "--yes")
-        until("it knows", lambda: "was expelled" in mini.run("peers").err)
+        (task,) = mini.ask("task", "list")
+        studio.ask("machine", "remove", mini.name, "--yes")
+        until("it knows", lambda: "was expelled" in mini.run("machine", "list").err)
         mini.run("lesson", "add", "Keep money in whole cents.")
         old = mini.id
-        assert "was removed" in mini.fault("pair", code=5)["message"]
+        assert "was removed" in mini.fault("machine", "pair", code=5)["message"]
         assert "was removed" in mini.fault("join", studio.ask("invite", "--trust")["link"], code=5)["message"]
-        for words in (("pair", "--yes"), ("pair",)):
+        for words in (("machine", "pair", "--yes"), ("machine", "pair")):
             with Terminal(mini.words(*words), mini.environ) as screen:
                 screen.say("\n")
                 assert screen.end() == 5
                 assert "machine leave" in screen.text
         assert mini.id == old
-        with Terminal(mini.words("pair"), mini.environ) as screen:
+        with Terminal(mini.words("machine", "pair"), mini.environ) as screen:
             screen.until("[y/N] ")
             screen.say("y\n")
             screen.until("On the other machine")

@@ -42,13 +42,13 @@ def test_edit_run_look_apply_and_take_back(pair: tuple[Node, Node, Path]) -> Non
         "run", "mini", "--artifact", "out/*", "--artifact", "none", "--", "sh", "-c", script, cwd=shop, code=3
     )
     assert "result: 2 files, 1 artifact; " in ran.err
-    task = laptop.ask("tasks")[0]
+    task = laptop.ask("task", "list")[0]
     check(task, shapes.TASK)
     assert f"artifacts are in {task['artifacts_in']}\n" in ran.err
     assert f" apply {task['task'][:12]}\n" in ran.err
     assert task["result"]["artifacts"] == ["out/it"]
     assert (Path(task["artifacts_in"]) / "out" / "it").read_text() == "built\n"
-    assert "no file matches the artifact 'none'" in laptop.run("task", task["task"]).out
+    assert "no file matches the artifact 'none'" in laptop.run("task", "show", task["task"]).out
     diff = laptop.run("diff", task["task"][:10]).out
     assert "-line 3\n+LINE 3\n" in diff
     assert "\x1b" not in diff
@@ -63,7 +63,7 @@ def test_edit_run_look_apply_and_take_back(pair: tuple[Node, Node, Path]) -> Non
     assert (shop / "a.txt").read_text() == TEXT.replace("line 20", "not committed").replace("line 3\n", "LINE 3\n")
     assert git(laptop, shop, "status", "--porcelain") == before + "?? new.txt\n"
     assert laptop.fault("apply", task["task"], code=5)["reason"] == "applied"
-    assert laptop.ask("task", task["task"])["applied_in"] == str(shop)
+    assert laptop.ask("task", "show", task["task"])["applied_in"] == str(shop)
     (shop / "later.txt").write_text("later\n")
     assert laptop.ask("apply", task["task"], "--undo")["undone"] is True
     assert git(laptop, shop, "status", "--porcelain") == before + "?? later.txt\n"
@@ -71,10 +71,10 @@ def test_edit_run_look_apply_and_take_back(pair: tuple[Node, Node, Path]) -> Non
     assert (refused["reason"], "--yes" in refused["hint"]) == ("needs_yes", True)
     assert laptop.ask("--yes", "apply", task["task"])["merged"] is True
     laptop.ask("apply", task["task"], "--undo")
-    assert laptop.ask("task", task["task"])["applied_in"] is None
+    assert laptop.ask("task", "show", task["task"])["applied_in"] is None
     branch = laptop.ask("apply", task["task"], "--branch", "from-mini")
     assert git(laptop, shop, "rev-parse", "from-mini").strip() == branch["commit"]
-    assert laptop.fault("diff", mini.ask("tasks")[0]["task"][:5] + "zzz", code=2)["kind"] == "usage"
+    assert laptop.fault("diff", mini.ask("task", "list")[0]["task"][:5] + "zzz", code=2)["kind"] == "usage"
     assert "requested on another machine" in mini.fault("diff", task["task"], code=2)["message"]
 
 

@@ -51,7 +51,7 @@ class Machine:
 
     def screen(self) -> Screen:
         """Begin ``pair`` here."""
-        return Screen(self._lab.command(self.name, *self.words("--json", "pair")), self._lab.environment())
+        return Screen(self._lab.command(self.name, *self.words("--json", "machine", "pair")), self._lab.environment())
 
     def ask(self, *words: str, timeout_s: float = 60, typed: str = ""):
         """Run a command with ``--json``, which must succeed, and read its answer."""
@@ -65,7 +65,7 @@ class Machine:
 
     def peer(self, name: str) -> dict:
         """What this machine says of another one."""
-        return next((peer for peer in self.ask("peers") if peer["name"] == name), {})
+        return next((peer for peer in self.ask("machine", "list") if peer["name"] == name), {})
 
 
 def until(what: str, condition: Callable[[], bool], time_s: float = NEAR_S) -> None:

@@ -57,10 +57,10 @@ def test_the_core_finds_joins_gossips_runs_and_answers(tmp_path: Path) -> None:
                 code, out, err = ana.command("run", "mini", "--", "cat", "README.md", folder=shop)
                 assert (code, out) == (0, (shop / "README.md").read_text()), err
 
-                ana.ask("query", "index", str(shop), "--project", "shop")
+                ana.ask("share", "index", "build", str(shop), "--project", "shop")
                 ana.ask("config", "set", "query.tls", "off")
                 ana.ask("config", "set", "query.serve", "127.0.0.1:9880")
-                token = ana.ask("access", "grant", "shop", "--label", "partner")["token"]
+                token = ana.ask("share", "add", "--outsider", "shop", "--label", "partner")["token"]
                 ask = ["curl", "-sS", "--noproxy", "*", "--config", "-", "http://127.0.0.1:9880/v1/projects/shop/ask"]
                 ask += ["--json", json.dumps({"question": "how are prices stored?"})]
                 header = f'header = "Authorization: Bearer {token}"'

@@ -41,7 +41,11 @@ def test_in_a_cafe_commands_name_the_private_address_and_at_home_a_run_goes_on(w
     laptop.move(world.cafe)
     cause = f"only a private address ({mini.address}), and this machine is on another network"
     assert "--role relay" in soon_named(laptop, "no route", cause)["mend"]
-    for words, code in ((("peers",), 0), (ECHO, 125), (("query", "ask", "shop", "prices", "--node", "mini"), 4)):
+    for words, code in (
+        (("machine", "list"), 0),
+        (ECHO, 125),
+        (("share", "index", "ask", "shop", "prices", "--machine", "mini"), 4),
+    ):
         said = laptop.run(*words, code=code).err
         assert cause in said
     next(mini.home.rglob("begun")).with_name("go").touch()
@@ -60,7 +64,9 @@ def test_a_forwarded_port_that_failed_at_home_is_used_from_a_cafe(world: SimpleN
     until("laptop knows the name", lambda: name in laptop.peer(mini)["addresses"], WAIT_S)
     mini.end()
     until(
-        "the name is paused", lambda: f"{name} of mini is not tried: it has failed" in laptop.run("peers").err, WAIT_S
+        "the name is paused",
+        lambda: f"{name} of mini is not tried: it has failed" in laptop.run("machine", "list").err,
+        WAIT_S,
     )
     world.net.lab.pull("laptop")
     mini.up("--runs", "mine")

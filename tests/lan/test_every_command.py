@@ -22,12 +22,12 @@ from tests.process.nodes import ROOT, Node, git, repository
 from tests.process.troubles import open_clinic, patient, pid_of, start
 
 HOSTILE = "a\x1b[31mb\u202ec"
-RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",), ("self", "uninstall")}
+RUN_ON = {("up",), ("share", "index", "serve"), ("demo",), ("machine", "pair"), ("self", "uninstall")}
 """Commands that go on by design, or end all; they have tests of their own."""
 ASK_FOR_MORE = {"self backup", "join -", "machine key root sign"}
 """Advised commands that go on to ask for a secret or for arguments."""
 LAST = ("leave", "down")
-SERVERS = {("mcp",), ("query", "stdio")}
+SERVERS = {("mcp",), ("share", "index", "stdio")}
 """Commands that end only with their input."""
 NOT_JSON = {("hook",), ("pipe",), ("help",), *SERVERS}
 """Commands whose output is help, or a protocol of another program."""
@@ -49,7 +49,7 @@ def command_lines(word: str) -> list[list[str]]:
         *lines[:-2],
         ["up", "--listen", word],
         ["join", "-"],
-        ["rules", "add", "-"],
+        ["rule", "add", "-"],
         ["run", "mini", "--", "true"],
         lines[-2],
         ["down", "--terminals"],  # This stops the node if no terminal runs, so only `down` may follow.
@@ -146,12 +146,12 @@ def test_json_is_one_value_nothing_waits_for_input_and_advice_works(
             before = (
                 ["run", "mini", "--", "echo", HOSTILE],
                 ["invite"],
-                ["query", "index"],
-                ["access", "grant", "shop"],
-                ["hive", "learn", f"Use {HOSTILE} here"],
-                ["hold", "on", "--reason", HOSTILE],
+                ["share", "index", "build"],
+                ["share", "add", "--outsider", "shop"],
+                ["lesson", "add", f"Use {HOSTILE} here"],
+                ["fleet", "hold", "--reason", HOSTILE],
             )
-            calls[:0] = [(["--json", "--yes", *line], "/dev/null") for line in (*before, ["hold", "off"])]
+            calls[:0] = [(["--json", "--yes", *line], "/dev/null") for line in (*before, ["fleet", "release"])]
         results = run_all(mini, shop, calls)
         faults = [
             f"{' '.join(ran[0])!r} {fault}: {(ran[2] + ran[3])[-300:]!r}"

@@ -53,8 +53,8 @@ def test_run_and_query_are_relayed(fleet: Fleet) -> None:
     (vault / "README.md").write_text("# Prices\n\nPrices are kept in cents.\n")
     git(mini, vault, "add", "-A")
     git(mini, vault, "commit", "-qm", "prices")
-    mini.run("query", "index", cwd=vault)
-    assert "in cents" in laptop.run("query", "ask", "vault", "prices", "--node", "mini").out
+    mini.run("share", "index", "build", cwd=vault)
+    assert "in cents" in laptop.run("share", "index", "ask", "vault", "prices", "--machine", "mini").out
 
 
 @needs_tmux
@@ -63,7 +63,9 @@ def test_new_fleet_and_attach_are_relayed(fleet: Fleet) -> None:
     mini.run("machine", "trust", "--terminals", "mine", "--yes")
     terminal = new(laptop, "mini", "--agent", "shell")
     until("it is listed", lambda: terminal in [row["terminal"] for row in laptop.ask("fleet", "--all")])
-    with open_window(laptop.words("attach", terminal), laptop.environ | {"TERM": "xterm-256color"}) as window:
+    with open_window(
+        laptop.words("terminal", "attach", terminal), laptop.environ | {"TERM": "xterm-256color"}
+    ) as window:
         window.type_until("\x15echo sum-$((40 + 2))\r", "sum-42")
 
 

@@ -15,7 +15,7 @@ def test_pairing_by_multicast_and_a_run_across(tmp_path: Path) -> None:
     with open_lab("ana", "mini") as lab:
         ana, mini = Machine(lab, "ana", tmp_path), Machine(lab, "mini", tmp_path)
         pair(ana, mini)
-        found = mini.ask("discover", "--timeout", "3s")
+        found = mini.ask("machine", "discover", "--timeout", "3s")
         assert [entry["known"] for entry in found] == ["ana"]
         assert found[0]["addresses"] == ["10.99.0.1"]
         assert [entry["known"] for entry in ana.ask("claudectl", "relay", "discover")] == ["mini"]
@@ -60,7 +60,7 @@ def test_a_running_machine_that_gets_another_address_is_linked_again_and_listed_
             lambda: linked(ana, mini) and linked(mini, ana) and _hosts(ana, mini) == ["10.99.0.72"],
             30,
         )
-        assert [peer["name"] for peer in ana.ask("peers")] == ["mini"]
+        assert [peer["name"] for peer in ana.ask("machine", "list")] == ["mini"]
         for machine in (ana, mini):
             machine.ask("down")
 
@@ -125,7 +125,7 @@ def test_a_stranger_with_a_known_name_gets_nowhere_without_the_other_screen(tmp_
             # What its person reads off the right machine's screen, which shows no such number.
             here.say(wrong_digits(*shown))
             assert [screen.end()[1]["error"]["reason"] for screen in (here, stranger)] == ["wrong_digits"] * 2
-        assert studio.ask("peers") == []
+        assert studio.ask("machine", "list") == []
         pair_by_digits(studio, mini)
         with studio.screen() as here, rogue.screen() as stranger:
             assert "in your mesh" in here.until("found", name="mini")["warning"]

@@ -25,7 +25,7 @@ def raise_firewall(lab: Lab, host: str, verdict: str, *, lets_mdns_in: bool = Tr
 
 
 def instance_seen_by(machine: Machine) -> str:
-    (sighting,) = machine.ask("discover", "--timeout", "2s")
+    (sighting,) = machine.ask("machine", "discover", "--timeout", "2s")
     return sighting["instance"]
 
 

@@ -64,7 +64,7 @@ def allow_a_prompt(laptop: Node, phone: Visitor) -> None:
 
 
 def test_a_plain_lan_is_refused_and_the_vpns_address_is_not_served_on_it(lab: Lab, laptop: Node) -> None:
-    refusal = laptop.fault("phone", code=5)
+    refusal = laptop.fault("dashboard", "phone", code=5)
     assert (refusal["reason"], "Tailscale" in refusal["hint"], listening(lab)) == ("no_private_network", True, [])
     for host in ENDS:
         tunnel(lab, host)
@@ -104,7 +104,7 @@ def test_a_device_outlasts_a_restart_and_a_vpn_that_comes_late_or_anew(lab: Lab,
     laptop.up()
     until("status says why", lambda: any("vpn0 is not up" in text for text in verb(laptop, "status")["warnings"]))
     assert listening(lab) == [], "it does not move to another VPN"
-    assert "vpn0 is not up" in laptop.run("phone", "list").err
+    assert "vpn0 is not up" in laptop.run("dashboard", "phone", "list").err
     lab.stop(employers)
     for _ in range(2):
         ours = tunnel(lab, "laptop")
@@ -168,9 +168,9 @@ def test_a_phone_answers_and_a_colleague_watches_through_wireguard(lab: Lab, lap
         until("WireGuard runs", lambda host=host, words=words: lab.run(host, *words, check=False).returncode == 0)
         lab.run(host, "ip", "addr", "add", f"{VPN}.{own}/24", "dev", names[host])
         lab.run(host, "ip", "link", "set", names[host], "up")
-    allow_a_prompt(laptop, Visitor(laptop.ask("phone")["url"], namespace=lab.namespace("phone")).login())
+    allow_a_prompt(laptop, Visitor(laptop.ask("dashboard", "phone")["url"], namespace=lab.namespace("phone")).login())
     link = laptop.ask(
-        "share", until("a session", lambda: verb(laptop, "fleet", all=True))[0]["session"], "--watch", "1h"
+        "share", "add", until("a session", lambda: verb(laptop, "fleet", all=True))[0]["session"], "--watch", "1h"
     )
     with Visitor(link["url"], namespace=lab.namespace("phone")).open("/api/watch") as stream:
         assert (link["reach"], next(events(stream))[0]) == ("vpn", "session")

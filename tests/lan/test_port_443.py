@@ -122,10 +122,13 @@ def test_a_machine_joins_and_works_through_a_proxy_and_nginx_with_tls(world: Wor
     assert address_of_link(laptop) == URL
     text = "0123456789\n" * 200_000
     assert laptop.run("run", "vps", "--no-tree", "-i", "--", "cat", stdin=text).out == text
-    refused = laptop.fault("connect", "vps", world.vps.address, code=4)
+    refused = laptop.fault("machine", "connect", "vps", world.vps.address, code=4)
     assert f"does not allow {world.vps.address}:{PORT} (HTTP 403)" in refused["message"]
     assert "only port 443" in refused["hint"]
-    assert "did not reach no.example.org" in laptop.fault("connect", "vps", "wss://no.example.org", code=4)["message"]
+    assert (
+        "did not reach no.example.org"
+        in laptop.fault("machine", "connect", "vps", "wss://no.example.org", code=4)["message"]
+    )
 
 
 def test_doctor_names_a_proxy_that_wants_a_password(world: World):
@@ -140,8 +143,8 @@ def test_a_service_uses_the_stored_proxy_where_other_packets_are_dropped(world: 
     laptop = world.restart(world.office)
     store_proxy(home, {})
     laptop.resolve({NAME: world.web.address})
-    laptop.run("connect", "vps", URL)
-    assert "proxy" not in laptop.fault("connect", "vps", "wss://a.internal.example.org", code=4)["message"]
+    laptop.run("machine", "connect", "vps", URL)
+    assert "proxy" not in laptop.fault("machine", "connect", "vps", "wss://a.internal.example.org", code=4)["message"]
 
 
 def test_faults_of_a_web_server_are_named(world: World):
@@ -155,7 +158,7 @@ def test_faults_of_a_web_server_are_named(world: World):
         ("wss://other.example.org/hive", 4, "not valid for 'other.example.org'", "valid one"),
         (f"https://{NAME}/hive", 2, "not the address", "wss://"),
     ):
-        error = laptop.fault("connect", "vps", address, code=code)
+        error = laptop.fault("machine", "connect", "vps", address, code=code)
         assert cause in error["message"], error
         assert mend in error["hint"], error
 
@@ -171,7 +174,7 @@ def test_caddy_and_plain_nginx_lead_to_the_node_although_the_proxy_is_wrong(worl
     for address in (f"wss://{NAME}:8443/hive", f"{NAME}:80", f"{world.web.address}:81"):
         assert ask(laptop, "connect.any", node="vps", addresses=[address]) == address
     laptop.resolve({"not-advertised.example.org": world.vps.address})
-    laptop.run("connect", "vps", "not-advertised.example.org")
+    laptop.run("machine", "connect", "vps", "not-advertised.example.org")
 
 
 def test_a_join_names_a_stopped_node_and_then_finds_its_second_port(world: World):

@@ -60,10 +60,12 @@ def published(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         net.add_server(laptop, home, vps, "--role", "relay")
         index_files(laptop.user / "kettle", FILES, laptop.home / "index")
         index_files(vps.user / "own", {"README.md": FILES["margin.md"]}, vps.home / "index", "own")
-        laptop.run("query", "index", "--follow", cwd=laptop.user / "kettle")
-        server = vps.begin("--json", "query", "serve", "--listen", "0.0.0.0:8787", "--tls", "--host-name", vps.address)
+        laptop.run("share", "index", "build", "--follow", cwd=laptop.user / "kettle")
+        server = vps.begin(
+            "--json", "share", "index", "serve", "--listen", "0.0.0.0:8787", "--tls", "--host-name", vps.address
+        )
         pin = json.loads(server.stdout.readline())["pin"]
-        refusal = laptop.fault("query", "publish", "kettle", "--to", "vps", code=5)
+        refusal = laptop.fault("share", "index", "publish", "kettle", "--to", "vps", code=5)
         assert "accept kettle --from" in refusal["hint"]
         assert FACT.encode() not in vps.bytes_at_rest()
         vps.run("share", "index", "accept", "kettle", "--from", "laptop")
@@ -85,14 +87,14 @@ def test_the_partner_is_answered_while_the_laptop_is_off_and_gets_a_commit_at_it
     assert world.pin in grant["curl"]
     answer = json.loads(world.partner.lab.run("partner", "sh", "-c", grant["curl"]).stdout)
     assert answer["stale"] is False
-    assert laptop.ask("query", "verify", "-", "--repo", str(folder), stdin=json.dumps(answer))["checked"]
+    assert laptop.ask("share", "index", "verify", "-", "--repo", str(folder), stdin=json.dumps(answer))["checked"]
     assert FACT in world.get(grant, "kettle/docs/README.md")
     form = ("-d", f"token={grant['token']}", "--data-urlencode", f"question={QUESTION}")
     page = world.curl("/p/kettle", "-L", "-b", "", "-H", f"Origin: {grant['serve_at']}", *form)
     assert "vinegar for 37 minutes" in page
     assert "README.md" in page
 
-    assert "vps was not reached" in laptop.run("access", "revoke", ended["grant"]).err
+    assert "vps was not reached" in laptop.run("share", "remove", "--outsider", ended["grant"]).err
     (folder / "README.md").write_text(FILES["README.md"] + "\nThen rinse it twice.\n")
     git(laptop, folder, "commit", "-qam", "Rinse")
     laptop.up()
@@ -127,34 +129,34 @@ def test_rotation_and_revocation_hold_at_the_next_request(world: World) -> None:
     laptop, old = world.laptop, world.grant()
     child = world.grant("--parent", old["grant"])
     assert FACT in world.ask(child)
-    assert laptop.ask("access", "show", child["grant"])["uses"] == 1
-    assert world.vps.ask("access", "audit", child["grant"])[-1]["question"] == QUESTION
-    new = laptop.ask("access", "rotate", old["grant"], "--overlap", "0")
+    assert laptop.ask("share", "show", child["grant"])["uses"] == 1
+    assert world.vps.ask("share", "audit", child["grant"])[-1]["question"] == QUESTION
+    new = laptop.ask("share", "rotate", old["grant"], "--overlap", "0")
     assert [FACT in world.ask(one) for one in (old, new)] == [False, True]
-    assert "vps refuses the token" in laptop.run("access", "revoke", old["grant"]).out
+    assert "vps refuses the token" in laptop.run("share", "remove", "--outsider", old["grant"]).out
     assert world.ask(new) == world.ask(child) == ""
-    assert laptop.ask("access", "show", child["grant"])["uses"] == 1
+    assert laptop.ask("share", "show", child["grant"])["uses"] == 1
 
     other = world.grant()
     world.vps.run("share", "remove", other["grant"], "--outsider")
-    until("the source knows", lambda: laptop.ask("access", "show", other["grant"])["state"] == "revoked")
+    until("the source knows", lambda: laptop.ask("share", "show", other["grant"])["state"] == "revoked")
     assert not world.ask(other)
 
 
 def test_no_token_reaches_another_project_or_a_file_that_is_not_indexed(world: World) -> None:
     vps, grant = world.vps, world.grant()
-    own, foreign = (machine.ask("access", "grant", "own") for machine in (vps, world.laptop))
+    own, foreign = (machine.ask("share", "add", "--outsider", "own") for machine in (vps, world.laptop))
     assert PRIVATE in world.ask(own, "margin", "own")
     assert world.ask(own) == world.ask(foreign) == world.ask(foreign, "margin", "own") == ""
     assert not world.ask(grant, "margin", "own")
     assert PRIVATE not in world.ask(grant, "what is in margin.md?")
     for path in ("margin.md", "../../own/docs/README.md", "..%2fown.db", str(vps.user / "own/README.md")):
         assert not world.get(grant, f"kettle/docs/{path}")
-    assert vps.fault("query", "accept", "own", "--from", "laptop", code=5)["reason"] == "taken"
+    assert vps.fault("share", "index", "accept", "own", "--from", "laptop", code=5)["reason"] == "taken"
     for words in (
-        ("access", "grant", "kettle"),
-        ("access", "rotate", grant["grant"]),
-        ("query", "index", str(vps.user / "own"), "--project", "kettle", "--replace"),
+        ("share", "add", "--outsider", "kettle"),
+        ("share", "rotate", grant["grant"]),
+        ("share", "index", "build", str(vps.user / "own"), "--project", "kettle", "--replace"),
     ):
         assert vps.fault(*words, code=5)["reason"] == "hosted"
 
@@ -162,14 +164,14 @@ def test_no_token_reaches_another_project_or_a_file_that_is_not_indexed(world: W
 def test_a_host_that_was_away_is_named_and_catches_up(world: World) -> None:
     laptop, vps, kept, ended = world.laptop, world.vps, world.grant(), world.grant()
     vps.end()
-    assert "vps was not reached" in laptop.run("access", "revoke", ended["grant"]).err
-    assert "vps was not reached" in laptop.run("query", "unpublish", "kettle", code=1).err
+    assert "vps was not reached" in laptop.run("share", "remove", "--outsider", ended["grant"]).err
+    assert "vps was not reached" in laptop.run("share", "index", "unpublish", "kettle", code=1).err
     vps.up()
-    until("it is removed", lambda: "published_to" not in laptop.ask("query", "status", "kettle"), 120)
+    until("it is removed", lambda: "published_to" not in laptop.ask("share", "index", "status", "kettle"), 120)
     assert not world.ask(kept)
     assert FACT.encode() not in vps.bytes_at_rest()
-    vps.run("query", "accept", "kettle", "--from", "laptop")
-    laptop.run("query", "publish", "kettle", "--to", "vps")
+    vps.run("share", "index", "accept", "kettle", "--from", "laptop")
+    laptop.run("share", "index", "publish", "kettle", "--to", "vps")
     assert [FACT in world.ask(one) for one in (kept, ended)] == [True, False]
 
 
@@ -177,14 +179,17 @@ def test_another_machine_can_revoke_while_the_laptop_is_off_but_cannot_publish(w
     laptop, net, grant = world.laptop, world.laptop.network, world.grant()
     mini = net.host("mini").up()
     mini.ask("join", laptop.ask("invite", "--trust")["link"])
-    until("it knows the grant", lambda: grant["grant"] in mini.run("--json", "access", "list").out)
+    until("it knows the grant", lambda: grant["grant"] in mini.run("--json", "share", "list", "--outsider").out)
     until("it is linked", lambda: mini.sees(world.vps))
     laptop.end()
     index_files(mini.user / "kettle", FILES, mini.home / "index")
-    assert mini.fault("query", "publish", "kettle", "--to", "vps", code=5)["reason"] == "not_accepted"
-    assert mini.fault("query", "publish", "kettle", "--to", "vps", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+    assert mini.fault("share", "index", "publish", "kettle", "--to", "vps", code=5)["reason"] == "not_accepted"
+    assert (
+        mini.fault("share", "index", "publish", "kettle", "--to", "vps", code=5, CLAUDECODE="1")["reason"]
+        == "agent_caller"
+    )
     assert FACT in world.ask(grant)
-    mini.run("access", "revoke", grant["grant"])
+    mini.run("share", "remove", "--outsider", grant["grant"])
     until("the token has ended", lambda: not world.ask(grant))
 
 
@@ -193,11 +198,11 @@ def test_a_host_that_reads_labels_lists_a_grant_once_and_drops_a_source_that_lea
         laptop, mini = net.host("laptop").up(), net.host("mini").up()
         net.pair(mini, laptop)
         index_files(laptop.user / "kettle", FILES, laptop.home / "index")
-        mini.run("query", "accept", "kettle", "--from", "laptop")
+        mini.run("share", "index", "accept", "kettle", "--from", "laptop")
         assert "accepted from laptop" in mini.run("share", "index", "status").out
-        grant = laptop.ask("access", "grant", "kettle", "--label", "acme")
-        assert laptop.ask("query", "publish", "kettle", "--to", "mini")["to_rotate"] == []
-        until("it is listed", lambda: [row["label"] for row in mini.ask("access", "list")] == ["acme"])
+        grant = laptop.ask("share", "add", "--outsider", "kettle", "--label", "acme")
+        assert laptop.ask("share", "index", "publish", "kettle", "--to", "mini")["to_rotate"] == []
+        until("it is listed", lambda: [row["label"] for row in mini.ask("share", "list", "--outsider")] == ["acme"])
         for command in ("audit", "explain"):
             assert "mini serves kettle" in laptop.run("share", command, "acme").err
             assert mini.ask("share", command, "acme") == mini.ask("share", command, grant["grant"])
@@ -208,10 +213,10 @@ def test_a_host_that_reads_labels_lists_a_grant_once_and_drops_a_source_that_lea
         assert warning in str(laptop.ask("status")["warnings"])
         mini.run("config", "set", "query.serve", "127.0.0.1:8787")
         until("the warning ends", lambda: warning not in str(laptop.ask("status")["warnings"]))
-        assert mini.ask("access", "revoke", grant["grant"])["state"] == "revoked"
-        mini.run("query", "unpublish", "kettle")
-        assert mini.ask("query", "status") == []
-        mini.run("query", "accept", "kettle", "--from", "laptop")
-        laptop.run("query", "publish", "kettle", "--to", "mini")
-        laptop.run("leave", "--yes")
+        assert mini.ask("share", "remove", "--outsider", grant["grant"])["state"] == "revoked"
+        mini.run("share", "index", "unpublish", "kettle")
+        assert mini.ask("share", "index", "status") == []
+        mini.run("share", "index", "accept", "kettle", "--from", "laptop")
+        laptop.run("share", "index", "publish", "kettle", "--to", "mini")
+        laptop.run("machine", "leave", "--yes")
         until("the index is gone", lambda: not (mini.home / "index/kettle.db").exists())

@@ -65,7 +65,7 @@ def test_without_multicast_one_new_address_heals_and_two_need_connect(net: Inter
         host.move(home)
     net.lab.heal()
     until("the link is gone", lambda: not laptop.sees(mini) and not mini.sees(laptop))
-    laptop.run("connect", "mini", f"{mini.address}:{PORT}")
+    laptop.run("machine", "connect", "mini", f"{mini.address}:{PORT}")
     until("they are linked", lambda: laptop.sees(mini) and mini.sees(laptop))
 
 

@@ -22,13 +22,15 @@ class Cluster(NamedTuple):
     ssh: SshLogins
 
     def connect(self, alias: str = "login-node") -> None:
-        self.laptop.run("connect", "box", f"ssh://{alias}", **self.ssh.agent)
+        self.laptop.run("machine", "connect", "box", f"ssh://{alias}", **self.ssh.agent)
 
     def failure(self, alias: str) -> str:
-        return str(self.laptop.fault("connect", "box", f"ssh://{alias}", code=4, **self.ssh.agent)["message"])
+        return str(
+            self.laptop.fault("machine", "connect", "box", f"ssh://{alias}", code=4, **self.ssh.agent)["message"]
+        )
 
     def wait(self, state: str) -> None:
-        until(f"the route is {state}", lambda: self.laptop.ask("connect")[0]["state"] == state, WAIT_S)
+        until(f"the route is {state}", lambda: self.laptop.ask("machine", "connect")[0]["state"] == state, WAIT_S)
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +77,9 @@ def test_it_runs_tasks_also_after_restarts_and_learns_nothing_of_the_route(clust
     for end in (laptop, box):
         assert "through ssh" in end.run("status").out
         assert "ssh" in end.run("machine", "list").out.split()
-    assert laptop.fault("connect", "box", "me@login-node", code=2)["hint"].endswith("box ssh://me@login-node")
+    assert laptop.fault("machine", "connect", "box", "me@login-node", code=2)["hint"].endswith(
+        "box ssh://me@login-node"
+    )
     assert (box.user / "agents").read_text() == ""
     assert b"login-node" not in box.bytes_at_rest()
     assert not any(b"login-node" in path.read_bytes() for path in laptop.home.glob("mesh.db*"))
@@ -83,7 +87,7 @@ def test_it_runs_tasks_also_after_restarts_and_learns_nothing_of_the_route(clust
 
 def test_a_failed_login_names_its_cause_and_keeps_the_route(cluster: Cluster) -> None:
     laptop, ssh = cluster.laptop, cluster.ssh
-    assert "no ssh agent" in laptop.fault("connect", "box", "ssh://login-node", code=4)["message"]
+    assert "no ssh agent" in laptop.fault("machine", "connect", "box", "ssh://login-node", code=4)["message"]
     ssh.alias("login-new", "UserKnownHostsFile /dev/null")
     assert "the host key is not known" in cluster.failure("login-new")
     assert "Connection refused" in cluster.failure("login-node:23")
@@ -92,7 +96,7 @@ def test_a_failed_login_names_its_cause_and_keeps_the_route(cluster: Cluster) ->
     for alias in ("jump:2222", "login-guarded"):
         assert "second factor" in cluster.failure(alias)
     assert "Failed" not in log.read_text(), "a password was tried"
-    assert [row["address"] for row in laptop.ask("connect")] == ["ssh://login-node"]
+    assert [row["address"] for row in laptop.ask("machine", "connect")] == ["ssh://login-node"]
 
 
 def test_the_users_master_connection_is_used(cluster: Cluster) -> None:
@@ -101,7 +105,7 @@ def test_the_users_master_connection_is_used(cluster: Cluster) -> None:
     ssh.alias("login-shared", f"ControlPath {agent}.master", "ClearAllForwardings yes", "RemoteCommand none")
     master = laptop.lab.start("laptop", "env", f"SSH_AUTH_SOCK={agent}", f"{ssh.folder}/bin/ssh", "-MN", "login-shared")
     until("it has logged in", Path(f"{agent}.master").exists)
-    laptop.run("connect", "box", "ssh://login-shared")
+    laptop.run("machine", "connect", "box", "ssh://login-shared")
     assert not laptop.ask("invite", "--ssh", "login-shared")["joined"]
     assert master.poll() is None
     assert (cluster.box.user / "agents").read_text() == ""
@@ -111,8 +115,8 @@ def test_the_users_master_connection_is_used(cluster: Cluster) -> None:
 
 def test_a_route_is_removed_and_added_again_with_the_path_of_a_terminal(cluster: Cluster) -> None:
     laptop, box = cluster.laptop, cluster.box
-    laptop.run("connect", "box", "--remove")
-    assert laptop.ask("connect") == []
+    laptop.run("machine", "connect", "box", "--remove")
+    assert laptop.ask("machine", "connect") == []
     until("the link has ended", lambda: not box.link_to(laptop))
     (box.user / ".local/bin").rename(box.user / "venv")
     (box.user / ".profile").write_text("PATH=~/venv:$PATH\n")

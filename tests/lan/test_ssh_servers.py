@@ -30,7 +30,7 @@ def test_a_public_server_is_added_and_needs_no_ssh_afterwards(tmp_path: Path) ->
         ssh.serve(server)
         added = laptop.up().run("invite", "--ssh", server.address, timeout_s=WAIT_S, **ssh.agent)
         assert f"connected to server at {server.address}:{PORT}" in added.err
-        assert laptop.ask("connect") == laptop.ask("invite", "list") == []
+        assert laptop.ask("machine", "connect") == laptop.ask("invite", "list") == []
         assert laptop.run("run", "server", "--", "echo", "hi", cwd=repository(laptop)).out == "hi\n"
 
 
@@ -67,8 +67,8 @@ def test_a_relay_with_a_private_address_carries_the_fleet_and_reads_nothing(tmp_
         assert "warning" not in said
         assert systemd.pid()
         until("mini has dialled it", lambda: mini.link_to(vps) == "direct", WAIT_S)
-        assert mini.ask("connect") == []
-        laptop.run("connect", "vps", "--remove")
+        assert mini.ask("machine", "connect") == []
+        laptop.run("machine", "connect", "vps", "--remove")
 
         laptop.end()
         laptop.move(net.site("cafe", "10.5.0", random_ports=True))
@@ -93,6 +93,6 @@ def test_a_relay_with_a_private_address_carries_the_fleet_and_reads_nothing(tmp_
         assert "cannot read your sessions" in laptop.run("machine", "key", "promote", "vps", code=None).err
         assert "vps" not in laptop.run("inbox").err
         vps.run("down")
-        until("the cause is named", lambda: "the relay vps is not reached" in laptop.run("peers").err, WAIT_S)
+        until("the cause is named", lambda: "the relay vps is not reached" in laptop.run("machine", "list").err, WAIT_S)
         laptop.run("--yes", "machine", "remove", "mini")
         assert "promote vps" not in laptop.run("--json", "doctor", code=None).out

@@ -20,23 +20,24 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
         for machine in (mini, laptop, tower):
             machine.ask("config", "set", "runs", "mine")
         _run_and_apply(laptop, tmp_path / "project")
-        assert mini.ask("mesh", "promote", "laptop", "--yes")["owner_key"]
-        paper = " ".join(mini.ask("mesh", "root", "export", "--yes")["words"])
+        assert mini.ask("machine", "key", "promote", "laptop", "--yes")["owner_key"]
+        paper = " ".join(mini.ask("machine", "key", "root", "export", "--yes")["words"])
         until(
-            "tower would stay without mini", lambda: "tower, which it let in" not in laptop.command("expel", "mini")[2]
+            "tower would stay without mini",
+            lambda: "tower, which it let in" not in laptop.command("machine", "remove", "mini")[2],
         )
 
         lab.part(("mini", "tower", "thief"), ("laptop", "desk"))
-        mini.ask("expel", "laptop", "--yes")
+        mini.ask("machine", "remove", "laptop", "--yes")
         join(mini, thief)
         until("tower believes the thief", lambda: tower.peer("laptop")["state"] == "expelled" and linked(tower, thief))
 
-        code, _, err = laptop.command("expel", "mini", "--yes")
+        code, _, err = laptop.command("machine", "remove", "mini", "--yes")
         assert code == 0
         assert "machine key root sign expel mini --out FILE" in err
         order = str(tmp_path / "order")
-        laptop.ask("mesh", "root", "sign", "expel", "mini", "--out", order, typed=paper + "\n")
-        laptop.ask("mesh", "root", "apply", order)
+        laptop.ask("machine", "key", "root", "sign", "expel", "mini", "--out", order, typed=paper + "\n")
+        laptop.ask("machine", "key", "root", "apply", order)
         join(laptop, desk)
 
         lab.heal()
@@ -45,14 +46,14 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
             "the thief knows that he is out",
             lambda: "expelled" in mini.command("status")[1] + mini.command("status")[2],
         )
-        assert (mini.command("expel", "tower", "--yes")[0], mini.peer("tower")["state"] == "expelled") in (
+        assert (mini.command("machine", "remove", "tower", "--yes")[0], mini.peer("tower")["state"] == "expelled") in (
             (5, False),
             (0, True),
         )
         assert mini.command("invite")[0] == 5
         assert desk.command("run", "tower", "--no-tree", "--", "echo", "ran")[1] == "ran\n"
         for machine in (laptop, tower, desk):
-            rows = {peer["name"]: (peer["state"], peer["mine"]) for peer in machine.ask("peers")}
+            rows = {peer["name"]: (peer["state"], peer["mine"]) for peer in machine.ask("machine", "list")}
             others = {"laptop", "tower", "desk"} - {machine.name}
             assert {name: rows[name] for name in others} == dict.fromkeys(others, ("live", True))
             assert rows.get("mini", ("expelled",))[0] == rows.get("thief", ("expelled",))[0] == "expelled"
@@ -69,5 +70,5 @@ def _run_and_apply(laptop: Machine, project: Path) -> None:
     (project / "a.txt").write_text("one\ntwo\n")
     code, out, err = laptop.command("run", "mini", "--", "sh", "-c", "wc -l <a.txt; echo made >b.txt", folder=project)
     assert (code, out.strip()) == (0, "2"), err
-    assert laptop.command("apply", laptop.ask("tasks")[0]["task"], "--yes", folder=project)[0] == 0
+    assert laptop.command("apply", laptop.ask("task", "list")[0]["task"], "--yes", folder=project)[0] == 0
     assert (project / "b.txt").read_text() == "made\n"

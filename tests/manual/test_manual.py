@@ -73,7 +73,7 @@ def test_every_command_line_parses(tmp_path: Path):
         "hivemesh flet",
         "X=1 .venv/bin/hivemesh fleet --al1 | cat",
         "true && hivemesh hive lesons",
-        "source <(hivemesh completion dash)",
+        "source <(hivemesh self completion dash)",
     ],
 )
 def test_a_wrong_command_line_is_found(line: str, tmp_path: Path):

@@ -52,7 +52,7 @@ def job_at_gate(fleet: Fleet, name: str) -> dict[str, Any]:
     ``fleet.release(name)``.
     """
     top = fleet.repository(name)
-    fleet.home.ask("profile", "edit", "check", "true", "--anyway", cwd=top)
+    fleet.home.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=top)
     fleet.on(PLANNER).play(letter("plan.toml", PLAN))
     fleet.on(WRITER, "sliding minute").play(
         f"WRITE limit.txt five\n{done()}", f"WRITE limit.txt six\n{done('It counts now.')}"

@@ -32,6 +32,7 @@ from tests.fakes.ports import free_port
 from tests.process import preloaded
 from tests.process.settle import settle
 from tests.queue.time_out import TimedOut
+from tests.released.old_words import words_for
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = (sys.executable, "-m", "node.cli.entry")
@@ -48,14 +49,14 @@ RELEASED_FAULT = re.compile(
 LISTS: dict[tuple[str, ...], tuple[str, dict[str, object]]] = {
     ("fleet",): ("fleet", {"all": False, "warnings": True}),
     ("fleet", "--all"): ("fleet", {"all": True, "warnings": True}),
-    ("hive", "lessons"): ("hive.lessons", {}),
+    ("lesson", "list"): ("hive.lessons", {}),
     ("inbox",): ("inbox", {"whole_bytes": 1 << 31}),
-    ("peers",): ("peers", {"load": True}),
+    ("machine", "list"): ("peers", {"load": True}),
     ("status",): ("status", {}),
-    ("tasks",): ("tasks", {"all": False}),
-    ("tasks", "--all"): ("tasks", {"all": True}),
+    ("task", "list"): ("tasks", {"all": False}),
+    ("task", "list", "--all"): ("tasks", {"all": True}),
 }
-"""Commands whose JSON is the result of one operation, as is that of ``task ID``. A wait asks the socket for them."""
+"""Commands whose JSON is the result of one operation, like ``task show ID``. A wait asks the socket for them."""
 
 _is_waiting: ContextVar[bool] = ContextVar("is_waiting", default=False)
 
@@ -91,8 +92,8 @@ def until(what: str, true: Callable[[], Any], time_s: float = NEAR_S) -> Any:
 
 def operation_of(words: tuple[str, ...]) -> tuple[str, dict[str, object]] | None:
     """Return the operation and the arguments whose result a command prints as its JSON, if that is known."""
-    if len(words) == 2 and words[0] == "task" and re.fullmatch("[a-z2-7]{12,26}", words[1]):
-        return "task", {"task": words[1]}
+    if len(words) == 3 and words[:2] == ("task", "show") and re.fullmatch("[a-z2-7]{12,26}", words[2]):
+        return "task", {"task": words[2]}
     return LISTS.get(words)
 
 
@@ -137,7 +138,8 @@ class Node:
 
     def words(self, *words: str) -> list[str]:
         """The command line of a command on this home."""
-        return [*self._enter(), *self.prefix, *self.program, "--home", str(self.home), *words]
+        known = words if self.program == PROGRAM else words_for(self.program[0], words)
+        return [*self._enter(), *self.prefix, *self.program, "--home", str(self.home), *known]
 
     def _enter(self) -> list[str]:
         return ["ip", "netns", "exec", self.namespace] if self.namespace else []
@@ -329,14 +331,14 @@ class Node:
     @property
     def id(self) -> str:
         """This machine's id in its present mesh."""
-        return str(self.ask("mesh", "identity")["node"])
+        return str(self.ask("machine", "key", "show")["node"])
 
     def peers(self) -> list[dict[str, Any]]:
         """What ``peers`` says, asked over the socket itself: for looking again and again, a process each time is too
         much.
         """
         if self.prefix:
-            return list(self.ask("peers"))
+            return list(self.ask("machine", "list"))
         with suppress(MeshError):
             found = call(find_home(str(self.home), {}), "peers", timeout_s=10)
             assert isinstance(found, list)

@@ -112,7 +112,7 @@ def proposals(node: Node, project: str) -> list[dict[str, Any]]:
 def decisions(node: Node, project: str) -> list[dict[str, Any]]:
     """List the gate's decisions in a project, each with its later facts."""
     found: dict[str, dict[str, Any]] = {}
-    for row in node.lines("events", "--since", "1h"):
+    for row in node.lines("self", "events", "--since", "1h"):
         if row["event"] in ("gate.decided", "gate.amended") and row["project"] == project:
             assert (row["decision"] in found) == (row["event"] == "gate.amended")
             found.setdefault(row["decision"], {}).update(row)

@@ -46,14 +46,14 @@ def _terminal(site: Site, prompt: str, node: Node, *where: str) -> str:
 def task(site: Site, command: str, *words: str) -> str:
     """Start a task on ``mini``, and return its id."""
     id_ = site.laptop.ask(command, "mini", "--detach", *words, cwd=site.here)["task"]
-    site.ending.callback(ask, site.laptop, "cancel", task=id_)
+    site.ending.callback(ask, site.laptop, "task", "cancel", task=id_)
     return str(id_)
 
 
 def _job(site: Site, prompt: str) -> str:
     plan = site.mini.user / "plan.toml"
     plan.write_text(f'[[task]]\nname = "one"\nagent = "claude"\nprompt = {json.dumps(prompt)}\n')
-    job = site.mini.ask("job", "run", str(plan), "--detach", cwd=site.there)["job"]
+    job = site.mini.ask("job", "start", "--file", str(plan), "--detach", cwd=site.there)["job"]
     site.ending.callback(site.mini.run, "job", "cancel", job, "--yes")
     return str(job)
 

@@ -76,7 +76,7 @@ class Windows:
 
     def attach(self, node: Node, *words: str, size: tuple[int, int] = (80, 24)) -> Window:
         """Run ``attach``, and wait for its first output."""
-        window = self.open(node.words("attach", *words), node.environ, size)
+        window = self.open(node.words("terminal", "attach", *words), node.environ, size)
         window.until("tmux draws", lambda: b"\x1b[?1h" in window.raw())
         return window
 

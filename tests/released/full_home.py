@@ -158,8 +158,8 @@ class FullHome:
         self.network.pair(self.laptop, self.mini)
         self.network.pair(self.laptop, ben, "--for", "ben")
         self.shop = self._shop(self.laptop)
-        self.laptop.ask("share", "shop", "--with", "ben", "--see", "detail", "--yes", cwd=self.shop)
-        self.laptop.ask("hive", "trust", "ben", "high", "--yes")
+        self.laptop.ask("share", "add", "shop", "--with", "ben", "--see", "detail", "--yes", cwd=self.shop)
+        self.laptop.ask("lesson", "share", "trust", "ben", "high", "--yes")
         ben.end()
         self.laptop.end()  # On its new port it has to dial mini, and so stores an address.
         self.python(CLUSTER, self.laptop.home / "clusters", self.laptop.user)  # ``cluster add`` needs a Slurm cluster.
@@ -192,8 +192,8 @@ class FullHome:
 
     def _jobs(self) -> None:
         laptop, shop, plan = self.laptop, self.shop, self.laptop.user / "tasks.toml"
-        laptop.ask("profile", "edit", "check", "test -e a.txt", "--anyway", "--yes", cwd=shop)
-        laptop.ask("models", "set", "reviewer", "claude:haiku")
+        laptop.ask("job", "profile", "edit", "check", "test -e a.txt", "--anyway", "--yes", cwd=shop)
+        laptop.ask("job", "models", "set", "reviewer", "claude:haiku")
         # A step that is mended, and a test that is flaky three times: each leaves its own kind of history.
         self.models.rules.append(Rule((WRITER,), ["WRITE cart.txt wrong", "WRITE cart.txt right"]))
         steps = [
@@ -204,13 +204,13 @@ class FullHome:
             flaky = f"mkdir {self.network.folder}/flaky-{name} || exit 0; echo FAILED t.py::test_race; exit 1"
             steps.append(f'name = "{name}"\nrun = "touch {name}.out"\nverify = "{flaky}"')
         plan.write_text("".join(f"[[task]]\n{step}\n" for step in steps))
-        self.made["job"] = laptop.ask("job", "run", str(plan), "--detach", "--yes", cwd=shop)["job"]
+        self.made["job"] = laptop.ask("job", "start", "--file", str(plan), "--detach", "--yes", cwd=shop)["job"]
         laptop.run("wait", self.made["job"])
         laptop.ask("job", "accept", self.made["job"], "--yes", cwd=shop)
         plan.write_text('[[task]]\nname = "lint"\nrun = "true"\n')
-        self.mini.run("job", "run", str(plan), "--on", "laptop", "--yes", cwd=self.far_shop)
+        self.mini.run("job", "start", "--file", str(plan), "--on", "laptop", "--yes", cwd=self.far_shop)
         plan.write_text(f'[idle]\nafter = "10h"\n{plan.read_text()}')
-        laptop.ask("idle", str(plan), "--yes", cwd=shop)
+        laptop.ask("job", "idle", str(plan), "--yes", cwd=shop)
 
     def _session(self) -> Session:
         process = AgentProcess(self.laptop, "claude", self.shop)
@@ -228,7 +228,7 @@ class FullHome:
         laptop, now_ms = self.laptop, int(time.time() * 1000)
         (laptop.home / "prices.txt").write_text("qwen3-coder 1 2 0 0 0\n")
         for line in RULES:
-            laptop.ask("rules", "add", line)
+            laptop.ask("rule", "add", line)
         codex = Codex("0199aaaa-0000-7000-8000-000000000001", str(self.shop), at_ms=now_ms - 60_000)
         codex.start()
         codex.token_count(
@@ -255,11 +255,11 @@ class FullHome:
     def _terminals(self) -> None:
         laptop = self.laptop
         self.made["terminal"] = laptop.ask(
-            "new", "--name", "api", "--worktree", "fix/login", "--no-setup", cwd=self.shop
+            "terminal", "new", "--name", "api", "--worktree", "fix/login", "--no-setup", cwd=self.shop
         )["terminal"]
-        laptop.run("type", "api", "kept=42; echo is$kept", "--enter")
+        laptop.run("terminal", "type", "api", "kept=42; echo is$kept", "--enter")
         wait_for(laptop, self.made["terminal"], "is42")
-        laptop.ask("put", "api", str(self.shop / "README.md"))
+        laptop.ask("terminal", "put", "api", str(self.shop / "README.md"))
         moving = Claude("0a1b2c3d-0000-4000-8000-000000000002", str(self.shop), at_ms=int(time.time() * 1000) - 60_000)
         moving.prompt()
         moving.reply()
@@ -269,39 +269,39 @@ class FullHome:
             lambda: any(row["session"] == moving.session for row in operate(laptop, "fleet", all=True)),
         )
         self.mini.ask("config", "add", "sessions.answer_from", "laptop")
-        laptop.ask("move", moving.session, "mini", "--yes")
+        laptop.ask("session", "move", moving.session, "mini", "--yes")
         self.made["moved"] = moving.session
 
     def _hive(self) -> None:
         laptop = self.laptop
-        laptop.ask("hive", "learn")
+        laptop.ask("lesson", "add")
         kept, muted, gone = (
-            laptop.ask("hive", "learn", text, "--project", "shop")["lesson"]
+            laptop.ask("lesson", "add", text, "--project", "shop")["lesson"]
             for text in ("Prices are cents.", "Use tabs.", "Use floats.")
         )
-        laptop.ask("hive", "accept", kept, "--yes")
-        laptop.ask("hive", "export", "--claude", kept, "--yes", cwd=self.shop)
-        laptop.ask("hive", "mute", muted)
-        laptop.ask("hive", "forget", gone)
-        self.mini.ask("hive", "learn", "Releases are on Mondays.")
-        self.mini.ask("hive", "export", str(file := laptop.user / "lessons.json"))
-        laptop.ask("hive", "import", str(file), "--yes")
+        laptop.ask("lesson", "accept", kept, "--yes")
+        laptop.ask("lesson", "export", "--claude", kept, "--yes", cwd=self.shop)
+        laptop.ask("lesson", "mute", muted)
+        laptop.ask("lesson", "remove", gone)
+        self.mini.ask("lesson", "add", "Releases are on Mondays.")
+        self.mini.ask("lesson", "export", str(file := laptop.user / "lessons.json"))
+        laptop.ask("lesson", "import", str(file), "--yes")
 
     def _gate(self) -> None:
         laptop = self.laptop
-        laptop.ask("allow", laptop.ask("gate", "starter")["id"], "--yes")
-        laptop.ask("gate", "auto", "--project", "shop", "--yes")
+        laptop.ask("allow", laptop.ask("rule", "suggest", "--starter")["id"], "--yes")
+        laptop.ask("rule", "mode", "auto", "--project", "shop", "--yes")
         laptop.ask("config", "set", "brain.url", self.stack.enter_context(open_chat_server()).url)
         laptop.ask("config", "set", "brain.model", "small")
-        laptop.run("gate", "drill")
+        laptop.run("rule", "drill")
 
     def _outsiders(self) -> None:
         laptop = self.laptop
-        laptop.ask("query", "index", str(self.shop), "--project", "shop")
+        laptop.ask("share", "index", "build", str(self.shop), "--project", "shop")
         for label in ("carol", "dave"):
-            self.made[label] = laptop.ask("access", "grant", "shop", "--label", label)["token"]
-        laptop.ask("access", "revoke", "dave")
-        server = laptop.begin("--json", "query", "serve", "--listen", "127.0.0.1:0", "--tls")
+            self.made[label] = laptop.ask("share", "add", "--outsider", "shop", "--label", label)["token"]
+        laptop.ask("share", "remove", "--outsider", "dave")
+        server = laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0", "--tls")
         assert server.stdout is not None
         assert "serve_at" in json.loads(server.stdout.readline())
         server.terminate()
@@ -309,23 +309,25 @@ class FullHome:
 
     def _web(self) -> None:
         self.made["web"] = self.laptop.ask("dashboard", "token", "my-script")["token"]
-        self.phone = Visitor(self.laptop.ask("phone", "--name", "pixel", "--no-wait")["url"], self.authority).login()
+        self.phone = Visitor(
+            self.laptop.ask("dashboard", "phone", "--name", "pixel", "--no-wait")["url"], self.authority
+        ).login()
         assert self.phone.ask("/api/me")[0] == 200
 
     def _coordination(self) -> None:
         laptop, writer, reader = self.laptop, self.writer, self.reader
-        writer.ask("role", "bind", "impl")
-        laptop.ask("role", "bind", "docs", "--session", reader.id)
+        writer.ask("mail", "role", "bind", "impl")
+        laptop.ask("mail", "role", "bind", "docs", "--session", reader.id)
         writer.hook(
             "PreToolUse",
             tool_name="Edit",
             tool_use_id="t1",
             tool_input={"file_path": str(self.shop / "a.txt"), "old_string": "one", "new_string": "1"},
         )
-        writer.ask("claim", "README.md", "--for", "2h", "--why", "rewriting it")
-        writer.ask("claim", "prices.py", "--mode", "exclusive", "--for", "2h")
+        writer.ask("claim", "add", "README.md", "--expires", "2h", "--reason", "rewriting it")
+        writer.ask("claim", "add", "prices.py", "--mode", "exclusive", "--expires", "2h")
         writer.ask("mail", "subscribe", "docs")
-        self.made["mail"] = laptop.ask("send", "impl", "review the auth diff")["message"]
+        self.made["mail"] = laptop.ask("mail", "send", "impl", "review the auth diff")["message"]
         self.written("gate/marks/*")
         shown = writer.hook("PostToolUse", tool_name="Edit", tool_use_id="t1", tool_input={})["hookSpecificOutput"][
             "additionalContext"
@@ -333,9 +335,9 @@ class FullHome:
         writer.transcript.add("attachment", attachment={"type": "hook_additional_context", "content": [shown]})
         writer.save()
         self.written("gate/mail.json")
-        self.made["long"] = laptop.ask("send", "docs", "-", stdin="a long text\n" * 2_000)["message"]
+        self.made["long"] = laptop.ask("mail", "send", "docs", "-", stdin="a long text\n" * 2_000)["message"]
         reader.ask("mail")
-        writer.ask("send", "docs", "--kind", "handoff", "Fix paths", "--next", "tests", "--yes")
+        writer.ask("mail", "send", "docs", "--kind", "handoff", "Fix paths", "--next", "tests", "--yes")
         work = writer.tool("submit_task", prompt="WRITE work.txt done", on="mini")
         until(
             "it waits for approval, since mini has no sandbox",
@@ -349,9 +351,11 @@ class FullHome:
             f'[[task]]\nname = "slow"\non = "laptop"\nrun = "echo once >> {laptop.user}/starts; '
             f'until [ -e {laptop.user}/go ]; do sleep 0.1; done"\n'
         )
-        self.made["unfinished"] = laptop.ask("job", "run", str(plan), "--detach", "--yes", cwd=self.shop)["job"]
+        self.made["unfinished"] = laptop.ask("job", "start", "--file", str(plan), "--detach", "--yes", cwd=self.shop)[
+            "job"
+        ]
         until("its step runs", (laptop.user / "starts").exists)
-        laptop.ask("send", self.made["moved"], "for a machine that is away")
+        laptop.ask("mail", "send", self.made["moved"], "for a machine that is away")
         laptop.ask("say", self.writer.id, "also update the changelog")
-        laptop.ask("hold", "on", "--session", self.reader.id)
-        laptop.ask("hold", "on", "--project", "blog", "--reason", "over budget")
+        laptop.ask("session", "pause", self.reader.id)
+        laptop.ask("fleet", "hold", "--project", "blog", "--reason", "over budget")

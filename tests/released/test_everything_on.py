@@ -70,7 +70,7 @@ def test_agents_a_task_and_a_job_work_side_by_side_and_no_denied_command_runs(tm
             share_notes(mini, laptop)
             laptop.run("rule", "add", RULE, "--everywhere")
             laptop.run("spend", "limit", "20", "--per", "day")
-            phone = Visitor(laptop.ask("phone", "--no-wait")["url"], authority, namespace).login()
+            phone = Visitor(laptop.ask("dashboard", "phone", "--no-wait")["url"], authority, namespace).login()
             here = Clone(laptop, repository(laptop, "source"), "shop")
             there = Clone(mini, here.top, "shop")
             here.write(MEMORY=NOTE)

@@ -57,12 +57,15 @@ NOT_FILLED = {
 }
 """Files and tables that may be empty, and why."""
 COMMANDS = (
-    "mesh identity", "mesh show", "peers", "invite list", "share list", "config show", "cluster list",
-    "tasks --all", "diff {result}", "task {applied}", "worktrees",
-    "job list --all", "job show {job}", "job show {unfinished}", "job stats", "profile show", "models", "idle",
-    "hive lessons --all", "hive trust", "gate status", "gate lines", "rules list",
-    "mail sent", "mail show {long}", "say list", "role list", "claim list", "spend", "hold status",
-    "query status shop", "query ask shop prices", "access list", "access audit", "phone list",
+    "machine key show", "machine key list", "machine list", "invite list", "share list",
+    "config list", "machine cluster list",
+    "task list --all", "diff {result}", "task show {applied}", "terminal worktrees",
+    "job list --all", "job show {job}", "job show {unfinished}", "job stats", "job profile show",
+    "job models", "job idle",
+    "lesson list --all", "lesson share trust", "rule mode show", "rule list --accepted", "rule list",
+    "mail list --sent", "mail show {long}", "say list", "mail role list", "claim list", "spend", "fleet holds",
+    "share index status shop", "share index ask shop prices", "share list --outsider",
+    "share audit", "dashboard phone list",
 )  # fmt: skip
 CHANGING = ("last_seen_s", "unheard_s", "age_s", "eta_s", "took_ms", "left_s", "last_seen")
 """Fields that count the time. A phone's ``last_seen`` is stored only now and then."""
@@ -97,8 +100,10 @@ def printed(home: FullHome) -> dict[str, Any]:
     sessions = laptop.ask("fleet", "--all")
     return found | {
         # A later version has more settings, and more keys in a profile.
-        "config show": {row["key"]: row for row in found["config show"][0]},
-        "profile show": [one | {"keys": {row["key"]: row for row in one["keys"]}} for one in found["profile show"]],
+        "config list": {row["key"]: row for row in found["config list"][0]},
+        "job profile show": [
+            one | {"keys": {row["key"]: row for row in one["keys"]}} for one in found["job profile show"]
+        ],
         # The last week begins later as time passes.
         "spend": [{name: report[name] for name in report if name != "since"} for report in found["spend"]],
         "fleet": {
@@ -109,7 +114,7 @@ def printed(home: FullHome) -> dict[str, Any]:
         },
         # That one is new at each start.
         "tokens": [row for row in laptop.ask("dashboard", "tokens") if row["name"] != "api.token"],
-        "events": dict(enumerate(laptop.lines("events", "--since", "1d"))),
+        "events": dict(enumerate(laptop.lines("self", "events", "--since", "1d"))),
     }
 
 
@@ -177,7 +182,7 @@ def test_what_waited_is_taken_up(opened: Opened) -> None:
     laptop = opened.home.laptop
 
     def happened(**fields: object) -> bool:
-        return any(fields.items() <= row.items() for row in laptop.lines("events", "--since", "1d"))
+        return any(fields.items() <= row.items() for row in laptop.lines("self", "events", "--since", "1d"))
 
     until(
         "the quarantine is proposed again",
@@ -198,7 +203,7 @@ def test_nothing_is_set_aside_as_damaged(opened: Opened) -> None:
         for row in map(json.loads, (laptop.home / "log/node.log").read_text().splitlines())
         if row["level"] not in ("debug", "info") and not RELEASED_FAULT.search(row.get("error", ""))
     ] == []
-    assert laptop.ask("access", "audit", "--verify")["ok"]
+    assert laptop.ask("share", "audit", "--verify")["ok"]
 
 
 def test_tokens_open_what_they_did(opened: Opened) -> None:
@@ -207,7 +212,7 @@ def test_tokens_open_what_they_did(opened: Opened) -> None:
     assert (status, phone["rights"]) == (200, ["answer", "read"])
     script = Visitor(f"{json.loads((laptop.home / 'run/api.json').read_text())['url']}#token={home.made['web']}")
     assert script.ask("/api/me")[0] == 200
-    server = laptop.begin("--json", "query", "serve", "--listen", "127.0.0.1:0")
+    server = laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0")
     assert server.stdout is not None
     address = json.loads(server.stdout.readline())["serve_at"]
     (status, body), (revoked, _) = (ask_over_http(address, home.made[label]) for label in ("carol", "dave"))
@@ -218,7 +223,7 @@ def test_tokens_open_what_they_did(opened: Opened) -> None:
 
 def test_the_terminal_and_the_unfinished_job_go_on(opened: Opened) -> None:
     home, laptop = opened.home, opened.home.laptop
-    laptop.run("type", "api", "echo still$kept", "--enter")
+    laptop.run("terminal", "type", "api", "echo still$kept", "--enter")
     wait_for(laptop, home.made["terminal"], "still42")
     (laptop.user / "go").touch()
     laptop.run("wait", home.made["unfinished"])

@@ -28,10 +28,10 @@ def test_its_work_is_applied_and_continued_after_the_update(tmp_path: Path) -> N
         name_answerers(mini, laptop)
         top = repository(laptop)
         laptop.run("run", "mini", "--", "true", cwd=top)  # The terminal then reads the history from mini's mirror.
-        laptop.run("new", "mini", "--name", "old", cwd=top)
+        laptop.run("terminal", "new", "mini", "--name", "old", cwd=top)
 
         def make(name: str) -> None:
-            laptop.run("type", "old", f"git cat-file -e HEAD && touch {name}", "--enter")
+            laptop.run("terminal", "type", "old", f"git cat-file -e HEAD && touch {name}", "--enter")
             until(f"git works in the terminal {name} the update", lambda: list(disk.glob(f"tasks/*/tree/{name}")))
 
         make("before")

@@ -75,7 +75,7 @@ class Fleet:
 def changes(node: Node, other: Node, script: str, shop: Path, code: int = 0) -> str:
     """Run a script on the tree there; gives the task."""
     node.run("run", "--yes", other.name, "--", "sh", "-c", script, cwd=shop, code=code)
-    return str(node.ask("tasks")[0]["task"])
+    return str(node.ask("task", "list")[0]["task"])
 
 
 def sessions(node: Node, other: Node) -> dict[str, str]:
@@ -88,22 +88,22 @@ def decisions(node: Node) -> int:
     learn from.
     """
     return sum(
-        one["positive"] + one["negative"] for one in node.ask("hive", "lessons") if one["category"] == "permission"
+        one["positive"] + one["negative"] for one in node.ask("lesson", "list") if one["category"] == "permission"
     )
 
 
 def lasting(node: Node) -> dict[str, Any]:
     """Ask for everything that a home holds and that stays as it is."""
     return {
-        "identity": node.ask("mesh", "identity"),
-        "members": {one["node"]: one for one in node.ask("mesh", "show")["members"]},
-        "settings": {one["key"]: one["value"] for one in node.ask("config", "show") if one["set"]},
-        "tasks": {one["task"]: one for one in node.ask("tasks", "--all")},
-        "logs": {one["task"]: node.run("logs", one["task"]).out for one in node.ask("tasks", "--all")},
+        "identity": node.ask("machine", "key", "show"),
+        "members": {one["node"]: one for one in node.ask("machine", "key", "list")["members"]},
+        "settings": {one["key"]: one["value"] for one in node.ask("config", "list") if one["set"]},
+        "tasks": {one["task"]: one for one in node.ask("task", "list", "--all")},
+        "logs": {one["task"]: node.run("logs", one["task"]).out for one in node.ask("task", "list", "--all")},
         "sessions": sessions(node, node),
-        "lessons": {one["lesson"]: one for one in node.ask("hive", "lessons")},
-        "grants": {one["grant"]: one for one in node.ask("access", "list")},
-        "answers": node.ask("query", "ask", "shop", QUESTION)["answers"],
+        "lessons": {one["lesson"]: one for one in node.ask("lesson", "list")},
+        "grants": {one["grant"]: one for one in node.ask("share", "list", "--outsider")},
+        "answers": node.ask("share", "index", "ask", "shop", QUESTION)["answers"],
     }
 
 
@@ -125,7 +125,7 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
             node.up("--runs", "mine", wait=False)
         for node in (laptop, mini, tower):
             node.facts = node.first_line()
-            node.ask("hive", "learn")
+            node.ask("lesson", "add")
         own = decisions(laptop)
         for node in (mini, tower):
             network.pair(laptop, node)
@@ -143,12 +143,12 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
             "failed": changes(laptop, mini, "echo no; exit 7", shop, code=7),
         }
         laptop.run("delegate", "mini", "--agent", "claude", "remember this", cwd=shop)
-        tasks["agent"] = laptop.ask("tasks")[0]["task"]
+        tasks["agent"] = laptop.ask("task", "list")[0]["task"]
         laptop.ask("apply", tasks["applied"])
         laptop.ask("config", "set", "tasks.keep_d", "30")
         until("the lessons of all are known", lambda: decisions(laptop) == 2 * own)
-        laptop.ask("query", "index", str(shop), "--project", "shop")
-        token = laptop.ask("access", "grant", "shop", "--label", "carol", "--expires", "1h")["token"]
+        laptop.ask("share", "index", "build", str(shop), "--project", "shop")
+        token = laptop.ask("share", "add", "--outsider", "shop", "--label", "carol", "--expires", "1h")["token"]
         said = lasting(laptop)
         for result in filter(None, (task["result"] for task in said["tasks"].values())):
             if result["ref"]:  # The ref leaves the clone, and its commit stays.
@@ -222,11 +222,11 @@ def test_a_result_from_before_is_shown_applied_and_taken_back(fleet: Fleet) -> N
     assert (shop / "other.txt").exists()
     laptop.ask("apply", fleet.tasks["applied"], "--undo")
     assert not (shop / "other.txt").exists()
-    assert laptop.ask("task", fleet.tasks["done"])["applied_in"] == str(shop)
+    assert laptop.ask("task", "show", fleet.tasks["done"])["applied_in"] == str(shop)
 
 
 def test_an_outsiders_token_from_before_opens_what_it_did(fleet: Fleet) -> None:
-    server = fleet.laptop.begin("--json", "query", "serve", "--listen", "127.0.0.1:0")
+    server = fleet.laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0")
     try:
         assert server.stdout is not None
         status, body = ask_over_http(json.loads(server.stdout.readline())["serve_at"], fleet.token)
@@ -244,7 +244,7 @@ def test_a_released_machine_joins_and_its_records_are_read(fleet: Fleet) -> None
     attic = fleet.released.given_to(fleet.network.node("attic"))
     write_sample(attic.user / ".claude", attic.user / ".codex", int(time.time() * 1000))
     attic.up("--runs", "mine")
-    attic.ask("hive", "learn")
+    attic.ask("lesson", "add")
     own = decisions(attic)
     fleet.network.pair(laptop, attic)
     until("all see each other", lambda: attic.sees(mini, fleet.tower) and fleet.tower.sees(laptop, mini, attic))
@@ -287,7 +287,7 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
     if fleet.wheel == V0_1_0 and mini.ask("status")["sandbox"] != "none":
         assert desk.run("wait", preparing, code=125).err.endswith(f" retry {preparing[:12]}\n")
         until("its tree is removed", lambda: not in_setup.exists())
-        preparing = desk.ask("retry", preparing)["task"]
+        preparing = desk.ask("task", "retry", preparing)["task"]
         in_setup = marked(mini, "preparing")
 
     # An executor of this version needs no file of the installation, whatever it has yet to start.
@@ -304,4 +304,4 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
     # The conversation from before both updates goes on.
     until("they are linked", lambda: laptop.sees(mini))
     assert "remember this" in laptop.run("say", fleet.tasks["agent"], "and this").out
-    assert laptop.ask("tasks")[0]["continues"] == fleet.tasks["agent"]
+    assert laptop.ask("task", "list")[0]["continues"] == fleet.tasks["agent"]

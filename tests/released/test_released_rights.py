@@ -31,7 +31,7 @@ def test_a_worker_that_got_the_key_is_named_and_the_advice_takes_the_key_away(tm
         old.given_to(laptop).up()
         network.pair(laptop, box, "--role", "worker")
         network.pair(laptop, mini)
-        mini.ask("hold", "on")
+        mini.ask("fleet", "hold")
         until("the worker obeys an old member", lambda: states(mini)["box"] == "held")
         laptop.end()
         laptop.program, laptop.environ = PROGRAM, environ

@@ -129,9 +129,9 @@ def test_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -> None:
     with open_pair(tmp_path, {"node/app.py": lambda text: text + "# another build\n"}, updates="ask") as pair:
         laptop, mini, before = pair.laptop, pair.mini, pair.build()
         mini.ask("config", "set", "sessions.answer_from", "laptop")
-        offered = laptop.ask("update", "--all")
+        offered = laptop.ask("machine", "update", "--all")
         item = offered["machines"][0]["item"]
-        shown = mini.run("inbox", item).out
+        shown = mini.run("inbox", "show", item).out
         for part in ("laptop", offered["sha256"], offered["version"], f"{VERSION}+{before[:8]}", "without a sandbox"):
             assert part in shown
         until("the laptop lists it", lambda: laptop.ask("inbox"))
@@ -139,11 +139,14 @@ def test_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -> None:
         from_a_task = laptop.run("run", "mini", "--no-tree", "--", *mini.words("allow", item), code=5)
         assert "delegated task" in from_a_task.err
         mini.ask("deny", item)
-        until("the laptop has heard of it", lambda: '"declined"' in laptop.run("--json", "events", "--since", "1h").out)
+        until(
+            "the laptop has heard of it",
+            lambda: '"declined"' in laptop.run("--json", "self", "events", "--since", "1h").out,
+        )
         assert (pair.build(), list(mini.home.glob("update/offer*"))) == (before, [])
 
         replaced = pair.offer(variant("7.0.0"))["item"]
-        item = laptop.ask("update", "mini")["machines"][0]["item"]
+        item = laptop.ask("machine", "update", "mini")["machines"][0]["item"]
         assert mini.run("allow", replaced, code=None).code != 0
         mini.end()
         mini.up()
@@ -154,11 +157,11 @@ def test_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -> None:
         mini.ask("allow", item)
         until(
             "the laptop has the report",
-            lambda: '"update.done"' in laptop.run("--json", "events", "--since", "1h").out,
+            lambda: '"update.done"' in laptop.run("--json", "self", "events", "--since", "1h").out,
             WAIT_S,
         )
         assert pair.build() == build_wheel().build != before
-        assert laptop.run("update", "mini").out.endswith("mini has this version\n")
+        assert laptop.run("machine", "update", "mini").out.endswith("mini has this version\n")
 
 
 def test_refusals_say_why(shared: Pair) -> None:
@@ -174,14 +177,17 @@ def test_refusals_say_why(shared: Pair) -> None:
     finally:
         os.chown(shared.root, os.getuid(), -1)
         shared.root.chmod(mode)
-    assert "runs from the checkout" in mini.ask("update", "laptop", code=5)["machines"][0]["reason"]
-    assert laptop.fault("update", "laptop", code=2)["hint"].endswith(" update --all")
-    laptop.fault("update", code=2)
-    assert "delegated task" in laptop.run("run", "mini", "--no-tree", "--", *mini.words("update", "--all"), code=5).err
+    assert "runs from the checkout" in mini.ask("machine", "update", "laptop", code=5)["machines"][0]["reason"]
+    assert laptop.fault("machine", "update", "laptop", code=2)["hint"].endswith(" update --all")
+    laptop.fault("machine", "update", code=2)
+    assert (
+        "delegated task"
+        in laptop.run("run", "mini", "--no-tree", "--", *mini.words("machine", "update", "--all"), code=5).err
+    )
     tower = shared.network.node("tower").up()
     shared.network.pair(laptop, tower, "--for", "ben")
-    assert "only its owner" in tower.fault("update", "mini", code=5)["message"]
-    assert tower.ask("update", "--all")["machines"] == []
+    assert "only its owner" in tower.fault("machine", "update", "mini", code=5)["message"]
+    assert tower.ask("machine", "update", "--all")["machines"] == []
     tower.end()
 
 
@@ -365,21 +371,21 @@ def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Pat
             mini.ask("config", "set", key, value)
         mini.end()
         mini.environ["PATH"] = managers.path
-        mini.run(*(("up", "-d", "--name", "mini") if how == "daemon" else ("service", "install")))
+        mini.run(*(("up", "-d", "--name", "mini") if how == "daemon" else ("self", "service", "install")))
         try:
             until("they are linked", lambda: pair.laptop.sees(mini))
             pid, task = pid_of(mini), begin_task(pair, tmp_path)
-            terminal = mini.ask("new")["terminal"]
-            mini.run("type", terminal, "kept=42", "--enter")
+            terminal = mini.ask("terminal", "new")["terminal"]
+            mini.run("terminal", "type", terminal, "kept=42", "--enter")
             token = (mini.home / "run/api.token").read_text()
             managers.calls()
             assert pair.offer(variant("7.0.0", CRASHING))["state"] == "taken_back"
             assert pair.offer(variant("7.0.0"))["state"] == "updated"
             assert (pid_of(mini), managers.calls(), hook_verdict(mini)) == (pid, [], "ask")
             assert (mini.home / "run/api.token").read_text() == token
-            assert how == "daemon" or mini.ask("service", "status")["pid"] == pid
-            mini.run("type", terminal, "echo is$kept", "--enter")
-            until("the same shell answers", lambda: "is42" in mini.run("screen", terminal).out)
+            assert how == "daemon" or mini.ask("self", "service", "status")["pid"] == pid
+            mini.run("terminal", "type", terminal, "echo is$kept", "--enter")
+            until("the same shell answers", lambda: "is42" in mini.run("terminal", "screen", terminal).out)
             end_task(pair, tmp_path, task)
             until(
                 "its executor is no zombie",
@@ -436,7 +442,7 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
         network.pair(installed.given_to(laptop).up(), mini.up("--runs", "mine"))
         (mini.user / ".claude").mkdir()
         mini.run("init", "--yes")
-        mini.run("rules", "add", 'deny command="git push --force*"')
+        mini.run("rule", "add", 'deny command="git push --force*"')
         pair = Pair(network, laptop, mini, installed.packages / "hivemesh")
         packages = installed.packages / "hivemesh/packages"
         task, verdicts = begin_task(pair, tmp_path), []
@@ -444,7 +450,7 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
             laptop.end()
             laptop.program, laptop.environ = PROGRAM, environ
             until("they are linked", partial(laptop.up().sees, mini))
-            update = threads.submit(laptop.run, "--json", "update", "mini", timeout_s=WAIT_S)
+            update = threads.submit(laptop.run, "--json", "machine", "update", "mini", timeout_s=WAIT_S)
             while wait([update], timeout=0.2).not_done:
                 before, verdict = packages.stat().st_ino, hook_verdict(mini)
                 # The released hook fails or asks if the released updater exchanges its modules while it loads them.
@@ -468,14 +474,14 @@ def test_the_first_release_is_told_apart_and_updated_over_ssh(tmp_path: Path) ->
         laptop = network.node("laptop").up()
         installed = Installation(tmp_path / "installed", V0_1_0)
         network.pair(laptop, installed.given_to(network.node("old")).up())
-        assert " update --ssh USER@old\n" in laptop.run("update", "--all", code=5).out
+        assert " update --ssh USER@old\n" in laptop.run("machine", "update", "--all", code=5).out
         host = SshHost(laptop, tmp_path / "mini")
         try:
-            assert "invite --ssh mini" in laptop.fault("update", "--ssh", "mini", code=2)["hint"]
+            assert "invite --ssh mini" in laptop.fault("machine", "update", "--ssh", "mini", code=2)["hint"]
             host.command.parent.mkdir(parents=True, exist_ok=True)
             host.command.symlink_to(installed.program)
             assert host.run("up", "-d").returncode == 0
-            assert laptop.ask("update", "--ssh", "mini")["installed"]
+            assert laptop.ask("machine", "update", "--ssh", "mini")["installed"]
             assert json.loads(host.run("--json", "status").stdout)["node"]["version"] == VERSION
         finally:
             host.close()

@@ -108,7 +108,7 @@ def test_a_detached_run_is_cancelled(laptop: Node, tmp_path: Path) -> None:
     until("it runs", lambda: "begun" in laptop.run("logs", task).out)
     laptop.run("task", "cancel", task)
     laptop.run("wait", task, code=None)
-    assert laptop.ask("task", task)["state"] == "cancelled"
+    assert laptop.ask("task", "show", task)["state"] == "cancelled"
 
 
 def test_a_delegated_agents_edit_comes_back_and_is_merged(laptop: Node) -> None:
@@ -117,7 +117,7 @@ def test_a_delegated_agents_edit_comes_back_and_is_merged(laptop: Node) -> None:
     prompt = "DO cp draft.txt fix.txt\nCOST 0.25\nSAY it is fixed"
     assert "it is fixed" in laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", prompt, cwd=top).out
     task = last_task(laptop)
-    assert laptop.ask("task", task)["cost_usd"] == 0.25
+    assert laptop.ask("task", "show", task)["cost_usd"] == 0.25
 
     write(top, {"a.txt": "edited meanwhile\n"})
     laptop.run("apply", task, "--yes", cwd=top)

@@ -61,5 +61,5 @@ def _has_key(member: Member, name: str, where: str) -> str:
         "lessons and spending. "
         f"To replace the key, {where}: hivemesh machine remove {shlex.quote(title(member))}; then: "
         f"hivemesh invite --role {roles}; "
-        f"and on {member.label}: hivemesh leave --yes; hivemesh join -"
+        f"and on {member.label}: hivemesh machine leave --yes; hivemesh join -"
     )

@@ -147,7 +147,7 @@ CLAUDECTL_HIVE: Mapping[str, Row] = {
         instead=(
             "the skills and commands in ~/.claude are offered to your machines without this step; "
             "hooks never are, because they run unasked",
-            "keep it in ~/.claude/skills or ~/.claude/commands, and type there: hivemesh skills",
+            "keep it in ~/.claude/skills or ~/.claude/commands, and type there: hivemesh lesson skills",
         ),
     ),
 }

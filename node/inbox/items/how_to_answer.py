@@ -65,7 +65,7 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[str |
             f"for {machine.label} to accept approvals from this machine, type there: {naming_command(me)}",
         )
     if not body.complete:
-        return None, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
+        return None, f"this is only the start; before you allow it, read all of it: hivemesh inbox show {short}"
     if request.modes:
         return (
             None,
@@ -98,7 +98,7 @@ def _how_to_choose(
     if request.withheld or not request.questions:
         return "terminal", f"answer it in its terminal: {request.opener}; to press Escape: hivemesh deny {short}"
     if not body.complete:
-        return None, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
+        return None, f"this is only the start; before you answer, read all of it: hivemesh inbox show {short}"
     ways = f"hivemesh inbox answer {short} NUMBER, or hivemesh deny {short} for Escape"
     return None, f"{ways}; or enter it: {request.opener}"
 
@@ -107,7 +107,7 @@ def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machi
     short, options = base32(body.request)[:12], request.options
     if not may_deny(request, me, machine):
         return "not_trusted", (
-            f"answer it on {machine.label}, which takes no answers from here; type there: hivemesh inbox {short}"
+            f"answer it on {machine.label}, which takes no answers from here; type there: hivemesh inbox show {short}"
         )
     if request.withheld:
         return (
@@ -116,7 +116,7 @@ def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machi
             f"to deny it: hivemesh deny {short}",
         )
     if not body.complete:
-        return None, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
+        return None, f"this is only the start; before you answer, read all of it: hivemesh inbox show {short}"
     if body.kind == PROPOSAL and ALL in options:
         how = f"hivemesh inbox answer {short} {ALL}, or with numbers such as 1,3"
         if "reject" in options:  # Only lessons can be reworded.

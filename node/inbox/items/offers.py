@@ -176,7 +176,9 @@ def _actions(row: replies.InboxItem, may_deny: bool, yes_label: str) -> list[rep
     if not row["can_answer"]:
         no_yes = elsewhere
     elif not row["complete"]:
-        no_yes = f"it is not shown in full; to read all of it, type on {row['name']}: hivemesh inbox {row['id'][:12]}"
+        no_yes = (
+            f"it is not shown in full; to read all of it, type on {row['name']}: hivemesh inbox show {row['id'][:12]}"
+        )
     answer = _action("answer", "Answer", "text", no_yes)
     if takes_ticks(row):
         reject = _action("deny", "Reject all", "confirm", no_deny, warning="Reject all of them for good?")
@@ -241,7 +243,7 @@ def read_picks(row: replies.InboxItem, choices: Sequence[str], words: Sequence[s
     """
     if not row["asked"]:
         why = "has no choices" if row["complete"] else "was not shown in full"
-        raise Usage(f"that item {why}", hint=f"hivemesh inbox {row['id'][:12]}")
+        raise Usage(f"that item {why}", hint=f"hivemesh inbox show {row['id'][:12]}")
     picks = []
     for numbers, own in zip_longest(choices, words, fillvalue=""):
         if not re.fullmatch(r"([0-9]{1,9}(,[0-9]{1,9})*)?", numbers):

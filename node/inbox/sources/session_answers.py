@@ -222,7 +222,7 @@ class AnswerHandler:
             raise Refused("the plan has changed since it was shown; answer in the session itself", reason="changed")
         self._items.announce(one)
         raise Refused(
-            f"a file has changed since this was shown; look again: hivemesh inbox {one.short_id}", reason="changed"
+            f"a file has changed since this was shown; look again: hivemesh inbox show {one.short_id}", reason="changed"
         )
 
     async def _deliver(

@@ -133,7 +133,7 @@ def _check_fit(item: Item, answer: AnswerBody) -> None:
     if answer.also and (answer.decision != ALLOW or answer.always or answer.reason):
         raise Refused("--also goes only with a plain allow", reason="also")
     if answer.also and all(choice.name != answer.also for choice in request.lasting):
-        raise Refused(f"the agent does not offer that here; see hivemesh inbox {short}", reason="also")
+        raise Refused(f"the agent does not offer that here; see hivemesh inbox show {short}", reason="also")
     if answer.decision != ALLOW:
         return
     if answer.mode and answer.mode not in request.modes:
@@ -141,7 +141,7 @@ def _check_fit(item: Item, answer: AnswerBody) -> None:
     if request.mode == PROBLEM:
         raise Refused(f"a problem cannot be allowed; to dismiss it: hivemesh deny {short}", reason="problem")
     if answer.digest != item.body.digest:
-        raise Refused(f"this was not shown in full; read it first: hivemesh inbox {short}", reason="incomplete")
+        raise Refused(f"this was not shown in full; read it first: hivemesh inbox show {short}", reason="incomplete")
     if answer.picks:
         check_picks(item.body.asked, answer.picks)
     elif request.questions and (

@@ -113,7 +113,7 @@ class ReportHandler:
             items += [(machine, one) for one in answer if isinstance(one, ReportItem)]
             for end in (one for one in answer if isinstance(one, ReportEnd)):
                 notes += (
-                    [f"{machine.label} has {end.omitted} older items; see there: hivemesh events"]
+                    [f"{machine.label} has {end.omitted} older items; see there: hivemesh self events"]
                     if end.omitted
                     else []
                 )

@@ -238,7 +238,7 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
             f"{manifest.name} still runs at {address}; a restore would make two machines with one identity",
             reason="original_runs",
             hint=(
-                "stop it for good, there: hivemesh service remove, and there: hivemesh down; "
+                "stop it for good, there: hivemesh self service remove, and there: hivemesh down; "
                 "or add this machine beside it, with an invite"
             ),
         )

@@ -194,12 +194,12 @@ class KeyRotationHandlers:
         if not any(m.node in self.overlay.links or m.state == "live" for m in admins):
             raise Unreachable(
                 f"{text}: no admin machine is reachable",
-                hint=f"start one, and approve the key there: hivemesh mesh approve {name}; {again}",
+                hint=f"start one, and approve the key there: hivemesh machine key approve {name}; {again}",
             )
         raise Refused(
             text,
             reason="not_let_in",
-            hint=f"approve it on {title(admins[0])}, there: hivemesh mesh approve {name}; {again}",
+            hint=f"approve it on {title(admins[0])}, there: hivemesh machine key approve {name}; {again}",
         )
 
     async def _acknowledged(self, new: SigningKey) -> str | None:

@@ -72,7 +72,7 @@ def test_a_session_is_shown_read_and_compared_by_any_of_its_names(fleet: Fleet, 
     assert "+changed by the agent" in laptop.run("diff", session.id[:8]).out
     refusal = laptop.fault("apply", session.id[:8], code=2)
     assert ("changes its work tree on mini" in refusal["message"], "move" in refusal["hint"]) == (True, True)
-    assert laptop.fault("open", "mini", code=2)["hint"].endswith("new mini")
+    assert laptop.fault("open", "mini", code=2)["hint"].endswith("terminal new mini")
 
 
 def test_a_session_is_told_and_waited_for_by_the_name_of_its_machine(fleet: Fleet, session: Session) -> None:
@@ -87,7 +87,7 @@ def test_a_session_is_told_and_waited_for_by_the_name_of_its_machine(fleet: Flee
 
 def test_a_stopped_session_goes_on_by_the_command_that_stop_printed(fleet: Fleet, session: Session) -> None:
     laptop, _ = fleet.nodes
-    assert "nothing was changed" in laptop.run("hold", "--session", "mini").err
+    assert "nothing was changed" in laptop.run("fleet", "holds", "--session", "mini").err
     assert laptop.fault("stop", "mini", code=5, **AGENT)["reason"] == "agent_caller"
     assert "nothing" in laptop.fault("stop", "mini", "nothing", code=2)["message"]
     assert not is_paused(session)
@@ -99,10 +99,10 @@ def test_a_stopped_session_goes_on_by_the_command_that_stop_printed(fleet: Fleet
     follow_advice(laptop, said.err)
     until("it goes on", lambda: not is_paused(session))
 
-    assert laptop.ask("send", "mini", "--kind", "pause", "--wait", "1m")["to"] == session.id
+    assert laptop.ask("mail", "send", "mini", "--kind", "pause", "--wait", "1m")["to"] == session.id
     assert is_paused(session)
     until("show names the sender", lambda: "--kind resume" in laptop.run("show", session.id).out)
-    laptop.run("send", "mini", "--kind", "resume", "--wait", "1m")
+    laptop.run("mail", "send", "mini", "--kind", "resume", "--wait", "1m")
 
 
 def test_several_matches_are_listed_to_a_script_and_offered_to_a_person(fleet: Fleet, session: Session) -> None:
@@ -119,7 +119,7 @@ def test_several_matches_are_listed_to_a_script_and_offered_to_a_person(fleet: F
         assert window.end() == 0
     until("the chosen one is paused", lambda: is_paused(second))
     assert not is_paused(session)
-    laptop.run("hold", "off", "--session", second.id)
+    laptop.run("session", "resume", second.id)
     end(laptop, second)
 
 
@@ -164,10 +164,10 @@ def test_stop_all_pauses_every_session_and_one_command_lets_all_go_on(fleet: Fle
     said = laptop.run("stop", "--all")
     assert "2 sessions paused" in said.out
     until("all are paused", lambda: all(map(is_paused, sessions)))
-    assert [one["state"] for one in laptop.ask("hold")["machines"]] == ["held", "held"]
+    assert [one["state"] for one in laptop.ask("fleet", "holds")["machines"]] == ["held", "held"]
     follow_advice(laptop, said.err)
     until("all go on", lambda: not any(map(is_paused, sessions)))
-    assert not laptop.ask("hold")["holds"]
+    assert not laptop.ask("fleet", "holds")["holds"]
     end(laptop, sessions[1])
 
 
@@ -256,7 +256,7 @@ def test_the_commands_of_one_kind_take_what_fits_and_say_what_anything_else_is(f
     for words in of_sessions:
         assert laptop.ask("session", *words.replace("@", "mini").split())["session"] == session.id
     for word in ("show", "retry", "cancel"):
-        assert laptop.ask("task", word, names["task"])["task"] == task
+        assert laptop.ask("task", "show", word, names["task"])["task"] == task
     laptop.run("wait", task, code=None)
 
 

@@ -21,7 +21,7 @@ def test_unset_brings_the_default_back_and_an_empty_file_is_no_loss(tmp_path: Pa
         assert mini.ask("config", "unset", "runs") == {"key": "runs", "value": "ask", "applied": is_up}
         assert "=" not in (mini.home / "config.toml").read_text()
         assert mini.run("config", "get", "runs") == (0, "ask\n", "")
-        assert "emptied" not in mini.run("rules").err
+        assert "emptied" not in mini.run("rule").err
         mini.fault("config", "unset", "rusn", code=2)
 
 
@@ -37,7 +37,7 @@ def test_get_names_a_value_in_effect_that_is_not_the_files(tmp_path: Path) -> No
 def test_deleting_work_asks_only_on_a_terminal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with open_network(tmp_path) as network:
         mini = network.node("mini").up()
-        one, two = (mini.ask("hive", "learn", f"use the {word} database")["lesson"] for word in ("staging", "small"))
+        one, two = (mini.ask("lesson", "add", f"use the {word} database")["lesson"] for word in ("staging", "small"))
         mini.run("lesson", "remove", one)
         monkeypatch.setattr(Console, "may_ask", lambda _: True)
         for line in (f"lesson remove {two}", "job discard abcd", "lesson import --clear", "config unset rules"):

@@ -86,7 +86,7 @@ def claims(node: Node, folder: Path) -> list[dict[str, Any]]:
 def events(node: Node, folder: Path, name: str) -> list[dict[str, Any]]:
     return [
         row
-        for row in node.lines("events", "--since", "1h")
+        for row in node.lines("self", "events", "--since", "1h")
         if row["event"] == name and row.get("project") == folder.name
     ]
 
@@ -98,7 +98,7 @@ def notes(session: Session) -> str:
 def test_a_person_claims_lists_and_frees(fleet: Fleet) -> None:
     (laptop, mini), shop = fleet.nodes, project(fleet.nodes[0])
     session = fleet.session(laptop, shop)
-    claim = laptop.ask("claim", "app", "--for", "2h", "--why", "moving it", cwd=shop / "src")
+    claim = laptop.ask("claim", "add", "app", "--expires", "2h", "--reason", "moving it", cwd=shop / "src")
     assert (claim["paths"], claim["mode"], claim["state"], claim["session"], claim["token"]) == (
         ["src/app"],
         "soft",
@@ -112,12 +112,12 @@ def test_a_person_claims_lists_and_frees(fleet: Fleet) -> None:
     for path in (".", "src/..", ".hivemesh/rules", ".HiveMesh"):
         assert session.refused("claim.take", paths=[path])["reason"] == "agent_caller"
     assert session.refused("claim.free", claim=claim["claim"])["reason"] == "agent_caller"
-    assert session.fault("claim", ".", code=5)["hint"] == "name the files or folders that you change"
-    assert "claim remove ID" in laptop.fault("claim", "release", claim["claim"], code=2, cwd=shop)["hint"]
+    assert session.fault("claim", "add", ".", code=5)["hint"] == "name the files or folders that you change"
+    assert "claim remove ID" in laptop.fault("claim", "add", "release", claim["claim"], code=2, cwd=shop)["hint"]
     assert [(one["claim"], one["name"], one["why"]) for one in claims(mini, shop) if not one["automatic"]] == [
         (claim["claim"], "laptop", "moving it")
     ]
-    assert "freed src/app" in mini.run("claim", "free", claim["claim"][:6]).out
+    assert "freed src/app" in mini.run("claim", "remove", claim["claim"][:6]).out
     assert before(session, edit(session, "src/app/x.py")) == ("none", "")
 
 
@@ -198,29 +198,29 @@ def test_an_agent_sees_and_claims_only_its_own_project(fleet: Fleet) -> None:
     stranger = fleet.session(laptop, project(laptop))
     claim = first.call("claim.take", paths=["a.py"], why="canary")
     assert stranger.ask("claim", "list") == []
-    assert stranger.fault("claim", "free", claim["claim"], code=2)
-    assert stranger.fault("claim", str(shop / "b.py"), code=5)["reason"] == "agent_caller"
-    assert stranger.fault("claim", "a.py", "--session", first.id, code=5)["reason"] == "agent_caller"
+    assert stranger.fault("claim", "remove", claim["claim"], code=2)
+    assert stranger.fault("claim", "add", str(shop / "b.py"), code=5)["reason"] == "agent_caller"
+    assert stranger.fault("claim", "add", "a.py", "--session", first.id, code=5)["reason"] == "agent_caller"
     assert "canary" not in before(stranger, edit(first, "a.py"))[1]
-    assert laptop.ask("claim", "b.py", "--session", first.id[:8], cwd=shop)["session"] == first.id
+    assert laptop.ask("claim", "add", "b.py", "--session", first.id[:8], cwd=shop)["session"] == first.id
 
 
 def test_mistakes_are_one_line(fleet: Fleet) -> None:
     shop = project(laptop := fleet.nodes[0])
     wrong = (
-        ("a.py", "--for", "9h"),
-        ("a.py", "--for", "5s"),
-        ("a.py", "--wait", "soon"),
-        ("a.py", "--mode", "hard"),
-        ("*.py",),
-        ("../elsewhere",),
-        ("",),
-        ("free",),
-        ("free", "nosuch"),
+        ("add", "a.py", "--expires", "9h"),
+        ("add", "a.py", "--expires", "5s"),
+        ("add", "a.py", "--wait", "soon"),
+        ("add", "a.py", "--mode", "hard"),
+        ("add", "*.py"),
+        ("add", "../elsewhere"),
+        ("add", ""),
+        ("remove",),
+        ("remove", "nosuch"),
         ("list", "a.py"),
-        ("list", "--why", "x"),
-        ("--for", "5m"),
-        tuple(f"{number}.py" for number in range(33)),
+        ("list", "--reason", "x"),
+        ("add", "--expires", "5m"),
+        ("add", *(f"{number}.py" for number in range(33))),
     )
     for words in wrong:
         ran = laptop.run("claim", *words, code=2, cwd=shop)

@@ -111,14 +111,26 @@ def test_a_finding_becomes_a_lesson_and_both_start_a_session(fleet: Fleet) -> No
     shop = repository(laptop, "learned")
     session = fleet.session(laptop, shop, role="learner")
     (shop / ".env").write_text("KEY=1\n")
-    words = ("send", "learner", "--kind", "handoff", "Fix paths", "--tried", "realpath breaks the links in vendor")
+    words = (
+        "mail",
+        "send",
+        "learner",
+        "--kind",
+        "handoff",
+        "Fix paths",
+        "--tried",
+        "realpath breaks the links in vendor",
+    )
     assert ".env" in laptop.run(*words, cwd=shop, code=5).err
     (shop / ".env").unlink()
     sent = laptop.ask(*words, cwd=shop)
-    assert f"lesson add --evidence {sent['message'][:12]}" in laptop.run("hive", "promote", "--project", "learned").out
-    laptop.run("hive", "promote", sent["message"], code=5)
-    assert session.fault("hive", "promote", sent["message"], "--yes", code=5)["reason"] == "agent_caller"
-    lesson = laptop.ask("hive", "promote", sent["message"], "--yes")["lesson"]
+    assert (
+        f"lesson add --evidence {sent['message'][:12]}"
+        in laptop.run("lesson", "add", "--evidence", "--project", "learned").out
+    )
+    laptop.run("lesson", "add", "--evidence", sent["message"], code=5)
+    assert session.fault("lesson", "add", "--evidence", sent["message"], "--yes", code=5)["reason"] == "agent_caller"
+    lesson = laptop.ask("lesson", "add", "--evidence", sent["message"], "--yes")["lesson"]
     context = mini.ask("session", "context", session.id[:8])
     assert (context["lessons"], context["handoff"]) == ([lesson], sent["message"])
     assert "> Fix paths" in laptop.run("claudectl", "coord", "context", "--session", session.id).out
@@ -141,10 +153,10 @@ def test_a_finding_from_a_machine_that_may_not_speak_is_no_instruction(fleet: Fl
     try:
         until("mini lists it", lambda: any(row["session"] == session.id for row in operate(mini, "fleet")))
         text = "Fix paths\ntried: symlinks break the build in vendor"
-        words = ("send", session.id, "--kind", "handoff", text)
+        words = ("mail", "send", session.id, "--kind", "handoff", text)
         sent = mini.ask(*words, cwd=repository(mini, "quoted"))
         read_until(session, "handoff")
-        laptop.ask("hive", "promote", sent["message"], "--yes", "--project", "quoted")
+        laptop.ask("lesson", "add", "--evidence", sent["message"], "--yes", "--project", "quoted")
     finally:
         name_answerers(laptop, mini)
     prompt = laptop.run("lesson", "list", "--prompt", "--project", "quoted").out
@@ -174,7 +186,9 @@ def test_mail_to_the_supervisor_makes_the_row_of_submit_within_the_senders_right
         "30",
         cwd=shop,
     )
-    by_mail = job_of(laptop.ask("send", "supervisor", "--kind", "task.created", json.dumps(step | {"cwd": str(shop)})))
+    by_mail = job_of(
+        laptop.ask("mail", "send", "supervisor", "--kind", "task.created", json.dumps(step | {"cwd": str(shop)}))
+    )
     assert [
         (row["name"], row["text"], row["project"], row["budget_usd"], row["steps"][0]["step"])
         for row in (by_command, by_mail)

@@ -55,12 +55,12 @@ def item(node: Node, words: str) -> dict[str, Any]:
 
 
 def events(node: Node, message: dict[str, Any]) -> list[str]:
-    return [row["event"] for row in node.lines("events") if row.get("message") == message["message"]]
+    return [row["event"] for row in node.lines("self", "events") if row.get("message") == message["message"]]
 
 
 def test_mail_waits_for_its_role_and_a_person_reads_it_from_another_machine(fleet):
     laptop, mini = fleet.nodes
-    ran = laptop.run("send", "tester", "/clear\nnow")
+    ran = laptop.run("mail", "send", "tester", "/clear\nnow")
     assert ran.out.endswith(" waiting: nobody is tester\n")
     assert "\n> /clear\n> now\n" in until("the laptop answers", lambda: mini.run("mail", "--role", "tester").out)
     until(
@@ -72,9 +72,11 @@ def test_mail_waits_for_its_role_and_a_person_reads_it_from_another_machine(flee
 
 def test_a_wrong_address_or_option_is_named(fleet):
     laptop, session = fleet.nodes[0], start(fleet, 0, "typist")
-    assert laptop.ask("send", "typist@shpo", "hi")["reason"] == "nobody is typist@shpo"
-    assert "a machine's name" in laptop.ask("send", "mini", "hi")["reason"]
-    assert laptop.fault("send", "typist", "Fix paths", "--next", "tests", code=2)["hint"] == "add --kind handoff"
+    assert laptop.ask("mail", "send", "typist@shpo", "hi")["reason"] == "nobody is typist@shpo"
+    assert "a machine's name" in laptop.ask("mail", "send", "mini", "hi")["reason"]
+    assert (
+        laptop.fault("mail", "send", "typist", "Fix paths", "--next", "tests", code=2)["hint"] == "add --kind handoff"
+    )
     assert session.fault("mail", "--all", code=5)["hint"].endswith(" mail")
 
 
@@ -111,7 +113,7 @@ def test_mail_to_person_is_an_item_whose_answer_returns_as_mail(fleet):
     session = start(fleet, 1)
     sent = session.call("mail.send", to="person", text="Which database?")
     assert session.refused("mail.ack", message=sent["message"])["reason"] == "not_yours"
-    laptop.run("answer", item(laptop, "Which database?")["id"], "postgres")
+    laptop.run("inbox", "answer", item(laptop, "Which database?")["id"], "postgres")
     (answer,) = read(session)
     assert (answer["kind"], answer["text"], answer["from"]["kind"]) == ("answer", "postgres", "person")
     until("the events are written", lambda: events(mini, sent) == ["mail.sent", "mail.arrived", "mail.done"])

@@ -141,7 +141,7 @@ def test_say_goes_before_mail_and_both_together_continue_a_turn_eight_times_at_m
 
 def test_say_neither_continues_nor_wakes_a_paused_session_until_it_is_resumed(start: Any):
     session = start()
-    session.node.ask("hold", "on", "--session", session.id)
+    session.node.ask("session", "pause", session.id)
     say(session, "at the end of the turn")
     assert session.stop() == {}
     idle = session.begin_hook("Idle")
@@ -150,7 +150,7 @@ def test_say_neither_continues_nor_wakes_a_paused_session_until_it_is_resumed(st
         "queued",
         "the session is paused; it gets the message when it is resumed",
     )
-    session.node.ask("hold", "off", "--session", session.id)
+    session.node.ask("session", "resume", session.id)
     code, _, text = idle.result(NEAR_S)
     assert code == WAKE_EXIT_CODE
     assert text.splitlines()[1::3] == ["at the end of the turn", "while it is idle"]
@@ -163,7 +163,7 @@ def test_an_answer_names_its_machine_and_is_the_users_only_if_that_may_speak(tmp
 
         def answer(node: Any, question: str) -> None:
             (item,) = until("it is asked", lambda: [one for one in node.ask("inbox") if question in one["what"]])
-            node.run("answer", item["id"], "yes")
+            node.run("inbox", "answer", item["id"], "yes")
 
         for number, (node, named, is_user) in enumerate(
             ((mini, False, True), (laptop, False, False), (laptop, True, True))

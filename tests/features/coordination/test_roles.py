@@ -22,10 +22,9 @@ def test_two_sessions_in_one_folder_differ_also_after_clear(fleet: Fleet):
     shop = repository(mini, "two")
     operate(mini, "role.bind", role="planner", folder=str(shop))
     first, second = fleet.session(mini, shop), fleet.session(mini, shop, role="impl")
-    assert [(one["session"], one["role"], one["by"]) for one in (first.call("role.show"), second.ask("role"))] == [
-        (first.id, "planner", "cwd"),
-        (second.id, "impl", "session"),
-    ]
+    assert [
+        (one["session"], one["role"], one["by"]) for one in (first.call("role.show"), second.ask("mail", "role"))
+    ] == [(first.id, "planner", "cwd"), (second.id, "impl", "session")]
     second.clear()
     assert [second.call("role.show")[name] for name in ("session", "role", "project")] == [second.id, "impl", "two"]
     fleet.wait_known(second, "impl")
@@ -73,18 +72,18 @@ def test_a_folder_is_bound_listed_from_elsewhere_and_freed(fleet: Fleet):
     (shop / "src").mkdir()
     assert (
         f"docs@folder is bound to the sessions in {shop} on mini"
-        in mini.run("role", "bind", "docs", "--cwd", "folder").out
+        in mini.run("mail", "role", "bind", "docs", "--cwd", "folder").out
     )
-    assert mini.run("role", cwd=shop / "src").out == "docs@folder\n"
+    assert mini.run("mail", "role", cwd=shop / "src").out == "docs@folder\n"
     assert roles_of(laptop, "folder") == [("docs", "mini", None, "cwd")]
-    assert "docs@folder" in laptop.run("role", "list").out
+    assert "docs@folder" in laptop.run("mail", "role", "list").out
     session = fleet.session(mini, shop / "src")
     fleet.wait_known(session, "docs")
     assert roles_of(laptop, "folder") == [("docs", "mini", session.id, "cwd")]
-    assert "docs" not in [row["role"] for row in mini.ask("role", "suggest", cwd=shop)]
-    assert [row["role"] for row in laptop.ask("role", "free", "docs")["freed"]] == ["docs"]
+    assert "docs" not in [row["role"] for row in mini.ask("mail", "role", "suggest", cwd=shop)]
+    assert [row["role"] for row in laptop.ask("mail", "role", "free", "docs")["freed"]] == ["docs"]
     assert session.call("role.show")["role"] is None
-    assert laptop.fault("role", "free", "docs", code=2)["message"] == "nobody is docs"
+    assert laptop.fault("mail", "role", "free", "docs", code=2)["message"] == "nobody is docs"
 
 
 def test_reserved_roles_and_an_agent_binds_only_itself(fleet: Fleet):
@@ -94,12 +93,12 @@ def test_reserved_roles_and_an_agent_binds_only_itself(fleet: Fleet):
     for role in ("person", "supervisor", "User", "system@guards"):
         assert (
             one.refused("role.bind", role=role)["reason"]
-            == mini.fault("role", "bind", role, code=5)["reason"]
+            == mini.fault("mail", "role", "bind", role, code=5)["reason"]
             == "reserved"
         )
     for words in (("bind", "x", "--session", other.id), ("bind", "x", "--cwd", "."), ("free", "mine")):
-        assert one.fault("role", *words, code=5)["reason"] == "agent_caller"
-    assert one.fault("new", "--role", "x", code=5)["reason"] == "agent_caller"
+        assert one.fault("mail", "role", *words, code=5)["reason"] == "agent_caller"
+    assert one.fault("terminal", "new", "--role", "x", code=5)["reason"] == "agent_caller"
     for words in (
         ("a b",),
         ("x@elsewhere", "--session", one.id),
@@ -107,6 +106,6 @@ def test_reserved_roles_and_an_agent_binds_only_itself(fleet: Fleet):
         ("x", "--session", "0000"),
         ("x", "--session", ""),
     ):
-        mini.fault("role", "bind", *words, code=2)
-    assert other.ask("role", "free", "mine")["freed"]
+        mini.fault("mail", "role", "bind", *words, code=2)
+    assert other.ask("mail", "role", "free", "mine")["freed"]
     assert roles_of(mini, "guards") == []

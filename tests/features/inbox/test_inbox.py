@@ -48,7 +48,7 @@ def refusal(node: Node, item: dict[str, Any], word: str, **more: object) -> Node
 
 
 def rows(node: Node, item: dict[str, Any]) -> list[dict[str, Any]]:
-    return [row for row in node.lines("events", "--since", "1h") if row.get("id") == item["id"]]
+    return [row for row in node.lines("self", "events", "--since", "1h") if row.get("id") == item["id"]]
 
 
 @pytest.mark.parametrize(("options", "mode"), [((), "default"), (("--mode", "accept-edits"), "acceptEdits")])
@@ -58,7 +58,9 @@ def test_a_yes_to_a_plan_names_the_mode_and_a_plain_one_allows_nothing_more(
     hook = session.prompt("ExitPlanMode", plan="Mend it.")
     item = session.item(nodes[2])
     assert item["modes"] == ["manual", "accept-edits", "auto"]
-    assert "--mode is for approving" in nodes[2].run("answer", item["id"], "deny", "--mode", "auto", code=2).err
+    assert (
+        "--mode is for approving" in nodes[2].run("inbox", "answer", item["id"], "deny", "--mode", "auto", code=2).err
+    )
     nodes[2].run("allow", item["id"], *options)
     assert reply(hook)["updatedPermissions"] == [{"type": "setMode", "mode": mode, "destination": "session"}]
 
@@ -88,8 +90,8 @@ def test_each_question_gets_its_answer_and_a_secret_needs_a_second_yes(nodes: li
     item = session.item(tower)
     assert item["command"] == "1. Which database?\n  - SQLite\n  - Postgres\n2. Which port?"
     assert refusal(tower, item, "SQLite").reason == "answers"
-    assert "looks like a secret" in tower.run("answer", item["id"], "SQLite", TOKEN, code=5).err
-    assert TOKEN not in tower.run("answer", "--yes", item["id"], "SQLite", TOKEN).err
+    assert "looks like a secret" in tower.run("inbox", "answer", item["id"], "SQLite", TOKEN, code=5).err
+    assert TOKEN not in tower.run("inbox", "answer", "--yes", item["id"], "SQLite", TOKEN).err
     assert reply(hook)["updatedInput"] == {
         "questions": QUESTIONS,
         "answers": {"Which database?": "SQLite", "Which port?": TOKEN},
@@ -102,7 +104,9 @@ def test_a_long_edit_is_allowed_only_after_all_was_shown_and_as_it_was(nodes: li
     hook = session.prompt("Write", file_path=str(path), content="".join(f"line {number}\n" for number in range(6_000)))
     cut = session.item(tower, complete=False)
     assert refusal(tower, cut, "allow").reason == "incomplete"
-    whole = until("the text is fetched", lambda: [one for one in tower.ask("inbox", cut["id"]) if one["complete"]])[0]
+    whole = until(
+        "the text is fetched", lambda: [one for one in tower.ask("inbox", "show", cut["id"]) if one["complete"]]
+    )[0]
     assert whole["command"].startswith(f"--- {path}\n@@ line 1\n-one\n+line 0\n")
     assert whole["command"].endswith("+line 5999")
     path.write_text("precious\n")
@@ -147,7 +151,7 @@ def test_always_from_another_machine_only_proposes(nodes: list[Node], session: S
     hook = session.prompt(command="npm run seed")
     assert answer(laptop, session.item(laptop, command="npm run seed"), "deny", always=True)["line"].startswith("deny ")
     assert reply(session.hook("PreToolUse", command="npm run seed"))["permissionDecision"] == "deny"
-    assert [row["event"] for row in laptop.lines("events", "--since", "1h")].count("rule.added") == 2
+    assert [row["event"] for row in laptop.lines("self", "events", "--since", "1h")].count("rule.added") == 2
 
 
 def test_codex_waits_also_if_no_machine_is_named_and_then_the_item_says_where(

@@ -38,7 +38,7 @@ def start_pair(network: Network) -> tuple[Node, Node]:
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Node]]:
-    with open_network(tmp_path_factory.mktemp("rules")) as network:
+    with open_network(tmp_path_factory.mktemp("rule")) as network:
         yield start_pair(network)
 
 
@@ -123,22 +123,22 @@ def waiting_session(node: Node, *, typing: bool = False) -> Iterator[tuple[str, 
 
 def test_each_change_reaches_the_hook_and_the_journal_and_an_agent_may_only_add_caution(pair: tuple[Node, Node]):
     node = pair[1]
-    as_agent(node, "rules", "add", "deny command=make", code=0)
+    as_agent(node, "rule", "add", "deny command=make", code=0)
     assert verdict(node, "make") == "deny"
-    assert "rules add 'allow tool=Bash'" in as_agent(node, "rules", "add", "allow tool=Bash", code=5).err
-    refused = as_agent(node, "rules", "add", "when status=ended then=ntfy:http://127.0.0.1/SECRET", code=5).err
+    assert "rule add 'allow tool=Bash'" in as_agent(node, "rule", "add", "allow tool=Bash", code=5).err
+    refused = as_agent(node, "rule", "add", "when status=ended then=ntfy:http://127.0.0.1/SECRET", code=5).err
     assert ("SECRET" in refused, "rule add -" in refused) == (False, True)
-    assert "rules remove 1" in as_agent(node, "rules", "remove", "1", code=5).err
-    as_agent(node, "rules", "import", code=5)
+    assert "rule remove 1" in as_agent(node, "rule", "remove", "1", code=5).err
+    as_agent(node, "rule", "import", code=5)
     config = node.home / "config.toml"
     config.write_text(config.read_text().replace("deny", "allow"))
-    assert "not applied" in as_agent(node, "rules", "add", "deny tool=Other", code=5).err
+    assert "not applied" in as_agent(node, "rule", "add", "deny tool=Other", code=5).err
     assert verdict(node, "make") == "deny"
-    here(node, "config", "set", "rules", "ask command=make")
+    here(node, "config", "set", "rule", "ask command=make")
     assert verdict(node, "make") == "ask"
-    here(node, "rules", "remove", "1")
+    here(node, "rule", "remove", "1")
     assert verdict(node, "make") == "none"
-    rows = map(json.loads, here(node, "claudectl", "coord", "events", "--json").out.splitlines())
+    rows = map(json.loads, here(node, "claudectl", "coord", "self events", "--json").out.splitlines())
     assert [(row["event"], row["rule"], row["by"]) for row in rows if "make" in row.get("rule", "")] == [
         ("rule.added", "deny command=make", "agent"),
         ("rule.removed", "deny command=make", "person"),
@@ -154,13 +154,13 @@ def test_another_machine_s_prompt_is_told_once_the_typing_ends(pair: tuple[Node,
         def seen_typing() -> bool:
             os.utime(terminal, (time.time() + 11, 0))
             return [
-                row["typing"] for row in ask(laptop, "fleet", "--status", "needs_you") if row["session"] == session
+                row["typing"] for row in ask(laptop, "fleet", "--state", "needs_you") if row["session"] == session
             ] == [True]
 
         until("the laptop knows of the typing", seen_typing)
         here(laptop, "claudectl", "--notify")
         lines = f"when status=needs_you then=webhook:{url}/SECRET\nwhen status=needs_you then=ntfy:{url}/403/SECRET"
-        said = [here(laptop, "rules", "add", "-", stdin=lines)]
+        said = [here(laptop, "rule", "add", "-", stdin=lines)]
         assert not posted
         os.utime(terminal, (0, 0))
         until(
@@ -174,21 +174,21 @@ def test_another_machine_s_prompt_is_told_once_the_typing_ends(pair: tuple[Node,
         assert ask(laptop, "status")["warnings"] == [
             "the last notification of rule 3 (ntfy) failed: the server answered with status 403"
         ]
-        assert [row["sent"] for row in ask(laptop, "notify", "test", code=1)] == [True, True, False]
+        assert [row["sent"] for row in ask(laptop, "rule", "test", "--notices", code=1)] == [True, True, False]
     said += [
         here(laptop, *words.split(), "--json")
-        for words in ("rules", "config show", "config get rules", "events", "status")
+        for words in ("rule", "config list", "config get rules", "self events", "status")
     ]
     assert "SECRET" not in repr(said)
     assert laptop.bytes_at_rest().count(b"SECRET") == (laptop.home / "config.toml").read_text().count("SECRET")
-    here(laptop, "config", "set", "rules", "")
+    here(laptop, "config", "set", "rule", "")
 
 
 def test_a_rule_s_command_does_not_count_as_the_user(pair: tuple[Node, Node]):
     node = pair[1]
     words = shlex.join(
-        ["env", "-i", f"PYTHONPATH={node.environ['PYTHONPATH']}", *node.words("rules", "add", "allow tool=Bash")]
+        ["env", "-i", f"PYTHONPATH={node.environ['PYTHONPATH']}", *node.words("rule", "add", "allow tool=Bash")]
     )
-    here(node, "rules", "add", f'when status=limited then=run:"exec {words}"')
-    assert ask(node, "notify", "test", code=1)[0]["error"] == "the command exited with 5"
-    here(node, "rules", "remove", "1")
+    here(node, "rule", "add", f'when status=limited then=run:"exec {words}"')
+    assert ask(node, "rule", "test", "--notices", code=1)[0]["error"] == "the command exited with 5"
+    here(node, "rule", "remove", "1")

@@ -85,7 +85,7 @@ def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: 
     check_replies("InboxItem", item)
     check_replies("Task", *laptop.ask("task", "list", "--all"))
     assert item_of(laptop, job)["digest"] == item["digest"]
-    assert mini.fault("answer", item["id"], "retry", code=5, **AGENT)["reason"] == "agent_caller"
+    assert mini.fault("inbox", "answer", item["id"], "retry", code=5, **AGENT)["reason"] == "agent_caller"
     mended.touch()
     ask(mini, "answer", id=item["id"], answer="retry", digest=item["digest"])
     with pytest.raises(MeshError, match="already answered on mini"):
@@ -134,7 +134,7 @@ def test_a_hold_lets_running_steps_end_and_starts_none(fleet: list[Node], tmp_pa
     folder, first, second = repository(laptop, "held"), tmp_path / "first", tmp_path / "second"
     job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
     until("the first step runs", lambda: starts(first))
-    mini.ask("hold", "on")
+    mini.ask("fleet", "hold")
     try:
         first.touch(), second.touch()
         until("it is merged", lambda: ask(laptop, "job.show", job=job)["steps"][0]["state"] == "done")
@@ -143,7 +143,7 @@ def test_a_hold_lets_running_steps_end_and_starts_none(fleet: list[Node], tmp_pa
         assert ask(laptop, "job.show", job=later)["state"] == "held"
         assert laptop.fault("job", "start", "a goal", code=5, cwd=folder)["reason"] == "hold"
     finally:
-        mini.ask("hold", "off")
+        mini.ask("fleet", "release")
     assert [reaches(laptop, one, "ready")["job"] for one in (job, later)] == [job, later]
 
 

@@ -30,7 +30,7 @@ def test_nothing_changes_before_the_yes_and_a_change_is_asked_again(tmp_path: Pa
         memory, settings = save(laptop, "CLAUDE.md", "old\n"), save(laptop, "settings.json", "{}")
         save(mini, "CLAUDE.md", "first\n")
         save(mini, "settings.json", '{"permissions": {"allow": ["Bash(*)"]}}')
-        assert mini.run("hive", "sync", "--mine").out == "laptop: offered CLAUDE.md, rules\n"
+        assert mini.run("lesson", "sync", "--mine").out == "laptop: offered CLAUDE.md, rules\n"
         shown = item(laptop, "-old\n+first")
         assert memory.read_text() == "old\n"
         memory.write_text("edited\n")
@@ -40,14 +40,14 @@ def test_nothing_changes_before_the_yes_and_a_change_is_asked_again(tmp_path: Pa
         call(find_home(str(mini.home), {}), "hive.sync")
         assert item(laptop, "-first\n+second")
         assert (memory.read_text(), settings.read_text()) == ("first\n", "{}")
-        laptop.run("hive", "sync", "--undo", "--yes")
+        laptop.run("lesson", "sync", "--undo", "--yes")
         assert memory.read_text() == "edited\n"
 
-        name = laptop.ask("hive", "learn", "use the staging database")["lesson"]
-        assert "use the staging database" in laptop.run("hive", "export", "--claude", code=5).out
+        name = laptop.ask("lesson", "add", "use the staging database")["lesson"]
+        assert "use the staging database" in laptop.run("lesson", "export", "--claude", code=5).out
         assert memory.read_text() == "edited\n"
-        assert laptop.ask("hive", "export", "--claude", name, "--yes")["written"]
-        assert f"removed lesson {name} from {memory}" in laptop.run("hive", "forget", name).err
+        assert laptop.ask("lesson", "export", "--claude", name, "--yes")["written"]
+        assert f"removed lesson {name} from {memory}" in laptop.run("lesson", "remove", name).err
         assert memory.read_text() == "edited\n"
 
 
@@ -55,15 +55,15 @@ def test_another_machine_takes_no_deny_rule_out_of_the_settings(tmp_path: Path) 
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
         taught = (("--deny", "make deploy"), ("--approve", "make lint"), ("--deny", "make clean"))
-        *there, here = (laptop.ask("hive", "learn", verdict, "Bash", command)["lesson"] for verdict, command in taught)
+        *there, here = (laptop.ask("lesson", "add", verdict, "Bash", command)["lesson"] for verdict, command in taught)
         settings = save(laptop, "settings.json", "{}")
-        laptop.run("hive", "export", "--claude", "--yes")
-        until("mini has them", lambda: len(mini.ask("hive", "lessons")) == 3)
-        mini.run("hive", "forget", *there)
+        laptop.run("lesson", "export", "--claude", "--yes")
+        until("mini has them", lambda: len(mini.ask("lesson", "list")) == 3)
+        mini.run("lesson", "remove", *there)
         until("the allow rule goes", lambda: "make lint" not in settings.read_text())
-        laptop.run("hive", "forget", here)
+        laptop.run("lesson", "remove", here)
         assert ("make deploy" in settings.read_text(), "make clean" in settings.read_text()) == (True, False)
         until("status names it", lambda: f"--undo {there[0]}" in laptop.run("status", "--json").out)
-        assert laptop.ask("hive", "forget", "--reset") == {"reset": 3}
-        laptop.run("hive", "export", "--claude", "--undo", there[0], "--yes")
+        assert laptop.ask("lesson", "remove", "--reset") == {"reset": 3}
+        laptop.run("lesson", "export", "--claude", "--undo", there[0], "--yes")
         assert settings.read_text() == "{}"

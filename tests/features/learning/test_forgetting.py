@@ -36,5 +36,5 @@ def test_the_words_of_a_deleted_transcript_are_in_no_file_once_its_lesson_is_for
         until("both show the title", lambda: all("Quokkaberg" in str(verb(node, "fleet", all=True)) for node in nodes))
         path.unlink()
         until("neither shows it", lambda: not any("Quokkaberg" in str(verb(node, "fleet", all=True)) for node in nodes))
-        laptop.ask("hive", "forget", *lessons(laptop))
+        laptop.ask("lesson", "remove", *lessons(laptop))
         until("it is in no file", lambda: all(map(is_erased, nodes)))

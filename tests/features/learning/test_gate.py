@@ -71,7 +71,7 @@ def test_ten_yeses_propose_a_line_that_answers_in_its_project_once_accepted(node
     found = [(row["verdict"], row.get("person"), "answer_ms" in row) for row in decisions(laptop, "shop")]
     assert found == [("none", "allow", True), ("none", "allow", True), ("allow", None, False)]
     (line,) = verb(laptop, "gate.lines", project="shop")
-    laptop.run("gate", "remove", line["id"][:6])
+    laptop.run("rule", "remove", "--accepted", line["id"][:6])
     by_hand(shop, "make lint")
 
 
@@ -93,7 +93,7 @@ def test_a_deny_is_advice_on_the_other_machine_for_the_person_only(nodes: list[N
     assert {row["advice"] for row in tower.ask("inbox", cwd=there.cwd, CLAUDECODE="1")} == {None}
     reply(there.hook("SessionEnd"))
     assert reply(hook) is None
-    found = laptop.ask("gate", "ask", "Bash", "make deploy", cwd=here.cwd)
+    found = laptop.ask("rule", "test", "Bash", "make deploy", cwd=here.cwd)
     assert (found["verdict"], found["source"], found["because"][0]["id"]) == (
         "none",
         "evidence",
@@ -111,7 +111,12 @@ def test_forged_events_and_transcripts_only_propose(nodes: list[Node]) -> None:
         reply(session.hook("PostToolUse", command="make deploy"))
         assert reply(hook) is None
     (item,) = until("a line is proposed", lambda: proposals(laptop, "forged"))
-    for words in (("allow", item["id"]), ("gate", "auto"), ("gate", "starter"), ("gate", "remove", "x")):
+    for words in (
+        ("allow", item["id"]),
+        ("rule", "mode", "auto"),
+        ("rule", "suggest", "--starter"),
+        ("rule", "remove", "--accepted", "x"),
+    ):
         assert "agent's session" in laptop.run(*words, code=5, CLAUDECODE="1").err
     by_hand(session, "make deploy")
 

@@ -61,16 +61,16 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
         False,
         [],
     )
-    assert "its lessons are included" in laptop.run("share", PROJECT, "--with", "ben", "--see", "detail").out
+    assert "its lessons are included" in laptop.run("share", "add", PROJECT, "--with", "ben", "--see", "detail").out
     wait_for(desk, first, second)
-    assert "no other person" in laptop.run("hive", "hide", second).out
+    assert "no other person" in laptop.run("lesson", "share", "remove", second).out
     op(laptop, "hive.share", person="ben", **{"global": True})
     wait_for(desk, first, wide)
     preview = op(laptop, "hive.preview")
     assert stated(preview["people"][0]["lessons"]) == stated(op(desk, "hive.lessons"))
     assert {row["lesson"]: row["reason"] for row in preview["withheld"]} == {second: "hidden", personal: "personal"}
-    assert "text: canary-text" in laptop.run("hive", "preview").out
-    assert laptop.ask("hive", "export", str(tmp_path / "lessons.json"))["withheld"] == {"hidden": 1, "personal": 1}
+    assert "text: canary-text" in laptop.run("lesson", "share", "list").out
+    assert laptop.ask("lesson", "export", str(tmp_path / "lessons.json"))["withheld"] == {"hidden": 1, "personal": 1}
     op(laptop, "hive.share", lesson=second, person="ben")
     op(laptop, "hive.forget", lesson=wide)
     wait_for(desk, first, second)
@@ -78,7 +78,7 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
     wait_for(desk)
     assert b"canary-" not in desk.bytes_at_rest()
 
-    assert desk.ask("hive", "import", str(tmp_path / "lessons.json"))["imported"] == 2
+    assert desk.ask("lesson", "import", str(tmp_path / "lessons.json"))["imported"] == 2
     rows = op(desk, "hive.lessons")
     assert stated(rows) == stated(preview["people"][0]["lessons"])
     assert [(row["state"], row["owners"]) for row in rows] == [("suggested", ["imported"])] * 2

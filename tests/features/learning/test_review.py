@@ -71,11 +71,11 @@ def answered_by_a_line(node, project):
     learn(node, answered(session.cwd, "make lint", 10))
     answer(node, until("a line is proposed", lambda: proposals(node, project))[0], "allow")
     assert reply(session.prompt(command="make lint")) == {"behavior": "allow"}
-    return session, until("it has its row", lambda: ask(node, f"gate review --project {project}"))[0]
+    return session, until("it has its row", lambda: ask(node, f"rule review --project {project}"))[0]
 
 
 def test_decisions_are_chosen_by_time_project_session_and_process(node):
-    every = ask(node, "gate decisions --project acme")
+    every = ask(node, "rule log --project acme")
     assert len(every) == 450
     assert set(
         [
@@ -95,27 +95,27 @@ def test_decisions_are_chosen_by_time_project_session_and_process(node):
         ]
     ) < set(every[0])
     assert json.loads(here(node, "claudectl --brain-export json --project acme").out) == every
-    assert ask(node, "gate decisions --pid 77") == ask(node, "gate decisions --session s3") == every[3::5]
-    assert ask(node, f"gate decisions --project acme --since {every[301]['at']}") == every[301:]
-    assert ask(node, "gate decisions --pid 78") == ask(node, "gate decisions --since 9999-01-01") == []
-    assert here(node, "gate decisions --project acme --export md").out.count("`make part") == 450
-    assert here(node, "gate decisions --project acme").out.count("make part") == 450
+    assert ask(node, "rule log --pid 77") == ask(node, "rule log --session s3") == every[3::5]
+    assert ask(node, f"rule log --project acme --since {every[301]['at']}") == every[301:]
+    assert ask(node, "rule log --pid 78") == ask(node, "rule log --since 9999-01-01") == []
+    assert here(node, "rule log --project acme --export md").out.count("`make part") == 450
+    assert here(node, "rule log --project acme").out.count("make part") == 450
     for line in (
-        "decisions --since soon",
-        "decisions --pid 0",
-        "decisions --json --export md",
+        "log --since soon",
+        "log --pid 0",
+        "log --json --export md",
         "review a",
         "review a deny",
         "review zz deny",
     ):
-        here(node, f"gate {line}", 2)
+        here(node, f"rule {line}", 2)
 
 
 def test_every_number_can_be_counted_from_the_decisions(node):
     def share(part, whole):
         return round(100 * sum(part) / len(whole), 1)
 
-    rows, answers = ask(node, "gate decisions --project acme"), ("allow", "deny")
+    rows, answers = ask(node, "rule log --project acme"), ("allow", "deny")
     auto = [row for row in rows if row["verdict"] in answers]
     pairs = [(row["verdict"] if row["verdict"] in answers else row["advice"], row["person"]) for row in rows]
     judged = [pair for pair in pairs if set(pair) <= set(answers)]
@@ -142,7 +142,7 @@ def test_every_number_can_be_counted_from_the_decisions(node):
         "wrong_denies": judged.count(answers[::-1]),
         "accuracy_pct": share([counts["right"]], wrong),
     }
-    assert ask(node, "stats impact --project acme") == counts | {
+    assert ask(node, "rule stats impact --project acme") == counts | {
         "coverage": {
             "all_pct": share((row["source"] is not None for row in rows), rows),
             "rules_pct": share((row["source"] in ("rule", "repository", "danger") for row in rows), rows),
@@ -153,26 +153,31 @@ def test_every_number_can_be_counted_from_the_decisions(node):
         "saved_s": round(spared * median_ms / 1000),
         "corrections": {"now_pct": share(now, now), "before_pct": share(before, before)},
     }
-    accuracy, weeks = ask(node, "stats accuracy --project acme"), ask(node, "stats learning --project acme")["weeks"]
+    accuracy, weeks = (
+        ask(node, "rule stats accuracy --project acme"),
+        ask(node, "rule stats learning --project acme")["weeks"],
+    )
     assert accuracy["tools"] == [{"tool": "Bash"} | counts]
     assert {row["source"]: row["decisions"] for row in accuracy["sources"]} == Counter(row["source"] for row in rows)
     assert {week["week"]: week["decisions"] for week in weeks} == Counter(
         max(w["week"] for w in weeks if w["week"] < row["at"]) for row in rows
     )
-    card = here(node, "stats impact --project acme").out
+    card = here(node, "rule stats impact --project acme").out
     assert ({len(line) for line in card.splitlines()}, f"{len(auto)}/450" in card) == ({62}, True)
     assert all(
-        len(line) <= 80 for view in ("learning", "accuracy") for line in here(node, f"stats {view}").out.splitlines()
+        len(line) <= 80
+        for view in ("learning", "accuracy")
+        for line in here(node, f"rule stats {view}").out.splitlines()
     )
 
 
 def test_each_kind_of_insight_is_shown_once_and_its_command_mends_it(node):
     session, decision = answered_by_a_line(node, "blog")
-    assert ask(node, f"gate review {decision['decision'][:12]} deny")["corrected"]
-    here(node, """rules add 'allow command="make dist" project=blog'""")
+    assert ask(node, f"rule review {decision['decision'][:12]} deny")["corrected"]
+    here(node, """rule add 'allow command="make dist" project=blog'""")
     reply(session.hook("PreToolUse", command="make dist"))
-    (ruled,) = until("it has its row", lambda: ask(node, "gate review --project blog"))
-    assert "your rule still decides" in here(node, f"gate review {ruled['decision']} deny").out
+    (ruled,) = until("it has its row", lambda: ask(node, "rule review --project blog"))
+    assert "your rule still decides" in here(node, f"rule review {ruled['decision']} deny").out
     old, first, second = transcript(session.cwd, 9 * DAY_MS), transcript(session.cwd), transcript(session.cwd, 0)
     old.reply(usage=claude_usage(100_000, 100))
     for one, test in ((first, "thrice"), (first, "thrice"), (second, "thrice"), (first, "twice"), (second, "twice")):
@@ -185,14 +190,14 @@ def test_each_kind_of_insight_is_shown_once_and_its_command_mends_it(node):
         one.reply(usage=claude_usage(170_000, 20_000))
     awkward, wiki = './ship "it\'s; hivemesh up"', Session(node, repository(node, "wiki"))
     learn(node, old, first, second, answered(wiki.cwd, "make docs", 10), answered(wiki.cwd, awkward, 3, yes=False))
-    until("the full context has its row", lambda: "session.context" in here(node, "events").out)
+    until("the full context has its row", lambda: "session.context" in here(node, "self", "events").out)
     second.reply(usage=claude_usage(9_000, 100))
     learn(node, second)
 
     def insights(options=""):
         return [
             row
-            for row in ask(node, f"gate insights --home {node.home} {options}")
+            for row in ask(node, f"rule suggest --home {node.home} {options}")
             if row["project"] in (None, "blog", "wiki")
         ]
 
@@ -201,7 +206,7 @@ def test_each_kind_of_insight_is_shown_once_and_its_command_mends_it(node):
     assert sorted(row["kind"] for row in found) == kinds
     assert insights() == []
     assert sorted(row["insight"] for row in insights("--all")) == sorted(row["insight"] for row in found)
-    printed = here(node, f"gate insights --all --home {node.home}").out
+    printed = here(node, f"rule suggest --all --home {node.home}").out
     for row in found:
         assert f"    {row['command']}\n" in printed
         words = subprocess.check_output(
@@ -234,19 +239,19 @@ def test_what_is_forgotten_leaves_the_journal_and_its_decisions_still_count(node
         reply(hook)
         session.wait_empty(node)
     learn(node)
-    lessons = [row["lesson"] for row in ask(node, "hive lessons --project site") if "zebra" in str(row)]
-    before = ask(node, "stats impact --project site")
+    lessons = [row["lesson"] for row in ask(node, "lesson list --project site") if "zebra" in str(row)]
+    before = ask(node, "rule stats impact --project site")
     assert (len(lessons), before["decisions"]) == (4, 4)
-    here(node, f"hive forget --yes {' '.join(lessons)}")
+    here(node, f"lesson remove --yes {' '.join(lessons)}")
     assert not [path.name for path in node.home.glob("journal.db*") if b"zebra" in path.read_bytes()]
-    assert [row["subject"] for row in ask(node, "gate decisions --project site")] == [None, None, None, "make horse"]
-    assert ask(node, "stats impact --project site") == before
+    assert [row["subject"] for row in ask(node, "rule log --project site")] == [None, None, None, "make horse"]
+    assert ask(node, "rule stats impact --project site") == before
 
 
 def test_an_agent_reviews_nothing_and_reads_no_other_project(node):
-    for line in ("gate review a allow", "gate insights", "gate decisions --project acme"):
+    for line in ("rule review a allow", "rule suggest", "rule log --project acme"):
         assert node.fault(*line.split(), code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-    assert "acme" not in node.run("gate", "decisions", code=None, CLAUDECODE="1").out
+    assert "acme" not in node.run("rule", "log", code=None, CLAUDECODE="1").out
 
 
 def test_an_agent_reads_the_decisions_of_its_own_project(node):
@@ -254,8 +259,8 @@ def test_an_agent_reads_the_decisions_of_its_own_project(node):
     (agent := node.user / "claude").symlink_to("/bin/sh")
     other = Session(node, repository(node, "canary"))
     reply(other.hook("PreToolUse", command="git push --force"))
-    until("it has its row", lambda: ask(node, "gate decisions --project canary"))
-    for line in ("gate decisions", "stats impact"):
+    until("it has its row", lambda: ask(node, "rule log --project canary"))
+    for line in ("rule log", "rule stats impact"):
         script = f"(cd ../canary && CLAUDECODE=1 {shlex.join(node.words('--json', *line.split()))}); true"
         assert json.loads(subprocess.check_output([agent, "-c", script], cwd=folder, env=node.environ)) == ask(
             node, f"{line} --project acme"

@@ -97,7 +97,7 @@ def test_nothing_new_starts_what_began_ends_and_off_counts(fleet, tmp_path):
     laptop, mini = fleet
     begun = submit(laptop, mini, "sh", "-c", f"until [ -e {tmp_path}/go ]; do sleep 0.05; done")
     reaches(laptop, begun, "running")
-    assert "on hold: the fleet" in laptop.run("hold", "on", "--reason", "over\x1b[2J night").out
+    assert "on hold: the fleet" in laptop.run("fleet", "hold", "--reason", "over\x1b[2J night").out
     until("mini has confirmed", lambda: states(laptop) == {"laptop": "held", "mini": "held"})
     there, back = submit(laptop, mini), submit(mini, laptop)
     assert "set by laptop" in reaches(laptop, there, "accepted", "hold")["detail"]
@@ -114,8 +114,8 @@ def test_nothing_new_starts_what_began_ends_and_off_counts(fleet, tmp_path):
         False,
     )
     assert "no task starts: the fleet is on hold" in ask(mini, "status")["warnings"][0]
-    assert mini.fault("hold", "off", code=5, **AGENT)["reason"] == "agent_caller"
-    ended = mini.ask("hold", "--release")
+    assert mini.fault("fleet", "release", code=5, **AGENT)["reason"] == "agent_caller"
+    ended = mini.ask("fleet", "release")
     assert (ended["held"], ended["starting"] in (1, 2)) == (False, True), "a machine that answers late is not counted"
     laptop.finish(waiting)
     reaches(mini, back, "done")
@@ -180,7 +180,7 @@ def test_a_session_is_paused_on_its_machine_and_an_agent_has_to_ask(fleet):
     def paused() -> bool:
         return session in json.dumps(read_brakes(str(gate), PAUSES))
 
-    assert "asked in the inbox" in laptop.fault("hold", "on", "--session", session[:8], code=5, **AGENT)["hint"]
+    assert "asked in the inbox" in laptop.fault("session", "pause", session[:8], code=5, **AGENT)["hint"]
     assert ask(laptop, "hold.status", brief=True)["holds"] == []
     (item,) = (one for one in ask(laptop, "inbox") if session in one["command"])
     laptop.run("allow", item["id"], "--yes")
@@ -204,12 +204,11 @@ def test_off_ends_the_pause_of_a_rule_from_a_machine_that_may_speak(fleet):
             assert one.call()[0] == "end_turn"
             if typed_at is laptop:
                 assert (
-                    "machine trust laptop"
-                    in laptop.fault("hold", "off", "--session", one.id[:8], "--yes", code=5)["message"]
+                    "machine trust laptop" in laptop.fault("session", "resume", one.id[:8], "--yes", code=5)["message"]
                 )
                 assert one.call()[0] == "end_turn"
                 mini.ask("config", "add", "sessions.answer_from", "laptop")
-            assert "not paused any more" in typed_at.run("hold", "off", "--session", one.id[:8], "--yes").out
+            assert "not paused any more" in typed_at.run("session", "resume", one.id[:8], "--yes").out
             until("its item is gone", lambda one=one: not items(mini, one.id[:8]))
             assert one.spend(1).call()[0] == "none"
     mini.ask("config", "set", "sessions.answer_from", "")

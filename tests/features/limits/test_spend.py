@@ -144,7 +144,7 @@ def test_spend_limit_sets_replaces_and_removes_rules(tmp_path, is_up: bool) -> N
         assert limit("--tokens 2m --per day --project shop") == [day, tokens]
         for wrong in ("5", "many --per day", "5 --quota 5", "--per day --remove", "--per week --remove"):
             mini.fault("spend", "limit", *wrong.split(), code=2)
-        assert limit("30 --remove") == [row["rule"] for row in mini.ask("rules")] == [tokens]
+        assert limit("30 --remove") == [row["rule"] for row in mini.ask("rule")] == [tokens]
 
 
 def test_a_limit_on_a_quota_that_is_not_known_warns(tmp_path) -> None:

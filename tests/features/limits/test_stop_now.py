@@ -161,7 +161,7 @@ def test_the_commands_of_all_turns_of_a_goal_are_running_and_not_those_before_it
     [stopped] = laptop.ask("stop", session.id)
     assert stopped["running"] == ["sh loop.sh first", "sh loop.sh second"]
     assert stopped["background"] == ["sh loop.sh server"]
-    assert f"released session {session.id[:13]};" in laptop.run("fleet", "release", "--session", session.id).out
+    assert f"released session {session.id[:13]};" in laptop.run("session", "resume", session.id).out
     end(laptop, session)
 
 

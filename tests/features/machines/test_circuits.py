@@ -68,8 +68,16 @@ def test_status_and_peers_say_through_whom(line: Line) -> None:
 
 def test_a_grant_is_revoked_from_the_other_end(line: Line) -> None:
     folder = repository(line.tower, "docs")
-    line.tower.ask("query", "index", str(folder), "--project", "docs")
-    grant = line.tower.ask("access", "grant", "docs", "--no-index", "--label", "carol", "--expires", "1h")["grant"]
-    until("the laptop knows it", lambda: [g for g in line.laptop.ask("access", "list") if g["grant"] == grant])
-    line.laptop.ask("access", "revoke", grant)
-    until("it is revoked there", lambda: {g["state"] for g in line.tower.ask("access", "list")} == {"revoked"})
+    line.tower.ask("share", "index", "build", str(folder), "--project", "docs")
+    grant = line.tower.ask("share", "add", "--outsider", "docs", "--no-index", "--label", "carol", "--expires", "1h")[
+        "grant"
+    ]
+    until(
+        "the laptop knows it",
+        lambda: [g for g in line.laptop.ask("share", "list", "--outsider") if g["grant"] == grant],
+    )
+    line.laptop.ask("share", "remove", "--outsider", grant)
+    until(
+        "it is revoked there",
+        lambda: {g["state"] for g in line.tower.ask("share", "list", "--outsider")} == {"revoked"},
+    )

@@ -32,10 +32,10 @@ def test_another_persons_machine_makes_its_own_owner_key(network: Network, lapto
     ben = network.node("ben").up()
     joined = network.pair(laptop, ben, "--for", "ben")
     assert joined["owner"] == "ben"
-    assert ben.ask("mesh", "identity")["holds_owner_key"] is True
+    assert ben.ask("machine", "key", "show")["holds_owner_key"] is True
     assert (laptop.peer(ben)["mine"], laptop.peer(ben)["owner"]) == (False, "ben")
     assert ben.peer(laptop)["mine"] is False
-    assert ben.ask("hive", "lessons") == []
+    assert ben.ask("lesson", "list") == []
 
 
 def test_open_invites_are_listed_and_can_be_revoked(network: Network, laptop: Node, spare: Node) -> None:

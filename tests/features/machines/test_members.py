@@ -34,12 +34,14 @@ def status(node: Node) -> dict[str, Any]:
 
 def test_a_machine_leaves_and_the_others_see_it_gone_at_once(network: Network) -> None:
     host, guest = network.mesh("home", "mover")
-    before = guest.ask("mesh", "identity")
-    assert guest.fault("leave", code=5)["reason"] == "needs_yes"
-    assert guest.ask("leave", "--yes")["told"] == 1
+    before = guest.ask("machine", "key", "show")
+    assert guest.fault("machine", "leave", code=5)["reason"] == "needs_yes"
+    assert guest.ask("machine", "leave", "--yes")["told"] == 1
     until("it is gone", lambda: state(host, guest) == "gone" and host.peer(guest)["link"] is None)
-    after = until("it is alone", lambda: [i for i in [guest.ask("mesh", "identity")] if i["mesh"] != before["mesh"]])[0]
+    after = until(
+        "it is alone", lambda: [i for i in [guest.ask("machine", "key", "show")] if i["mesh"] != before["mesh"]]
+    )[0]
     assert after["node"] != before["node"]
     assert guest.peers() == []
     assert status(host)["mesh"]["members"] == 1
-    assert "left this mesh" in host.fault("connect", "mover", "127.0.0.1:1", code=2)["message"]
+    assert "left this mesh" in host.fault("machine", "connect", "mover", "127.0.0.1:1", code=2)["message"]

@@ -53,24 +53,27 @@ def test_the_fleet_outlives_its_founder(network: Network) -> None:
     assert (refused["reason"], "there: hivemesh machine key promote mini" in refused["hint"]) == ("role", True)
     assert risks(boss)["root"] == ("warn", "root export")
     assert risks(boss)["admins"] in (("warn", "promote mini"), ("warn", "promote third"))
-    assert boss.fault("mesh", "promote", "mini", code=5)["reason"] == "needs_yes"
-    assert "agent's session" in boss.run("mesh", "promote", "mini", "--yes", code=5, CLAUDECODE="1").err
-    assert mini.fault("mesh", "promote", "third", "--yes", code=5)["reason"] == "no_root_key"
-    found = boss.ask("mesh", "promote", "mini", "--yes")
+    assert boss.fault("machine", "key", "promote", "mini", code=5)["reason"] == "needs_yes"
+    assert "agent's session" in boss.run("machine", "key", "promote", "mini", "--yes", code=5, CLAUDECODE="1").err
+    assert mini.fault("machine", "key", "promote", "third", "--yes", code=5)["reason"] == "no_root_key"
+    found = boss.ask("machine", "key", "promote", "mini", "--yes")
     assert (found["name"], found["owner_key"], "admin" in found["roles"]) == ("mini", True, True)
     until(
         "it is an admin with the owner's key",
-        lambda: mini.ask("mesh", "identity")["holds_owner_key"] and "admin" in mini.ask("mesh", "identity")["roles"],
+        lambda: (
+            mini.ask("machine", "key", "show")["holds_owner_key"]
+            and "admin" in mini.ask("machine", "key", "show")["roles"]
+        ),
     )
     root_key = (boss.home / "identity" / "root.key").read_bytes()
     assert all(path.read_bytes() != root_key for path in (mini.home / "identity").glob("*.key"))
-    assert mini.fault("mesh", "promote", "third", "--yes", code=5)["reason"] == "no_root_key"
-    again = boss.run("mesh", "promote", "mini")
+    assert mini.fault("machine", "key", "promote", "third", "--yes", code=5)["reason"] == "no_root_key"
+    again = boss.run("machine", "key", "promote", "mini")
     assert again.out == "mini is already promoted: it can invite, approve, expel and renew\n"
-    boss.ask("mesh", "root", "export", "--yes")
+    boss.ask("machine", "key", "root", "export", "--yes")
     assert risks(boss) == {"admins": ("ok", "")}
     until("it vouches for the others", lambda: issued_by(boss, mini) == [])
-    mini.ask("expel", "boss", "--yes")
+    mini.ask("machine", "remove", "boss", "--yes")
     until("the founder is out", lambda: third.peer("boss")["state"] == "expelled")
     boss.end()
     guest = network.node("guest").up("--runs", "mine")
@@ -83,7 +86,7 @@ def test_the_fleet_outlives_its_founder(network: Network) -> None:
 def test_a_machine_that_missed_a_promotion_learns_it_from_one_that_is_no_admin(network: Network) -> None:
     boss, mini, third, away = network.mesh("boss", "mini", "third", "away")
     away.end()
-    boss.ask("mesh", "promote", "mini", "--yes")
+    boss.ask("machine", "key", "promote", "mini", "--yes")
     until("third has certificates from the root, boss and mini", lambda: count_issuers(third) == 3)
     boss.end()
     mini.end()
@@ -97,14 +100,14 @@ def test_another_persons_machine_gets_the_role_and_no_key(network: Network) -> N
     assert risks(boss) == {"admins": ("ok", "promote MACHINE"), "root": ("ok", "root export")}, (
         "alone, nothing is wrong yet"
     )
-    twice = boss.run("-q", "invite", "--for", boss.ask("mesh", "identity")["owner"])
+    twice = boss.run("-q", "invite", "--for", boss.ask("machine", "key", "show")["owner"])
     assert (twice.out[:4], "a second person" in twice.err, "leave out --for" in twice.err) == ("hmi_", True, True)
     assert "warning" not in boss.run("invite", "--for", "ben").err
     network.pair(boss, bens, "--for", "ben")
     assert "a second person" in boss.run("invite", "--for", "Ben").err
     own_key = (bens.home / "identity" / "owner.key").read_bytes()
-    assert boss.ask("mesh", "promote", "bens", "--yes")["owner_key"] is False
-    until("it is an admin", lambda: "admin" in bens.ask("mesh", "identity")["roles"])
+    assert boss.ask("machine", "key", "promote", "bens", "--yes")["owner_key"] is False
+    until("it is an admin", lambda: "admin" in bens.ask("machine", "key", "show")["roles"])
     assert (bens.home / "identity" / "owner.key").read_bytes() == own_key
     tablet = network.node("tablet").up("--runs", "mine")
     network.pair(bens, tablet)

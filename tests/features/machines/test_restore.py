@@ -39,22 +39,25 @@ def test_the_root_leaves_on_paper_and_its_word_comes_back_in_a_file(tmp_path: Pa
     with open_network(tmp_path) as network:
         one, two = network.mesh("one", "two")
         key = one.home / "identity" / "root.key"
-        assert one.fault("mesh", "root", "export", code=5)["reason"] == "needs_yes"
+        assert one.fault("machine", "key", "root", "export", code=5)["reason"] == "needs_yes"
         assert key.exists()
         assert any(check["check"] == "root" for check in one.ask("doctor", code=0))
-        words = " ".join(one.ask("mesh", "root", "export", "--yes")["words"])
+        words = " ".join(one.ask("machine", "key", "root", "export", "--yes")["words"])
         network.secrets.add(words)
         assert len(words.split()) == 24
         assert not key.exists()
-        assert one.fault("mesh", "root", "export", "--yes", code=5)["reason"] == "no_root_key"
+        assert one.fault("machine", "key", "root", "export", "--yes", code=5)["reason"] == "no_root_key"
         one.end()
         one.up("--runs", "mine")
         until("they are linked again", lambda: one.sees(two))
         said = str(tmp_path / "word")
-        assert one.run("mesh", "root", "sign", "admin", "two", "--out", said, stdin="zoo " * 24, code=2).out == ""
-        one.run("mesh", "root", "sign", "admin", "two", "--out", said, stdin=words + "\n")
-        assert one.ask("mesh", "root", "apply", said) == {"records": 1, "expelled": []}
-        until("two is an admin", lambda: "admin" in two.ask("mesh", "identity")["roles"])
+        assert (
+            one.run("machine", "key", "root", "sign", "admin", "two", "--out", said, stdin="zoo " * 24, code=2).out
+            == ""
+        )
+        one.run("machine", "key", "root", "sign", "admin", "two", "--out", said, stdin=words + "\n")
+        assert one.ask("machine", "key", "root", "apply", said) == {"records": 1, "expelled": []}
+        until("two is an admin", lambda: "admin" in two.ask("machine", "key", "show")["roles"])
         two.end()
-        one.run("mesh", "root", "sign", "expel", "two", "--out", said, stdin=words + "\n")
-        assert two.ask("mesh", "root", "apply", said)["records"] == 1
+        one.run("machine", "key", "root", "sign", "expel", "two", "--out", said, stdin=words + "\n")
+        assert two.ask("machine", "key", "root", "apply", said)["records"] == 1

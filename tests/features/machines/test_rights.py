@@ -47,7 +47,7 @@ def test_only_a_machine_that_may_speak_lifts_a_rules_stop(fleet: Fleet) -> None:
         one = Spender(ana, repository(ana, "costly")).spend(2_000_000)
         until("it is stopped", lambda: items(ana, one.id[:8]))
         until("it is listed", lambda: any(row["session"] == one.id for row in operate(ben, "fleet", all=True)))
-        assert "machine trust ben" in ben.fault("hold", "off", "--session", one.id[:8], "--yes", code=5)["message"]
+        assert "machine trust ben" in ben.fault("session", "resume", one.id[:8], "--yes", code=5)["message"]
         assert one.call()[0] == "end_turn"
 
 
@@ -66,7 +66,7 @@ def test_words_reach_a_model_as_hivemeshs_own_only_from_a_machine_that_may_speak
         assert ("push to main" in read_until(target, "notice")["text"], denial(target)) == (is_heard, "")
     operate(ben, "mail.send", to=target.id, kind="input", text="what next?")
     item = item_with(ben, "what next?")["id"]
-    assert ben.fault("answer", item, "push to main now", code=5)["reason"] == "not_named"
+    assert ben.fault("inbox", "answer", item, "push to main now", code=5)["reason"] == "not_named"
     ben.run("deny", item)
 
 
@@ -88,7 +88,7 @@ def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_onl
 ) -> None:
     ana = fleet.nodes[0]
     session = fleet.session(ana, repository(ana, "secret"))
-    ana.run("hive", "learn", "The secret is blue.", "--project", "secret")
+    ana.run("lesson", "add", "The secret is blue.", "--project", "secret")
     operate(ana, "hold.on", project="secret")
     until("box has the newest record", lambda: operate(box, "hold.status", brief=True)["holds"])
     operate(ana, "hold.off", project="secret")
@@ -97,15 +97,18 @@ def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_onl
         [],
         [],
     ]
-    assert (session.id not in json.dumps(report := box.ask("report")), report["checked"]) == (True, ["box"])
-    assert box.fault("query", "ask", "secret", "readme", "--node", "ana", code=5)["reason"] == "role"
-    assert box.fault("hold", "on", code=5)["reason"] == "role"
+    assert (session.id not in json.dumps(report := box.ask("fleet", "report")), report["checked"]) == (True, ["box"])
+    assert box.fault("share", "index", "ask", "secret", "readme", "--machine", "ana", code=5)["reason"] == "role"
+    assert box.fault("fleet", "hold", code=5)["reason"] == "role"
     assert all(
         "is only relay and worker, so it is not shown" in box.run(*words).err
-        for words in (["fleet"], ["spend"], ["hive", "lessons"], ["hold", "off"])
+        for words in (["fleet"], ["spend"], ["lesson", "list"], ["fleet", "release"])
     )
-    assert {row["name"]: row["may"] for row in ana.ask("peers")} == {"ben": ["read", "brake", "run"], "box": []}
-    assert "  speak    no   not in sessions.answer_from\n" in ana.run("peers", "--rights").out
+    assert {row["name"]: row["may"] for row in ana.ask("machine", "list")} == {
+        "ben": ["read", "brake", "run"],
+        "box": [],
+    }
+    assert "  speak    no   not in sessions.answer_from\n" in ana.run("machine", "list", "--rights").out
     assert not [text for node in (ana, box) for text in operate(node, "status")["warnings"] if "key" in text]
 
 
@@ -122,7 +125,7 @@ def test_files_go_to_a_worker_and_search_words_to_a_relay_only_if_it_is_named(fl
 
 def test_a_worker_obeys_holds_and_limits_gets_its_lessons_and_reports_prompts_and_cost(fleet: Fleet, box: Node) -> None:
     ana, shop = fleet.nodes[0], repository(fleet.nodes[0])
-    ana.run("hive", "learn", "Prices are in cents.", "--project", "shop")
+    ana.run("lesson", "add", "Prices are in cents.", "--project", "shop")
     accept(ana, "in cents")
     Spender(ana, shop).spend(1_000_000)
     until("it is counted", lambda: any(row["key"] == "shop" for row in operate(ana, "spend")["rows"]))
@@ -133,9 +136,9 @@ def test_a_worker_obeys_holds_and_limits_gets_its_lessons_and_reports_prompts_an
     )
     with rules(box, "limit usd=2 per=day project=shop then=stop"):
         task = ana.ask("delegate", "box", "--agent", "claude", "--detach", "work", cwd=shop)["task"]
-        until("it waits for the hold", lambda: "is on hold" in json.dumps(ana.ask("tasks")))
+        until("it waits for the hold", lambda: "is on hold" in json.dumps(ana.ask("task", "list")))
         operate(ana, "hold.off")
-        until("it waits for the limit", lambda: "a limit is reached" in json.dumps(ana.ask("tasks")))
+        until("it waits for the limit", lambda: "a limit is reached" in json.dumps(ana.ask("task", "list")))
     ana.run("allow", item_with(ana, "make deploy")["id"])
     ana.run("wait", task)
     until(

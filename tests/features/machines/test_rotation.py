@@ -17,7 +17,7 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
 
 
 def key(node: Node) -> str:
-    return str(node.ask("mesh", "identity")["fingerprint"])
+    return str(node.ask("machine", "key", "show")["fingerprint"])
 
 
 def linked(one: Node, other: Node) -> None:
@@ -29,34 +29,34 @@ def test_a_founder_that_is_alone_rotates_by_itself(network: Network) -> None:
     """Alone at once; as root, admin and owner as before."""
     boss = network.node("boss").up()
     first = key(boss)
-    alone = boss.ask("mesh", "rotate-key", "--yes")
+    alone = boss.ask("machine", "key", "rotate", "--yes")
     assert (alone["old_fingerprint"], alone["fingerprint"], alone["let_in_by"], alone["acknowledged_by"]) == (
         first,
         key(boss),
         "root",
         None,
     )
-    assert boss.ask("mesh", "identity")["holds_owner_key"]
-    assert boss.fault("mesh", "rotate-key", "--yes", code=5)["reason"] == "too_soon"
+    assert boss.ask("machine", "key", "show")["holds_owner_key"]
+    assert boss.fault("machine", "key", "rotate", "--yes", code=5)["reason"] == "too_soon"
 
 
 def test_who_may_let_in_and_that_somebody_must_ask(network: Network) -> None:
     boss, mini = network.mesh("boss", "mini")
-    assert mini.fault("mesh", "approve", "boss", code=5)["reason"] == "role"
-    assert boss.fault("mesh", "approve", "mini", code=5)["reason"] == "nothing_asked"
+    assert mini.fault("machine", "key", "approve", "boss", code=5)["reason"] == "role"
+    assert boss.fault("machine", "key", "approve", "mini", code=5)["reason"] == "nothing_asked"
     boss.end()
-    assert mini.fault("mesh", "rotate-key", "--yes", "--timeout", "1s", code=4)["kind"] == "unreachable"
+    assert mini.fault("machine", "key", "rotate", "--yes", "--timeout", "1s", code=4)["kind"] == "unreachable"
 
 
 def test_an_admins_key_is_let_in_with_the_words_on_paper(network: Network) -> None:
     """The root's key is nowhere: its words sign the new certificate, on the machine that asks."""
     boss, mini = network.mesh("boss", "mini")
-    words = " ".join(boss.ask("mesh", "root", "export", "--yes")["words"])
+    words = " ".join(boss.ask("machine", "key", "root", "export", "--yes")["words"])
     network.secrets.add(words)
-    refused = boss.fault("mesh", "rotate-key", "--yes", "--timeout", "1s", code=5)
+    refused = boss.fault("machine", "key", "rotate", "--yes", "--timeout", "1s", code=5)
     assert "machine key root sign rotation boss" in refused["hint"]
     said = str(network.folder / "word")
-    boss.run("mesh", "root", "sign", "rotation", "boss", "--out", said, stdin=words + "\n")
-    boss.ask("mesh", "root", "apply", said)
-    assert boss.ask("mesh", "rotate-key", "--yes")["acknowledged_by"] == "mini"
+    boss.run("machine", "key", "root", "sign", "rotation", "boss", "--out", said, stdin=words + "\n")
+    boss.ask("machine", "key", "root", "apply", said)
+    assert boss.ask("machine", "key", "rotate", "--yes")["acknowledged_by"] == "mini"
     linked(boss, mini)

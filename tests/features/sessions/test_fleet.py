@@ -163,7 +163,7 @@ def test_an_agent_reads_only_its_own_project(world: World) -> None:
             "agent_caller",
         ), words
         assert CANARY not in said
-    for words in ("tasks --all", "events", "wait vault-mini", "fleet --all"):
+    for words in ("task list --all", "self events", "wait vault-mini", "fleet --all"):
         code, said = agent.run(f"--json {words}", elsewhere)
         assert (code, CANARY in said) == (0, False), words
     rows = {row["session"]: row for row in json.loads(said)}
@@ -191,7 +191,7 @@ def test_an_agent_gains_nothing_by_renaming_its_project(world: World) -> None:
 def test_a_task_goes_on_when_wait_runs_out_of_time(world: World) -> None:
     task = world.laptop.ask("run", "mini", "--no-tree", "--detach", "--", "sleep", "600")["task"]
     assert "keeps running" in world.laptop.run("wait", task, "--timeout", "1s", code=124).err
-    world.laptop.ask("cancel", task)
+    world.laptop.ask("task", "cancel", task)
     world.laptop.run("wait", task, "--timeout", "99999w", code=130)
 
 

@@ -35,7 +35,7 @@ def clone(node: Node, source: Path, path: str) -> Path:
 
 
 def quoted(node: Node, project: str) -> str:
-    return str(node.ask("query", "ask", project, "what is the secret word?")["answers"])
+    return str(node.ask("share", "index", "ask", project, "what is the secret word?")["answers"])
 
 
 def questions(node: Node, name: str) -> list[str]:
@@ -45,41 +45,43 @@ def questions(node: Node, name: str) -> list[str]:
 def test_an_index_and_its_grants_stay_with_their_repository(fleet):
     laptop = fleet.nodes[0]
     acme, globex = make(laptop, "acme/docs"), make(laptop, "globex/docs")
-    assert "has no index" in laptop.run("access", "grant", "docs", "--label", "partner", cwd=acme).err
-    assert laptop.fault("query", "index", str(globex), code=5)["message"].startswith(
+    assert "has no index" in laptop.run("share", "add", "--outsider", "docs", "--label", "partner", cwd=acme).err
+    assert laptop.fault("share", "index", "build", str(globex), code=5)["message"].startswith(
         f"the grants of docs are for {acme}"
     )
-    laptop.run("query", "index", str(clone(laptop, acme, "copy/docs")))
-    laptop.run("query", "index", str(acme))
-    refusal = laptop.fault("query", "index", str(globex), code=5)
+    laptop.run("share", "index", "build", str(clone(laptop, acme, "copy/docs")))
+    laptop.run("share", "index", "build", str(acme))
+    refusal = laptop.fault("share", "index", "build", str(globex), code=5)
     assert refusal["message"] == f"the index of docs is for {acme}, and {globex} is another repository"
-    assert "not for this repository" in laptop.fault("access", "grant", "docs", cwd=globex, code=5)["message"]
+    assert (
+        "not for this repository" in laptop.fault("share", "add", "--outsider", "docs", cwd=globex, code=5)["message"]
+    )
     laptop.run(*shlex.split(refusal["hint"].rpartition("hivemesh ")[2]))
     assert ("acme/docs" in quoted(laptop, "docs"), "globex/docs" in quoted(laptop, "globex-docs")) == (True, True)
     shutil.rmtree(acme)
     assert (
         "an earlier repository in this folder"
-        in laptop.fault("query", "index", str(make(laptop, "acme/docs", "new")), code=5)["message"]
+        in laptop.fault("share", "index", "build", str(make(laptop, "acme/docs", "new")), code=5)["message"]
     )
-    assert "revoked the grant partner" in laptop.run("query", "index", str(globex), "--replace").err
+    assert "revoked the grant partner" in laptop.run("share", "index", "build", str(globex), "--replace").err
     assert [row["state"] for row in operate(laptop, "access.list") if row["label"] == "partner"] == ["revoked"]
 
 
 def test_folders_in_another_script_are_projects_as_typed_and_an_index_under_the_former_name_stays_theirs(fleet):
     laptop = fleet.nodes[0]
     shop, payroll = make(laptop, "店铺"), make(laptop, "薪资")
-    laptop.run("query", "index", str(shop), "--project", "project")
+    laptop.run("share", "index", "build", str(shop), "--project", "project")
     (laptop.home / "gate/projects.json").unlink()  # as an older version left it
-    laptop.run("access", "grant", "project")
+    laptop.run("share", "add", "--outsider", "project")
     assert [f"for {shop}, which they quote?" in one for one in questions(laptop, "project")] == [True]
-    assert "also updated project" in laptop.run("query", "index", str(shop)).err
-    name = laptop.ask("query", "index", str(payroll))["project"]
+    assert "also updated project" in laptop.run("share", "index", "build", str(shop)).err
+    name = laptop.ask("share", "index", "build", str(payroll))["project"]
     assert ["薪资" in quoted(laptop, one) for one in ("project", "店铺", "薪资")] == [False, False, True]
-    assert laptop.ask("access", "grant", "薪资")["project"] == name
-    laptop.run("rules", "add", "allow command=cc project=project")
+    assert laptop.ask("share", "add", "--outsider", "薪资")["project"] == name
+    laptop.run("rule", "add", "allow command=cc project=project")
     (question,) = until("status asks", lambda: questions(laptop, "project"))
     laptop.run(*shlex.split(question.rpartition("hivemesh ")[2]))
-    assert [laptop.ask("rules", "test", "Bash", "cc", cwd=one)["verdict"] for one in (shop, payroll)] == [
+    assert [laptop.ask("rule", "test", "Bash", "cc", cwd=one)["verdict"] for one in (shop, payroll)] == [
         "allow",
         "none",
     ]
@@ -98,6 +100,6 @@ def test_a_role_and_its_mail_stay_in_their_repository_also_on_another_machine(fl
         "for acme"
     ]
     assert {row["session"] for row in operate(laptop, "role.list")} == {other.id, impl.id}
-    assert impl.id in laptop.fault("send", "impl", "for whom?", code=2)["hint"]
-    laptop.run(*shlex.split(laptop.fault("role", "free", "impl", code=2)["hint"].rpartition("hivemesh ")[2]))
+    assert impl.id in laptop.fault("mail", "send", "impl", "for whom?", code=2)["hint"]
+    laptop.run(*shlex.split(laptop.fault("mail", "role", "free", "impl", code=2)["hint"].rpartition("hivemesh ")[2]))
     assert len(operate(laptop, "role.list")) == 1

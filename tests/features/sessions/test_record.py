@@ -64,7 +64,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 def test_a_session_of_another_machine_is_recorded_without_its_key_and_its_idle_hours(
     world: World, tmp_path: Path
 ) -> None:
-    found = world.laptop.ask("record", "shop", "a.cast", "--tool-output", cwd=tmp_path)
+    found = world.laptop.ask("session", "record", "shop", "a.cast", "--tool-output", cwd=tmp_path)
     head, *events = map(json.loads, (tmp_path / "a.cast").read_text().splitlines())
     played = "".join(event[2] for event in events)
     assert (head["version"], found["highlights"], found["left_out"]) == (2, 9, 0)
@@ -76,7 +76,9 @@ def test_a_session_of_another_machine_is_recorded_without_its_key_and_its_idle_h
     assert not any(words in played for words in (KEY[8:], "\x1b]", "only read", "I will call"))
 
 
-@pytest.mark.parametrize("words", ["session export shop a.md", "session export shop a.html", "record shop a.cast"])
+@pytest.mark.parametrize(
+    "words", ["session export shop a.md", "session export shop a.html", "session record shop a.cast"]
+)
 def test_the_output_of_tools_is_written_only_when_asked_for(world: World, tmp_path: Path, words: str) -> None:
     file = tmp_path / words.split()[-1]
     assert "--tool-output" in world.laptop.run(*words.split(), cwd=tmp_path).err
@@ -100,20 +102,20 @@ def test_a_skill_is_offered_shown_and_installed_only_as_it_was_shown(world: Worl
     put(mini, "commands/login.md", f"log in with {KEY}\n")
     put(mini, "commands/both.md", "mini's\n")
     put(laptop, "commands/Both.md", "the laptop's\n")
-    listed = {row["name"]: row for row in laptop.ask("skills")["skills"]}
+    listed = {row["name"]: row for row in laptop.ask("lesson", "skills")["skills"]}
     assert listed.keys() == {"skills/deploy", "commands/login", "commands/run-linter-fix"}
     assert (listed["skills/deploy"]["about"], listed["commands/run-linter-fix"]["typed"]) == ("Deploys the shop", 5)
     assert "secret" in listed["commands/login"]["withheld"]
     assert KEY[8:] not in str(listed)
-    unread = laptop.run("skills", "install", "deploy", "--yes", code=5)
+    unread = laptop.run("lesson", "skills", "install", "deploy", "--yes", code=5)
     assert "| make deploy" in unread.out
     assert "Caution: go.sh may run commands" in unread.out
     digest = unread.err.split()[-1]
     script.write_text("#!/bin/sh\nmake something else\n")
-    assert laptop.fault("skills", "install", "deploy", "--digest", digest, code=5)["reason"] == "changed"
+    assert laptop.fault("lesson", "skills", "install", "deploy", "--digest", digest, code=5)["reason"] == "changed"
     assert not (here / "skills").exists()
     script.write_text("#!/bin/sh\nmake deploy\n")
-    assert laptop.ask("skills", "install", "deploy", "--digest", digest)["installed"]
+    assert laptop.ask("lesson", "skills", "install", "deploy", "--digest", digest)["installed"]
     assert (here / "skills/deploy/SKILL.md").read_text() == SKILL
     assert not os.access(here / "skills/deploy/scripts/go.sh", os.X_OK)
     shutil.rmtree(here / "skills")
@@ -123,12 +125,12 @@ def test_an_agent_records_only_its_own_project_and_installs_nothing(world: World
     agent = Agent(world.laptop, "garden-1", repository(world.laptop, "garden"), "garden work")
     until("it may read its own", lambda: agent.run("session export garden-1")[0] == 0)
     for words in (
-        f"record shop {tmp_path}/a.svg",
+        f"session record shop {tmp_path}/a.svg",
         "session export shop",
         "session export typed",
         "skills",
-        "skills show deploy",
-        "skills install deploy --digest 0",
+        "lesson skills show deploy",
+        "lesson skills install deploy --digest 0",
     ):
         code, said = agent.run(words)
         assert (code, "run it yourself" in said) == (5, True), said
@@ -137,11 +139,13 @@ def test_an_agent_records_only_its_own_project_and_installs_nothing(world: World
 
 def test_a_period_a_wrong_name_and_an_existing_file(world: World, tmp_path: Path) -> None:
     laptop = world.laptop
-    assert laptop.ask("record", "shop", "a.svg", "--since", "2h", cwd=tmp_path)["highlights"] == 3
+    assert laptop.ask("session", "record", "shop", "a.svg", "--since", "2h", cwd=tmp_path)["highlights"] == 3
     before = (tmp_path / "a.svg").read_bytes()
     assert "Round prices half up" not in "".join(ElementTree.fromstring(before).find("{*}defs").itertext())
-    assert laptop.fault("record", "shop", "a.svg", code=5, cwd=tmp_path)["reason"] == "needs_yes"
+    assert laptop.fault("session", "record", "shop", "a.svg", code=5, cwd=tmp_path)["reason"] == "needs_yes"
     for words in ("shop a.mp4", "shop no/a.svg", "nobody b.svg", "shop b.svg --since 1s", "shop b.svg --until soon"):
-        laptop.fault("record", *words.split(), code=2, cwd=tmp_path)
+        laptop.fault("session", "record", *words.split(), code=2, cwd=tmp_path)
     assert [path.read_bytes() for path in tmp_path.iterdir()] == [before]
-    assert world.mini.ask("record", "shop", "a.svg", "--until", "2h", "--yes", cwd=tmp_path)["highlights"] == 6
+    assert (
+        world.mini.ask("session", "record", "shop", "a.svg", "--until", "2h", "--yes", cwd=tmp_path)["highlights"] == 6
+    )

@@ -99,7 +99,7 @@ def make_world(network: Network) -> World:
     for node in nodes:
         node.facts = node.first_line()
     for name in (PROJECT, "vault"):
-        mini.run("query", "index", str(shop), "--project", name)
+        mini.run("share", "index", "build", str(shop), "--project", name)
     op(mini, "access.grant", project=PROJECT, label="canary-label")
     network.pair(laptop, mini)
     network.pair(laptop, desk, "--for", "ben")
@@ -142,10 +142,12 @@ def test_each_level_shows_its_fields_and_unshare_ends_it_at_the_next_request(wor
     change(world, "unshare", person="ben")
     assert (fleet(desk), asked(desk)) == ([], missing)
     events = [
-        (row["event"], row["person"]) for row in world.laptop.lines("events") if row["event"].startswith("share.")
+        (row["event"], row["person"])
+        for row in world.laptop.lines("self", "events")
+        if row["event"].startswith("share.")
     ]
     assert events[-2:] == [("share.added", "ben"), ("share.removed", "ben")]
-    assert "person=ben machine=desk outcome=answered" in world.mini.run("events").out
+    assert "person=ben machine=desk outcome=answered" in world.mini.run("self", "events").out
 
 
 def test_a_shared_session_takes_no_message_or_file_from_the_other_persons_page(world: World) -> None:
@@ -158,11 +160,11 @@ def test_a_shared_session_takes_no_message_or_file_from_the_other_persons_page(w
 
 
 def test_an_agent_shares_nothing_and_asks_only_about_its_project(world: World) -> None:
-    for words in (f"share {PROJECT} --with ben", "query ask vault prices --node mini"):
+    for words in (f"share add {PROJECT} --with ben", "share index ask vault prices --machine mini"):
         code, said = world.agent.run(f"--json {words}")
         assert (code, json.loads(said)["error"]["reason"]) == (5, "agent_caller")
-    assert "canary-quote" in world.agent.run(f"query ask {PROJECT} prices --node mini")[1]
-    closest = world.laptop.run("query", "ask", PROJECT, "tariffs", "--also", "prices", "--node", "mini")
+    assert "canary-quote" in world.agent.run(f"share index ask {PROJECT} prices --machine mini")[1]
+    closest = world.laptop.run("share", "index", "ask", PROJECT, "tariffs", "--also", "prices", "--machine", "mini")
     assert closest.out == ""
     assert all(text in closest.err for text in ("closest passages", "canary-quote", "never uses: tariffs"))
 

@@ -55,7 +55,7 @@ def start_fleet(network: Network) -> Fleet:
     until("gone is gone", lambda: laptop.peer(gone)["link"] is None)
     away = laptop.begin("--json", "run", "gone", "--", "touch", str(network.folder / "never"))
     # Otherwise `started` could take this task for the one that it has just begun.
-    until("the task for gone is listed", lambda: laptop.ask("tasks"))
+    until("the task for gone is listed", lambda: laptop.ask("task", "list"))
     return Fleet(network, laptop, mini, tower, ben, gone, away)
 
 
@@ -117,9 +117,9 @@ def waiting(at: Node, task: str) -> dict:
 
 def started(node: Node, *words: str):
     """Begin a run with --json and wait until it is known; gives the command and the task's id."""
-    known = {task["task"] for task in node.ask("tasks")}
+    known = {task["task"] for task in node.ask("task", "list")}
     command = node.begin("--json", "run", *words)
-    fresh = until("the task", lambda: [task["task"] for task in node.ask("tasks") if task["task"] not in known])
+    fresh = until("the task", lambda: [task["task"] for task in node.ask("task", "list") if task["task"] not in known])
     return command, fresh[0]
 
 
@@ -134,8 +134,8 @@ def test_what_asks_is_allowed_from_a_third_machine_and_never_by_who_wants_it(fle
     assert fleet.ben.ask("inbox") == []
     assert fleet.laptop.run("allow", item["id"], code=None).code in (2, 5)
     assert fleet.ben.run("allow", item["id"], code=None).code in (2, 5)
-    assert fleet.laptop.ask("task", task)["state"] == "asking"
-    fleet.mini.ask("answer", item["id"], "allow")
+    assert fleet.laptop.ask("task", "show", task)["state"] == "asking"
+    fleet.mini.ask("inbox", "answer", item["id"], "allow")
     ran = fleet.laptop.finish(command, code=4)
     assert json.loads(ran.out.splitlines()[0])["data"] == "allowed\n"
     until("nothing waits", lambda: fleet.tower.ask("inbox") == fleet.mini.ask("inbox") == [])
@@ -151,7 +151,7 @@ def test_what_is_denied_does_not_run(fleet: Fleet, tmp_path: Path) -> None:
     assert (last(ran)["state"], canary.exists()) == ("refused", False)
     command, task = started(fleet.laptop, "tower", "--", "touch", str(canary))
     waiting(fleet.mini, task)
-    fleet.laptop.ask("cancel", task)
+    fleet.laptop.ask("task", "cancel", task)
     assert last(fleet.laptop.finish(command, code=130))["state"] == "cancelled"
     until("nothing waits", lambda: fleet.tower.ask("inbox") == fleet.mini.ask("inbox") == [])
     assert not canary.exists()
@@ -207,7 +207,7 @@ def test_a_cancelled_run_ends_with_everything_it_started(fleet: Fleet, tmp_path:
         f"setsid sleep 300 & echo $! > {pids}; sleep 300 & echo $! >> {pids}; wait",
     )
     until("both run", lambda: pids.exists() and len(pids.read_text().split()) == 2)
-    fleet.laptop.ask("cancel", task)
+    fleet.laptop.ask("task", "cancel", task)
     assert last(fleet.laptop.finish(command, code=130))["state"] == "cancelled"
     until("nothing is left", lambda: not [pid for pid in pids.read_text().split() if _lives(int(pid))])
 
@@ -239,25 +239,25 @@ def test_a_run_is_tried_again_by_its_id(fleet: Fleet, tmp_path: Path) -> None:
     count = tmp_path / "count"
     script = f"echo x >> {count}; echo try $(wc -l < {count}); test $(wc -l < {count}) = 2"
     assert sh(fleet.laptop, "mini", script, code=1).out == "try 1\n"
-    (first,) = (one for one in fleet.laptop.ask("tasks") if script in one["argv"])
-    second = fleet.laptop.ask("retry", first["task"][:10], "--detach")
+    (first,) = (one for one in fleet.laptop.ask("task", "list") if script in one["argv"])
+    second = fleet.laptop.ask("task", "retry", first["task"][:10], "--detach")
     check(second, shapes.TASK)
     assert (second["task"], second["attempt"], second["argv"]) == (first["task"], 2, first["argv"])
     assert fleet.laptop.run("logs", "-f", first["task"]).out == "try 2\n"
-    told = fleet.laptop.run("task", first["task"]).out
+    told = fleet.laptop.run("task", "show", first["task"]).out
     assert "attempt 2" in told
     assert "done" in told.splitlines()[-1].split()
-    table = fleet.laptop.run("tasks", "--machine", "mini").out.splitlines()
+    table = fleet.laptop.run("task", "list", "--machine", "mini").out.splitlines()
     assert table[0].split() == ["TASK", "STATE", "SINCE", "TOOK", "MACHINE", "EXIT", "COST", "RESULT", "WHAT"]
     assert [line.split()[:2] for line in table[1:3]] == [[first["task"][:12], word] for word in ("done", "failed")]
     assert ["(attempt 2)" in line for line in table[1:3]] == [True, False]
-    assert fleet.mini.fault("retry", first["task"], code=2)["kind"] == "usage"
+    assert fleet.mini.fault("task", "retry", first["task"], code=2)["kind"] == "usage"
 
 
 def test_a_retried_task_waits_once_to_be_applied(fleet: Fleet) -> None:
     laptop = fleet.laptop
     task = laptop.ask("run", "mini", "--", "touch", "new", cwd=repository(laptop, "retried"))["task"]
-    laptop.ask("retry", task)
+    laptop.ask("task", "retry", task)
     assert laptop.ask("wait", task)["attempt"] == 2
     assert [row["id"] for row in verb(laptop, "ready")].count(task) == 1
     check_replies("Task", *laptop.ask("task", "list", "--all"))

@@ -47,7 +47,7 @@ def test_the_inbox_names_a_long_run_once(tmp_path: Path, monkeypatch: pytest.Mon
 
         limited, first = start("--timeout", "12h"), start()
         [item] = until("the inbox names it", lambda: laptop.ask("inbox"))
-        shown = laptop.run("inbox", item["id"]).out
+        shown = laptop.run("inbox", "show", item["id"]).out
         assert (f"hivemesh task cancel {first}" in shown, limited in shown) == (True, False)
         laptop.run("deny", item["id"])
         laptop.run("task", "cancel", limited)

@@ -41,7 +41,7 @@ def test_a_task_waits_a_week_unless_a_limit_was_typed_and_the_inbox_names_one_th
         laptop.end()
         laptop.up()
         [item] = until("it outlives a restart", lambda: laptop.ask("inbox"))
-        shown = " ".join(laptop.run("inbox", item["id"]).out.split())
+        shown = " ".join(laptop.run("inbox", "show", item["id"]).out.split())
         for part in ("gave up waiting for mini", "make report", f"hivemesh task retry {task['task'][:12]}"):
             assert part in shown
         laptop.run("deny", item["id"])

@@ -109,7 +109,7 @@ def test_a_code_works_once_and_a_revoked_device_loses_its_open_stream(world: Wor
     with phone.open("/api/events?topics=inbox") as stream:
         seen = events(stream)
         next(seen)
-        assert world.laptop.run("phone", "revoke", "phone").out == "revoked phone\n"
+        assert world.laptop.run("dashboard", "phone", "revoke", "phone").out == "revoked phone\n"
         assert list(seen)[-1][0] == "end"
     assert (phone.ask("/api/inbox")[0], tablet.ask("/api/inbox")[0]) == (401, 200)
     verb(world.laptop, "phone.revoke")
@@ -236,7 +236,7 @@ def test_a_link_shows_its_session_live_and_redacted_and_no_other(world: World) -
         assert [(row["id"], row["session"], row["viewers"]) for row in verb(world.laptop, "share.list")] == [
             (link["id"], "shared", 1)
         ]
-        assert world.laptop.run("unshare", link["id"]).out == f"ended the link {link['id']} to session shared\n"
+        assert world.laptop.run("share", "remove", link["id"]).out == f"ended the link {link['id']} to session shared\n"
         *rest, (last, _) = seen
     assert (last, {name for name, _ in rest} - {"session"}) == ("end", set())
     assert not [

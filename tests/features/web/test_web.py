@@ -106,8 +106,8 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
             client = world.page if path == "/api/start" else world.script
             validate_reply(client.get(path.format(**ids) + query), schema | {"components": document["components"]})
     assert "only a paired phone" in world.script.request("GET", "/api/push").json["error"]["message"]
-    for name, command in {"Session": "fleet", "Task": "tasks", "InboxItem": "inbox"}.items():
-        check_replies(name, *world.laptop.ask(command), *world.mini.ask(command))
+    for name, command in {"Session": "fleet", "Task": "task list", "InboxItem": "inbox"}.items():
+        check_replies(name, *world.laptop.ask(*command.split()), *world.mini.ask(*command.split()))
     for path, name in {
         "sessions": "fleet",
         "peers": "peers",

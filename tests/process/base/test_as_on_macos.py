@@ -89,9 +89,9 @@ def test_make_runs_in_a_path_without_a_space_with_a_short_tmpdir_and_enough_file
     top = fleet.repository("built", {"Makefile": MAKEFILE})
     tree, home, temporary, mode, files_max = fleet.home.run("run", "mini", "--", "make", cwd=top).out.splitlines()
     assert " " not in tree + home + temporary
-    assert [file["path"] for file in fleet.home.ask("diff", fleet.home.ask("tasks")[0]["task"], cwd=top)["files"]] == [
-        "build/out"
-    ]
+    assert [
+        file["path"] for file in fleet.home.ask("diff", fleet.home.ask("task", "list")[0]["task"], cwd=top)["files"]
+    ] == ["build/out"]
     assert len(temporary) <= len("/var/folders/zz/zyxvpxvq6csfxvn_n0000000000000/T/")
     assert mode == "700"
     assert int(files_max) > FILES_MAX
@@ -117,7 +117,7 @@ def test_a_delegated_agent_brings_its_change_back(fleet):
         fleet.home.run("delegate", "mini", "--allow", "Bash", "WRITE b.txt two\nSAY Done.", cwd=fleet.shop).out
         == "Done.\n"
     )
-    assert git(fleet.home, fleet.shop, "show", f"{fleet.home.ask('tasks')[0]['result']['ref']}:b.txt") == "two\n"
+    assert git(fleet.home, fleet.shop, "show", f"{fleet.home.ask('task', 'list')[0]['result']['ref']}:b.txt") == "two\n"
 
 
 @needs_tmux
@@ -138,7 +138,7 @@ def test_a_terminal_has_job_control_and_its_end_is_seen_also_without_a_last_word
 
 def test_a_small_job_is_planned_written_and_reviewed(fleet):
     top = fleet.repository("greeting")
-    fleet.home.ask("profile", "edit", "check", "true", "--anyway", cwd=top)
+    fleet.home.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=top)
     fleet.on(PLANNER).play(letter("plan.toml", PLAN))
     fleet.on(WRITER).play(f"WRITE hello.txt hello\n{done()}")
     job = fleet.home.ask("job", "start", "Greet", "--detach", "--yes", "--on", "laptop", cwd=top)["job"]
@@ -160,6 +160,6 @@ def test_a_node_in_the_background_looks_names_up(fleet, program):
     tower.run("up", "-d", "--name", "tower", "--listen", f"127.0.0.1:{free_port()}", "--no-discovery", "--api", "off")
     try:
         fleet.network.pair(fleet.home, tower)
-        tower.run("connect", "laptop", f"localhost:{fleet.home.facts['listen'][0].rpartition(':')[2]}")
+        tower.run("machine", "connect", "laptop", f"localhost:{fleet.home.facts['listen'][0].rpartition(':')[2]}")
     finally:
         tower.run("down", code=None)

@@ -75,15 +75,15 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
         until("linked", lambda: node.sees(friend) and friend.sees(node))
         folder = repository(node)
         git(node, folder, "status")
-        granted = node.ask("access", "grant", "shop", "--no-index", "--expires", "1h")["grant"]
+        granted = node.ask("share", "add", "--outsider", "shop", "--no-index", "--expires", "1h")["grant"]
         ballast = fill(node)
         refused = 0
         for words in (
             ("invite",),
-            ("access", "grant", "shop", "--no-index"),
+            ("share", "add", "--outsider", "shop", "--no-index"),
             ("config", "set", "name", "other"),
             ("run", "friend", "--", "true"),
-            ("access", "revoke", granted),
+            ("share", "remove", "--outsider", granted),
         ):
             ran = node.run("--json", *words, code=None)
             found = json.loads(ran.out.splitlines()[-1])
@@ -94,16 +94,18 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
                 assert "an error in the node" not in error["message"], error
         assert refused >= 4
         assert node.ask("status")["node"]["name"] == "small"
-        assert node.ask("peers")[0]["name"] == "friend"
+        assert node.ask("machine", "list")[0]["name"] == "friend"
         assert friend.run("run", "small", "--", "true", code=None).code in (0, 125)
-        listed = {grant["grant"]: grant["state"] for grant in node.ask("access", "list")}
+        listed = {grant["grant"]: grant["state"] for grant in node.ask("share", "list", "--outsider")}
         node.kill()
         on_disk(node, "rm", str(ballast))
         node.up("--runs", "mine")
-        assert {grant["grant"]: grant["state"] for grant in node.ask("access", "list")}.items() >= listed.items()
+        assert {
+            grant["grant"]: grant["state"] for grant in node.ask("share", "list", "--outsider")
+        }.items() >= listed.items()
         until("linked again", lambda: node.sees(friend) and friend.sees(node))
         node.ask("invite")
-        node.ask("access", "grant", "shop", "--no-index", "--expires", "1h")
+        node.ask("share", "add", "--outsider", "shop", "--no-index", "--expires", "1h")
         assert friend.run("run", "small", "--", "echo", "again").out == "again\n"
         ballast = fill(node)
         on_disk(node, "rm", str(ballast))

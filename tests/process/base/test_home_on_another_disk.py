@@ -25,7 +25,7 @@ def test_a_result_is_applied_and_undone_and_its_tree_is_deleted(tmp_path: Path, 
         network.pair(laptop, mini)
         top = repository(laptop)
         laptop.run("run", "mini", "--", "touch", "new", cwd=top)
-        task = laptop.ask("tasks")[0]["task"]
+        task = laptop.ask("task", "list")[0]["task"]
         for options in ((), ("--undo",), ()):
             laptop.run("apply", task, *options, cwd=top)
             assert (top / "new").exists() == (not options)

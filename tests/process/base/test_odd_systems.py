@@ -73,7 +73,7 @@ def test_an_unforeseen_error_in_opening_a_terminal_fails_only_that_terminal(tmp_
         laptop, mini = network.node("laptop").up(), network.node("mini")
         mini.settings += '[terminals]\nallow = "mine"\n'
         network.pair(laptop, mini.up(through=after(FAILS_ONCE.format(step))))
-        said = laptop.run("new", "mini", "--name", "one", code=1).err
+        said = laptop.run("terminal", "new", "mini", "--name", "one", code=1).err
         assert "AttributeError" in said
         assert "secret" not in said
         assert new(laptop, "mini", "--name", "one")

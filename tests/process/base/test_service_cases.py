@@ -34,12 +34,12 @@ def mini(tmp_path: Path) -> Iterator[Node]:
 def test_install_and_status_tell_whether_the_node_outlives_the_login(mini: Node, linger: str):
     with closing(ServiceManagers(mini.user / "managers", linger=linger, works=linger != "absent")) as managers:
         mini.environ["PATH"] = f"{managers.folder}:{SYSTEM_PATH}"
-        ran = mini.run("service", "install", code=int(linger == "absent"))
+        ran = mini.run("self", "service", "install", code=int(linger == "absent"))
         assert ("loginctl enable-linger" in ran.err, "does not manage services" in ran.err) == (
             linger == "no",
             linger == "absent",
         )
-        assert mini.ask("service", "status")["linger"] == {"no": False, "yes": True, "absent": None}[linger]
+        assert mini.ask("self", "service", "status")["linger"] == {"no": False, "yes": True, "absent": None}[linger]
 
 
 @pytest.mark.parametrize("length", [60, 107, 108, 200, "hangul"])
@@ -68,7 +68,7 @@ def test_a_bare_path_finds_the_users_agent_and_offers_no_other(mini: Node):
     assert "Codex is not installed on mini" in refused.err
     with closing(ServiceManagers(mini.user / "managers")) as managers:
         mini.environ["PATH"] = f"{managers.folder}:{own}:{SYSTEM_PATH}"
-        command, environ = parse_unit(Path(mini.ask("service", "install")["file"]).read_bytes())
+        command, environ = parse_unit(Path(mini.ask("self", "service", "install")["file"]).read_bytes())
     assert str(own) in environ["PATH"].split(":")
     assert Path(command[0]).parent == Path(sys.executable).parent, (
         "the environment's own link, which an update of Python keeps"

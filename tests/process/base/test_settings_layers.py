@@ -45,7 +45,7 @@ def test_settings_by_file_project_and_flag_and_many_terminals(tmp_path: Path, mo
         resolved = {row["key"]: (row["value"], row["set"]) for row in ask(shop, "claudectl", "--config")}
         assert (resolved["runs"], resolved["tasks.slots"]) == (("mine", True), (2, False)), "the file, else the default"
         assert ask(shop, "status")["runs"] == "off", "a flag wins, for that run"
-        assert [(row["rule"].split()[0], row["state"]) for row in ask(shop, "rules")] == [
+        assert [(row["rule"].split()[0], row["state"]) for row in ask(shop, "rule")] == [
             ("deny", "active"),
             ("deny", "active"),
             ("limit", "active"),
@@ -55,7 +55,7 @@ def test_settings_by_file_project_and_flag_and_many_terminals(tmp_path: Path, mo
             (folder.name, line)
             for folder in (shop, blog)
             for line in ("npm publish", "make deploy")
-            if ask(folder, "rules", "test", "Bash", line)["verdict"] == "deny"
+            if ask(folder, "rule", "test", "Bash", line)["verdict"] == "deny"
         ]
         assert denied == [("shop", "npm publish"), ("shop", "make deploy"), ("blog", "npm publish")], (
             "a project adds caution, for itself"

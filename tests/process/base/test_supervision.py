@@ -58,9 +58,9 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
         assert "no jobs" in ana.run("job", "list").err
 
         shop = repository(ben)
-        ben.run("role", "bind", "impl", "--cwd", str(shop))
-        ben.run("claim", "a.txt", cwd=shop)
-        ben.run("mail", "sent")
+        ben.run("mail", "role", "bind", "impl", "--cwd", str(shop))
+        ben.run("claim", "add", "a.txt", cwd=shop)
+        ben.run("mail", "list", "--sent")
         job = start(ben, shop, step("one", "echo 1 > one.txt", on="ben"))
         lazy = {
             "mail",
@@ -77,14 +77,14 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
             "all have failed", lambda: lazy <= {one.partition(" failed ")[0] for one in ask(ben, "status")["warnings"]}
         )
         reaches(ana, job, "ready")
-        until("the role is listed", lambda: ana.ask("role", "list"))
-        ben.run("send", "nobody", "hello", cwd=shop)
+        until("the role is listed", lambda: ana.ask("mail", "role", "list"))
+        ben.run("mail", "send", "nobody", "hello", cwd=shop)
         until("mail is served", lambda: "hello" in ana.run("mail", "--all").out)
         assert len(ana.ask("claim", "list")) == 1
-        assert ana.ask("report")["unheard"] == []
-        ana.run("hold", "on")
+        assert ana.ask("fleet", "report")["unheard"] == []
+        ana.run("fleet", "hold")
         until("the hold is obeyed", lambda: ask(ben, "hold.status")["holds"])
-        ana.run("hold", "off")
+        ana.run("fleet", "release")
         assert "secret" not in ben.run("status").out
 
         assert set(
@@ -96,24 +96,24 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
         until("ben is missed", lambda: ana.peer(ben)["state"] != "live")
         for words in (
             "job list",
-            "role list",
+            "mail role list",
             "claim list",
             "mail --kind handoff",
             "say list",
-            "skills",
+            "lesson skills",
             "fleet",
             "inbox",
-            "hold status",
-            "access list",
+            "fleet holds",
+            "share list --outsider",
         ):
             ran = ana.run(*words.split())
             assert "no answer from ben;" in ran.out + ran.err, words
             assert not NONE.search(
                 (ran.out + ran.err).replace("this machine has no hooks", "").replace("none on ana", "")
             ), (words, ran)
-        ran = ana.run("role", "free", "impl", code=4)
+        ran = ana.run("mail", "role", "free", "impl", code=4)
         assert ("ben" in ran.err, "nobody" in ran.err) == (True, False)
-        assert ana.fault("new", "ben", code=4)["hint"].endswith(" machine list")
+        assert ana.fault("terminal", "new", "ben", code=4)["hint"].endswith(" machine list")
 
 
 def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path: Path) -> None:
@@ -138,9 +138,9 @@ def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path:
 
         shutil.rmtree(files)
         assert "restart the node" in "".join(ana.ask("status")["warnings"])
-        assert "replaced" in ben.run("skills").err
-        assert "no answer from ana" in ben.run("role", "list").err
-        assert "restart the node" in ana.fault("mail", "sent", code=1)["hint"]
+        assert "replaced" in ben.run("lesson", "skills").err
+        assert "no answer from ana" in ben.run("mail", "role", "list").err
+        assert "restart the node" in ana.fault("mail", "list", "--sent", code=1)["hint"]
         gate.touch()
         until("the step has ended", lambda: ask(ben, "job.show", job=job)["steps"][0]["state"] == "done")
         until("the next one waits", lambda: "must be restarted" in ben.run("job", "show", job).out)

@@ -23,7 +23,7 @@ def test_a_wait_starts_no_command_for_a_list_and_gets_the_same_json(tmp_path: Pa
         laptop, mini = network.node("laptop"), network.node("mini")
         write_sample(laptop.user / ".claude", laptop.user / ".codex", int(time.time() * 1000))
         network.pair(laptop.up(), mini.up("--runs", "ask"))
-        laptop.ask("hive", "learn")
+        laptop.ask("lesson", "add")
         task = laptop.ask("run", "mini", "--no-tree", "--detach", "--", "true")["task"]
         until("the task waits for approval", lambda: laptop.ask("inbox") and laptop.ask("fleet"))
         for words in (*LISTS, ("task", task)):

@@ -100,7 +100,7 @@ def test_quick_start_and_the_keys_for_agents(user: User) -> None:
     node = user.fleet.home
     ids = {name: user.run(f"new --runtime shell --name {name}").out.strip() for name in ("api", "web")}
     for name, terminal in ids.items():
-        node.run("type", terminal, f"echo I am {name}-$((6*7))", "--enter")
+        node.run("terminal", "type", terminal, f"echo I am {name}-$((6*7))", "--enter")
     until("both are listed", lambda: {row.get("terminal") for row in user.ask("ls")} >= set(ids.values()), AGENTS_S)
     assert user.top.name in user.run("tree --project .").out
     assert node.name in user.run("daemon status").out
@@ -206,7 +206,7 @@ def test_a_goal_from_the_form_keeps_its_draft_and_attach_opens_its_page(user: Us
         window.shows("▌○ two")
     job = user.ask("run status")[0]
     assert (job["text"], job["project"]) == ("add rate limiting to the login\nnot by address", user.top.name)
-    with open_window(user.fleet.home, user.fleet.home.words("attach", job["job"][:8]), (100, 50)) as window:
+    with open_window(user.fleet.home, user.fleet.home.words("terminal", "attach", job["job"][:8]), (100, 50)) as window:
         window.shows("per account")
         window.keys("n", "Enter")
         until("it is rejected", lambda: not user.fleet.show(job["job"])["gate"])
@@ -431,7 +431,7 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
     def imported(*words: str, cwd: Path = user.top) -> dict[str, str]:
         return {
             item["origin"].split()[-1]: item["state"]
-            for item in node.ask("import", "anthrex", *words, cwd=cwd, **environ)["items"]
+            for item in node.ask("self", "import", "anthrex", *words, cwd=cwd, **environ)["items"]
         }
 
     def profile() -> dict[str, Any]:
@@ -447,7 +447,7 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
         >= {"check": "", "source": ["src/**", "lib/{a,b}/**"], "protected": ["schema.sql", "deploy/**"]}.items()
     )
     with Terminal(
-        ["sh", "-c", 'cd "$0" && exec "$@"', str(user.top), *node.words("import", "anthrex", "--unapproved")],
+        ["sh", "-c", 'cd "$0" && exec "$@"', str(user.top), *node.words("self", "import", "anthrex", "--unapproved")],
         node.environ | environ,
         columns=80,
     ) as terminal:
@@ -458,7 +458,9 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
     assert profile()["setup"] == "make deps"
     user.run("profile edit setup --unset")
     assert (user.ask("profile status")["state"], profile()["check"]) == ("ready", "test -f a.txt")
-    assert [row["model"] for row in node.ask("models", cwd=user.top) if row["from"] == "profile"] == ["codex:gpt-6-sol"]
+    assert [row["model"] for row in node.ask("job", "models", cwd=user.top) if row["from"] == "profile"] == [
+        "codex:gpt-6-sol"
+    ]
     user.run("profile edit env.MODE fast")
     user.run("profile edit source --unset")
     user.run("profile edit delivery.remote upstream")
@@ -468,7 +470,7 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
         profile().items() >= {"env": {"BUILD": "./out", "MODE": "fast"}, "source": [], "check": "test -f a.txt"}.items()
     )
     user.run("profile edit env --unset")
-    node.run("models", "reset", "reviewer", "--repo", cwd=user.top)
+    node.run("job", "models", "reset", "reviewer", "--repo", cwd=user.top)
     user.fleet.run('[[task]]\nname = "a"\nprompt = "WRITE a.txt b"\nowns = ["a.txt"]\n', cwd=user.top)
     assert "Run make gen first" in user.fleet.prompts(WRITER)[0].text
 

@@ -424,7 +424,7 @@ def spend_rules_and_filters(you: Reader, one: Session, two: Session) -> None:
     (settings := you.node.user / ".config/claudectl").mkdir(parents=True)
     (settings / "config.toml").write_text(README_RULES)
     assert "2 rules of ~/.config/claudectl/config.toml not in force" in you.types("claudectl").err
-    with Terminal(you.node.words("import", "claudectl", "--yes"), you.node.environ, columns=80) as terminal:
+    with Terminal(you.node.words("self", "import", "claudectl", "--yes"), you.node.environ, columns=80) as terminal:
         terminal.until("[y/N]", 120)
         terminal.say("y\n")
         assert terminal.end(120) == 0
@@ -539,7 +539,7 @@ def test_the_auto_pilot_of_the_readme_answers_for_claude_code_itself(tmp_path: P
                 leave(terminal, "fleet")
         (starter,) = node.ask("inbox")
         node.run("allow", starter["id"], "--yes")
-        assert {row["kind"] for row in node.ask("gate", "lines")} == {"starter", "model"}
+        assert {row["kind"] for row in node.ask("rule", "list", "--accepted")} == {"starter", "model"}
         opened = node.run(*shlex.split('claudectl --new --cwd ./backend --prompt "Add auth"'), cwd=shop).out.strip()
         wait_for(node, opened, "Add auth")
         until("its model is asked", lambda: agents.models.heard("Add auth"), 120)
@@ -569,8 +569,8 @@ def test_the_auto_pilot_of_the_readme_answers_for_claude_code_itself(tmp_path: P
         assert "touch made" in node.run("claudectl", "--brain-stats", "incidents").out
         for level, kinds, edit in (("aggressive", {"starter"}, "allow"), ("conservative", set(), "none")):
             node.run("claudectl", "--brain-lite", level)
-            assert {row["kind"] for row in node.ask("gate", "lines")} == kinds
+            assert {row["kind"] for row in node.ask("rule", "list", "--accepted")} == kinds
             assert [
-                node.ask("gate", "ask", *call, cwd=shop)["verdict"]
+                node.ask("rule", "test", *call, cwd=shop)["verdict"]
                 for call in (("Write", "a.py"), ("Bash", "git push -f"))
             ] == [edit, "deny"]

@@ -86,11 +86,11 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     assert set(status) >= STATUS_KEYS
     assert set(status["node"]) >= {"id", "name", "fingerprint", "owner", "version", "boot", "uptime_s"}
     assert (status["node"]["name"], status["mesh"]["members"], status["links"]) == ("mini", 1, [])
-    assert machine.json("peers") == []
+    assert machine.json("machine", "list") == []
     assert machine.json("fleet") == []
-    assert machine.json("hive", "lessons") == []
-    assert machine.json("access", "list") == []
-    granted = machine("access", "grant", "nosuch")
+    assert machine.json("lesson", "list") == []
+    assert machine.json("share", "list", "--outsider") == []
+    granted = machine("share", "add", "--outsider", "nosuch")
     assert "nosuch has no index on this machine" in granted.err
     assert "curl http://127.0.0.1:8787/v1/projects/nosuch/ask" in granted.err
     assert all(
@@ -100,7 +100,7 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     )
     assert machine.json("config", "set", "runs", "mine") == {"key": "runs", "value": "mine", "applied": True}
     assert machine.json("status")["runs"] == "mine"
-    assert machine.json("mesh", "identity")["fingerprint"] == status["node"]["fingerprint"]
+    assert machine.json("machine", "key", "show")["fingerprint"] == status["node"]["fingerprint"]
     checks = {check["check"]: check for check in machine.json("doctor")}
     assert {check["state"] for check in checks.values()} <= {"ok", "warn"}
     assert status["sandbox"] == ("none" if status["sandbox_reason"] else "bwrap, network on")
@@ -112,11 +112,11 @@ def test_a_node_from_its_first_start_to_its_end(machine):
         ("warn", reason) if status["sandbox_reason"] else ("ok", "bwrap, network on")
     )
     assert f"sandbox {status['sandbox']}" in machine("status").out
-    assert machine("connect", "nobody", "10.0.0.1", code=2).out == ""
+    assert machine("machine", "connect", "nobody", "10.0.0.1", code=2).out == ""
     machine("down")
     assert machine.pid is None
     machine("status", code=3)
-    assert "only while the node runs" in machine("access", "grant", "nosuch", code=3).err
+    assert "only while the node runs" in machine("share", "add", "--outsider", "nosuch", code=3).err
     machine(*UP)
     again = machine.json("status")
     assert again["node"]["fingerprint"] == status["node"]["fingerprint"]
@@ -136,10 +136,10 @@ def test_join_starts_the_node_and_both_sides_see_each_other(machine, other, tmp_
     assert "started this machine's node in the background" in ran.err
     assert "hivemesh config set runs mine" in ran.err
     assert invite["link"] not in ran.out + ran.err
-    until(lambda: [peer["state"] for peer in machine.json("peers")] == ["live"], "laptop sees mini live")
-    until(lambda: [peer["state"] for peer in other.json("peers")] == ["live"], "mini sees laptop live")
-    assert set(machine.json("peers")[0]) >= PEER_KEYS
-    assert machine("peers").out.splitlines()[1].split()[1].startswith("mini~")
+    until(lambda: [peer["state"] for peer in machine.json("machine", "list")] == ["live"], "laptop sees mini live")
+    until(lambda: [peer["state"] for peer in other.json("machine", "list")] == ["live"], "mini sees laptop live")
+    assert set(machine.json("machine", "list")[0]) >= PEER_KEYS
+    assert machine("machine", "list").out.splitlines()[1].split()[1].startswith("mini~")
     assert other("join", invite["link"], code=5).out == "", "one use"
 
 

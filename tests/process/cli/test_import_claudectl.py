@@ -62,7 +62,7 @@ def write(user: Path, files: dict[str, str]) -> None:
 
 
 def run(user: Path, *words: str):
-    return call_here(user / "home", "import", "claudectl", *words, environ={"HOME": str(user)})
+    return call_here(user / "home", "self", "import", "claudectl", *words, environ={"HOME": str(user)})
 
 
 def states(found: dict) -> dict[str, str]:
@@ -306,22 +306,22 @@ def test_roles_and_lessons_are_taken_over_and_each_approval_has_its_own_yes(tmp_
             )
         skipped = dict.fromkeys(("role gone", "role supervisor", "ku_skill"), "skipped")
         asked = ("shop preference 1", "shop preference 2", "ku_text")
-        assert states(node.ask("import", "claudectl", "--yes")) == {
+        assert states(node.ask("self", "import", "claudectl", "--yes")) == {
             "role impl": "added",
             "ku_own": "added",
             **dict.fromkeys(asked, "off"),
             **skipped,
         }
-        with Terminal(node.words("import", "claudectl", "--yes"), node.environ, columns=80) as terminal:
+        with Terminal(node.words("self", "import", "claudectl", "--yes"), node.environ, columns=80) as terminal:
             for answer in "yny":
                 terminal.until("[y/N]", NEAR_S)
                 terminal.text = ""
                 terminal.say(f"{answer}\n")
             assert terminal.end(NEAR_S) == 0
-        assert node.ask("role", cwd=shop)["role"] == "impl"
+        assert node.ask("mail", "role", cwd=shop)["role"] == "impl"
         lessons = {
             (row["scope"], row["stance"], row["text"] or row["pattern"])
-            for row in node.ask("hive", "lessons")
+            for row in node.ask("lesson", "list")
             if row["state"] == "accepted"
         }
         assert lessons == {
@@ -333,19 +333,19 @@ def test_roles_and_lessons_are_taken_over_and_each_approval_has_its_own_yes(tmp_
         prompt = node.run("lesson", "list", "--prompt", cwd=shop).out
         assert "Run cargo check first" in prompt
         assert "standing instructions" not in prompt, "the person did not write that text"
-        again = states(node.ask("import", "claudectl", "--dry-run"))
+        again = states(node.ask("self", "import", "claudectl", "--dry-run"))
         assert again == {
             **dict.fromkeys(("role impl", "ku_own", *asked), "present"),
             "shop preference 2": "ask",
             **skipped,
         }
-        node.run("role", "bind", "tester", "--cwd", str(shop))
-        node.run("hive", "learn", "--approve", "Bash", "cargo publish", "--language", "rust")
+        node.run("mail", "role", "bind", "tester", "--cwd", str(shop))
+        node.run("lesson", "add", "--approve", "Bash", "cargo publish", "--language", "rust")
         node.end()
         write_key(node.home / "config.toml", "listen", "127.0.0.1:0")
         write_key(node.home / "config.toml", "discovery", False)
         stack.callback(node.run, "down", code=None)
-        changed = states(node.ask("import", "claudectl", "--yes"))
+        changed = states(node.ask("self", "import", "claudectl", "--yes"))
         assert (changed["role impl"], changed["ku_own"], changed["ku_text"]) == ("off", "off", "present"), (
             "a node that is down hides nothing"
         )

@@ -127,8 +127,8 @@ def test_nodes_runs_and_the_outsiders_server_load_nothing_of_the_current_folder(
     """Neither modules nor programs, wherever PYTHONPATH and PATH lead."""
     path = {"PATH": f".::{os.environ['PATH']}"}
     with run_with_a_tree(tmp_path, program, canaries=True) as (laptop, tree):
-        laptop.run("query", "index", str(tree), cwd=tree, **path)
-        server = laptop.begin("--json", "query", "serve", "--listen", "127.0.0.1:0", cwd=tree, **path)
+        laptop.run("share", "index", "build", str(tree), cwd=tree, **path)
+        server = laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0", cwd=tree, **path)
         assert server.stdout is not None
         assert b"127.0.0.1:" in server.stdout.readline()
     assert list(tmp_path.rglob("*.ran")) == []

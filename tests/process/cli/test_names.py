@@ -51,7 +51,7 @@ def test_a_shell_is_shown_read_waited_for_and_ended_only_after_a_yes(fleet: Flee
     assert [row["terminal"] for row in laptop.ask("fleet", "--state", "open")] == [terminal]
     laptop.run("terminal", "kill", terminal[:3], code=2)
     assert "42" in laptop.run("logs", "mini:build").out
-    assert f"type {terminal[:8]}" in laptop.fault("say", "build", "hello", code=2)["hint"]
+    assert f"terminal type {terminal[:8]}" in laptop.fault("say", "build", "hello", code=2)["hint"]
     assert "+made" in laptop.run("diff", "build").out
     assert laptop.ask("open", "build")["terminal"] == terminal
     assert laptop.fault("stop", "build", code=5)["reason"] == "needs_yes"
@@ -100,7 +100,7 @@ def test_stop_all_cancels_the_agents_that_any_machine_has_delegated(fleet: Fleet
         task = delegate(fleet, node.name)
         assert task in [one["id"] for one in node.ask("stop", "--all")]
         assert laptop.ask("wait", task, code=None)["state"] == "cancelled"
-        node.run("hold", "off", "--sessions")
+        node.run("fleet", "release", "--sessions")
         fleet.release(node.name)
 
 
@@ -115,7 +115,7 @@ def test_a_device_without_the_right_to_cancel_is_told_which_agents_go_on(fleet: 
     assert not laptop.ask("show", task)["cancel_requested"]
     assert "you sent it from laptop: HOLD kept" in laptop.run("stop", "--all").out
     laptop.run("wait", task, code=None)
-    laptop.run("hold", "off", "--sessions")
+    laptop.run("fleet", "release", "--sessions")
     fleet.release("kept")
 
 
@@ -129,14 +129,14 @@ def test_stop_all_cancels_an_agent_in_its_second_attempt(fleet: Fleet) -> None:
     assert task in [one["id"] for one in laptop.ask("stop", "--all")]
     ended = laptop.ask("wait", task, code=None)
     assert (ended["attempt"], ended["state"]) == (2, "cancelled")
-    laptop.run("hold", "off", "--sessions")
+    laptop.run("fleet", "release", "--sessions")
     fleet.release("retried")
 
 
 def test_a_planned_job_is_approved_told_and_opened_by_its_name(fleet: Fleet) -> None:
     laptop, mini, _ = fleet.nodes
     shop = fleet.repository("planned")
-    laptop.run("profile", "edit", "check", "true", "--anyway", cwd=shop)
+    laptop.run("job", "profile", "edit", "check", "true", "--anyway", cwd=shop)
     fleet.on(PLANNER).play(letter("plan.toml", PLAN))
     fleet.on(WRITER, "## Your step: one").play("HOLD step\nWRITE one.txt hello", "SAY done")
     job = laptop.ask("job", "start", "greet", "--detach", cwd=shop)["job"]

@@ -71,9 +71,11 @@ def test_bare_hivemesh_offers_the_screen_on_a_terminal_only(fleet: Fleet):
     with Terminal(fleet.laptop.words(), fleet.laptop.environ | {"TERM": "xterm", "CLAUDECODE": "1"}) as terminal:
         assert terminal.end() == 0
         assert terminal.text.splitlines()[-1].endswith(" tui")
-    piped = fleet.laptop.run("tui", code=2)
+    piped = fleet.laptop.run("fleet", "tui", code=2)
     assert "needs a terminal" in piped.err
-    with Terminal(fleet.laptop.network.node("off").words("tui"), fleet.laptop.environ | {"TERM": "xterm"}) as terminal:
+    with Terminal(
+        fleet.laptop.network.node("off").words("fleet", "tui"), fleet.laptop.environ | {"TERM": "xterm"}
+    ) as terminal:
         assert terminal.end() == 3
         assert "\x1b" not in terminal.text
 
@@ -81,7 +83,7 @@ def test_bare_hivemesh_offers_the_screen_on_a_terminal_only(fleet: Fleet):
 def test_the_command_shows_another_machine_live_and_outlasts_a_restart_of_the_node(fleet: Fleet):
     laptop, mini = fleet.laptop, fleet.mini
     terminal = ask(mini, "terminal.new", agent="shell", name="work", cwd=str(fleet.shop))["terminal"]
-    with open_window(laptop, laptop.words("tui")) as window:
+    with open_window(laptop, laptop.words("fleet", "tui")) as window:
         window.shows("○ work", "main clean  mini", "0 waiting", "Ctrl-b ? help")
         window.keys("C-b", "1", "C-b", "s")
 
@@ -269,7 +271,7 @@ def test_an_older_node_is_named_and_the_fewer_fields_of_an_agent_are_shown(tmp_p
     with open_terminal_network(tmp_path) as network:
         desk, other = network.node("desk"), network.node("other")
         write_sample(desk.user / ".claude", desk.user / ".codex", int(time.time() * 1000))
-        words = ["env", *["CLAUDECODE=1"] * (case == "agent"), f"PYTHONPATH={ROOT}", *desk.words("tui")]
+        words = ["env", *["CLAUDECODE=1"] * (case == "agent"), f"PYTHONPATH={ROOT}", *desk.words("fleet", "tui")]
         if case == "older node":
             old = Installation(tmp_path / "old", V0_1_0)
             old.given_to(desk)

@@ -99,7 +99,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(answers, "SETTLE_S", 0)
     monkeypatch.setattr(state_module, "POLL_S", 0.5)
     laptop, shop = fleet.home, fleet.shop
-    laptop.ask("profile", "edit", "check", "true", "--anyway", cwd=shop)
+    laptop.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=shop)
     fleet.on(PLANNER).play(letter("plan.toml", PLAN))
     fleet.on(WRITER).play(f"WRITE Dockerfile six\n{done()}")
     home = find_home(str(laptop.home), {})

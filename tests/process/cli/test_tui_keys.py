@@ -74,7 +74,7 @@ def test_click_wheel_and_paste(fleet: Fleet):
 def test_the_overview_is_panned_and_has_the_accent(fleet: Fleet):
     laptop, terminals = fleet.laptop, [shell(fleet, f"box{number}") for number in range(8)]
     laptop.run("config", "set", "tui.accent", "#89b4fa")
-    with open_window(laptop, ["env", "COLORTERM=truecolor", *laptop.words("tui")]) as window:
+    with open_window(laptop, ["env", "COLORTERM=truecolor", *laptop.words("fleet", "tui")]) as window:
         window.shows("box7")
         window.keys("Home", "C-b", "T", "j")
         window.shows("shop mini ├─┬─┨", "○ box0", "machine    mini", "checkout")

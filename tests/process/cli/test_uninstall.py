@@ -131,7 +131,7 @@ def test_two_machines_are_as_before_and_their_work_is_saved(network: Network, ru
         laptop.environ["PATH"] = f"{managers.folder}:{laptop.environ['PATH']}"
         before = files(laptop.user), files(mini.user)
         network.pair(laptop.up(), mini.up())
-        job = laptop.ask("job", "add", "--prompt", "WRITE job.txt job", "--detach", cwd=shop)["job"]
+        job = laptop.ask("job", "start", "--single", "--prompt", "WRITE job.txt job", "--detach", cwd=shop)["job"]
         until("the job is ready", lambda: ask(laptop, "job.show", job=job)["state"] == "ready", 180)
     mini.run("init", "--yes", "--answer-from", "laptop")
     task, applied = (write_there(laptop, shop, name) for name in ("result", "applied"))
@@ -140,8 +140,8 @@ def test_two_machines_are_as_before_and_their_work_is_saved(network: Network, ru
     (shop / "applied").unlink()
     git(laptop, old, "update-ref", "refs/hivemesh/ofataskthathasexpired", "HEAD")
     git(laptop, old, "config", "hivemesh.project", "older")
-    laptop.run("hive", "learn", "--deny", "Bash", "make deploy")
-    laptop.run("hive", "export", "--claude", "--yes")
+    laptop.run("lesson", "add", "--deny", "Bash", "make deploy")
+    laptop.run("lesson", "export", "--claude", "--yes")
 
     new(laptop, "--worktree", "clean", cwd=shop)
     (carry := laptop.user / ".config/hivemesh/carry/shop").mkdir(parents=True)
@@ -156,7 +156,7 @@ def test_two_machines_are_as_before_and_their_work_is_saved(network: Network, ru
     session.write(laptop.user / ".claude")
     until("the session is listed", lambda: session.session in str(ask(laptop, "fleet", all=True)))
     Path(ask(laptop, "move", session=session.session, node="mini")["folder"], "moved").touch()
-    server = mini.begin("query", "serve", "--listen", "127.0.0.1:0")
+    server = mini.begin("share", "index", "serve", "--listen", "127.0.0.1:0")
     assert server.stdout.readline().startswith(b"answers at")
     Session(mini, mini.user).hook(IDLE)
 
@@ -209,7 +209,9 @@ def test_saved_work_needs_only_git_and_work_on_other_machines_is_named(network: 
         for node in (laptop, mini):
             node.environ = with_agents(node.environ, node.user / "bin", models, ["claude"], real=False)
         network.pair(laptop.up(), mini.up())
-        job = laptop.ask("job", "add", "--prompt", "WRITE j j", "--on", "mini", "--detach", "--yes", cwd=shop)["job"]
+        job = laptop.ask(
+            "job", "start", "--single", "--prompt", "WRITE j j", "--on", "mini", "--detach", "--yes", cwd=shop
+        )["job"]
         until("the job is ready", lambda: ask(mini, "job.show", job=job)["state"] == "ready", 180)
     laptop.run("run", "mini", "--warm", "--", "sh", "-c", "echo weights >model", cwd=shop)
     argv = ["sh", "-c", "echo result >>a.txt"]

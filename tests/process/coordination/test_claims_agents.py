@@ -102,7 +102,7 @@ def test_a_headless_agent_is_denied_and_told_how_to_queue(fleet: Fleet, holding:
     assert agents.models.heard("call the tool claim_paths")
     agents.models.release(holding)
     first.wait_said("edited")
-    until("its turn is over", lambda: session in str(mini.ask("fleet", "--status", "your_turn")))
+    until("its turn is over", lambda: session in str(mini.ask("fleet", "--state", "your_turn")))
     steps = f"READ a.py\nEDIT a.py first => second\nDO {shlex.join(mini.words('fleet'))}"
     agents.headless(writing, shop, steps, *EDITS[writing])
     assert (shop / "a.py").read_text() == "second\n"

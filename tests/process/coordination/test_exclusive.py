@@ -100,7 +100,7 @@ def test_a_step_waits_for_a_person_and_accept_refuses_too(fleet: Fleet, tmp_path
     (laptop, mini), (here, there) = fleet.nodes, clones(*fleet.nodes)
     other = take(mini, there, "db")
     (plan := tmp_path / "tasks.toml").write_text('[[task]]\nname = "migrate"\nrun = "echo two > db/002.sql"\n')
-    job = laptop.ask("job", "run", str(plan), "--detach", cwd=here)["job"]
+    job = laptop.ask("job", "start", "--file", str(plan), "--detach", cwd=here)["job"]
     (item,) = until("a person is asked", lambda: [one for one in laptop.ask("inbox") if job[:12] in str(one)])
     assert "held exclusively by a person on mini" in str(item)
     if answer == "retry":
@@ -123,14 +123,14 @@ def test_a_claim_follows_clear_and_ends_with_its_process_and_a_cancelled_wait_le
     assert session.call("claim.take", paths=["db"], mode="exclusive", minutes=5)["token"] == held["token"]
     session.clear()
     assert (edit(session, "db/001.sql")[0], listed(laptop, here)) == ("none", [("mini", "held")])
-    waiting = laptop.begin("claim", "db", "--mode", "exclusive", "--wait", "10m", cwd=here)
+    waiting = laptop.begin("claim", "add", "db", "--mode", "exclusive", "--wait", "10m", cwd=here)
     until("it is in the queue", lambda: ("laptop", "queued") in listed(mini, there))
     waiting.kill()
     waiting.communicate()
     until("it has left", lambda: listed(mini, there) == [("mini", "held")])
     session.kill()
     assert take(laptop, here, "db", wait_s=50)["token"] == held["token"] + 1
-    names = [row["event"] for row in mini.lines("events", "--since", "1h") if row.get("claim") == held["claim"]]
+    names = [row["event"] for row in mini.lines("self", "events", "--since", "1h") if row.get("claim") == held["claim"]]
     assert names == ["claim.taken", "claim.freed"]
 
 
@@ -156,7 +156,7 @@ def test_a_machine_whose_others_are_gone_becomes_the_keeper_by_the_command_in_th
         mini.end()
         tower.end()
         until("the links are gone", lambda: not laptop.sees(mini) and not laptop.sees(tower))
-        refused = laptop.fault("claim", "db", "--mode", "exclusive", code=4, cwd=here)
+        refused = laptop.fault("claim", "add", "db", "--mode", "exclusive", code=4, cwd=here)
         assert (
             refused["message"].endswith("(away: mini, tower)"),
             refused["hint"].endswith(" claim keeper laptop"),
@@ -164,7 +164,7 @@ def test_a_machine_whose_others_are_gone_becomes_the_keeper_by_the_command_in_th
         laptop.run("claim", "keeper", "laptop", cwd=here)
         take(laptop, here, "db")
         restart(mini, address, laptop)
-        assert mini.fault("claim", "db", "--mode", "exclusive", code=5, cwd=there)["reason"] == "claimed"
+        assert mini.fault("claim", "add", "db", "--mode", "exclusive", code=5, cwd=there)["reason"] == "claimed"
 
 
 def test_tokens_rise_across_a_crash_a_new_keeper_and_a_restore(tmp_path: Path) -> None:
@@ -173,31 +173,33 @@ def test_tokens_rise_across_a_crash_a_new_keeper_and_a_restore(tmp_path: Path) -
         address, (fresh, _) = operate(laptop, "status")["listen"][0], clones(mini, laptop)
         assert "has no keeper yet" in mini.run("claim", "keeper", cwd=there).out
         first = take(laptop, here, "a.py")
-        backup = laptop.ask("backup", str(tmp_path), **SEALED)["file"]
+        backup = laptop.ask("self", "backup", str(tmp_path), **SEALED)["file"]
         kept = take(mini, there, "db")
         laptop.kill()
-        refused = mini.fault("claim", "b.py", "--mode", "exclusive", code=4, cwd=there)
+        refused = mini.fault("claim", "add", "b.py", "--mode", "exclusive", code=4, cwd=there)
         assert ("laptop, the keeper of" in refused["message"], "--mode soft" in refused["hint"]) == (True, True)
-        assert "no keeper yet" in mini.fault("claim", "b.py", "--mode", "exclusive", code=4, cwd=fresh)["message"]
-        assert mini.ask("claim", "c.py", cwd=there)["mode"] == "soft"
+        assert (
+            "no keeper yet" in mini.fault("claim", "add", "b.py", "--mode", "exclusive", code=4, cwd=fresh)["message"]
+        )
+        assert mini.ask("claim", "add", "c.py", cwd=there)["mode"] == "soft"
         assert mini.ask("claim", "keeper", "mini", cwd=fresh)["waits_s"] == 0
         take(mini, fresh, "b.py")
 
         restart(laptop, address, mini)
-        assert laptop.fault("claim", "db", "--mode", "exclusive", code=5, cwd=here)["reason"] == "claimed"
+        assert laptop.fault("claim", "add", "db", "--mode", "exclusive", code=5, cwd=here)["reason"] == "claimed"
         assert listed(mini, there) == [("laptop", "held"), ("mini", "held")]
         second = take(mini, there, "b.py")
         assert first["token"] < kept["token"] < second["token"]
 
         laptop.end()
-        laptop.run("restore", backup, "--yes", **SEALED)
+        laptop.run("self", "restore", backup, "--yes", **SEALED)
         restart(laptop, address, mini)
         until("it has resumed", lambda: "restored" not in laptop.run("status").err + laptop.run("status").out)
         until(
             "it waits for mini's claims",
             lambda: operate(laptop, "claim.keeper", cwd=str(here))["waits_for"] == ["mini"],
         )
-        assert laptop.fault("claim", "d.py", "--mode", "exclusive", code=5, cwd=here)["reason"] == "new_keeper"
+        assert laptop.fault("claim", "add", "d.py", "--mode", "exclusive", code=5, cwd=here)["reason"] == "new_keeper"
         for claim in (kept, second):
             free(mini, claim)
         third = take(mini, there, "a.py", wait_s=50)
@@ -236,6 +238,6 @@ def test_a_keeper_that_changes_its_key_stays_the_keeper(tmp_path: Path) -> None:
     with open_fleet(tmp_path, "laptop", "mini") as two:
         (laptop, mini), (here, there) = two.nodes, clones(*two.nodes)
         free(laptop, first := take(laptop, here, "db"))
-        laptop.run("mesh", "rotate-key", "--yes")
+        laptop.run("machine", "key", "rotate", "--yes")
         until("mini reaches it by its new key", lambda: operate(mini, "claim.keeper", cwd=str(there))["reachable"])
         assert take(mini, there, "db", wait_s=50)["token"] > first["token"]

@@ -110,7 +110,7 @@ def test_a_frozen_session_and_a_frozen_node_wake_and_are_denied(fleet: Fleet) ->
     frozen = [*sorted(processes, key=lambda pid: "tmux" not in processes[pid]), tower.process.pid]
     try:
         signal_all(frozen, signal.SIGSTOP)
-        laptop.run("claim", "db", "--mode", "exclusive", "--wait", "5m", cwd=here, timeout_s=330)
+        laptop.run("claim", "add", "db", "--mode", "exclusive", "--wait", "5m", cwd=here, timeout_s=330)
     finally:
         signal_all(frozen, signal.SIGCONT)
         for name in agents:

@@ -49,10 +49,10 @@ def holder(fleet: Fleet, node: Node, folder: Path, role: str) -> Terminal:
     terminal = fleet.agents[node.name].terminal("claude", folder, *FREE["claude"])
     terminal.prompt("SAY ready")
     terminal.wait_said("ready")
-    node.run("role", "bind", role, "--session", row_of(node, folder.name, node.name, "your_turn")["session"])
+    node.run("mail", "role", "bind", role, "--session", row_of(node, folder.name, node.name, "your_turn")["session"])
     until(
         "all know the role",
-        lambda: all(any(row["role"] == role for row in one.ask("role", "list")) for one in fleet.nodes),
+        lambda: all(any(row["role"] == role for row in one.ask("mail", "role", "list")) for one in fleet.nodes),
     )
     return terminal
 
@@ -69,13 +69,15 @@ def test_a_pause_stops_a_chain_of_calls_and_a_resume_wakes_it(fleet: Fleet, agen
     terminal.prompt("DO touch first", f"HOLD {agent}", "DO touch second", "SAY turn over")
     terminal.until("the model is asked", lambda: agent in agents.models.holding)
     session = row_of(laptop, agent, "mini", "working")["session"]
-    assert laptop.ask("send", session, "--kind", "pause", "lease conflict", "--wait", "1m")["result"] == "paused"
+    assert (
+        laptop.ask("mail", "send", session, "--kind", "pause", "lease conflict", "--wait", "1m")["result"] == "paused"
+    )
     agents.models.release(agent)
     row_of(laptop, agent, "mini", "your_turn")
     assert [path.name for path in folder.iterdir() if path.name in ("first", "second")] == ["first"]
     assert "[paused]" in laptop.run("fleet", "--project", agent).out
     agents.models.seen.clear()
-    assert laptop.ask("send", session, "--kind", "resume", "--wait", "1m")["result"] == "resumed"
+    assert laptop.ask("mail", "send", session, "--kind", "resume", "--wait", "1m")["result"] == "resumed"
     terminal.until("it is woken", lambda: agents.models.heard("mail"))
     row_of(laptop, agent, "mini", "your_turn")
     terminal.prompt("DO touch second", "SAY went on")
@@ -100,7 +102,7 @@ def test_a_hand_over_opens_once_as_a_task_on_the_other_machine(fleet: Fleet) -> 
     assert models.heard("already taken")
     (task,) = until(
         "its task has ended",
-        lambda: [one for one in laptop.ask("tasks", "--all") if one["project"] == "moved" and one["ended_at"]],
+        lambda: [one for one in laptop.ask("task", "list", "--all") if one["project"] == "moved" and one["ended_at"]],
         180,
     )
     assert (task["state"], task["name"], git(laptop, shop, "show", f"{task['tree']}:half.txt").strip()) == (
@@ -118,9 +120,9 @@ def test_a_hand_over_opens_once_as_a_task_on_the_other_machine(fleet: Fleet) -> 
 def test_a_real_session_on_another_machine_does_a_step(fleet: Fleet) -> None:
     laptop, mini = fleet.nodes[:2]
     shop, terminal = repository(laptop, "stepped"), holder(fleet, mini, repository(mini, "stepped"), "backend")
-    job = laptop.ask("job", "add", "Write it.", "--role", "backend", "--verify", "cat done.txt", "--detach", cwd=shop)[
-        "job"
-    ]
+    job = laptop.ask(
+        "job", "start", "--single", "Write it.", "--role", "backend", "--verify", "cat done.txt", "--detach", cwd=shop
+    )["job"]
     (sent,) = until("it has arrived", lambda: mini.ask("mail", "--role", "backend", "--peek"), 120)
     row_of(laptop, "stepped", "mini", "your_turn")
     terminal.prompt(
@@ -145,7 +147,7 @@ def test_a_step_that_its_role_does_not_take_is_delegated(fleet: Fleet) -> None:
         '[[task]]\nname = "a"\nrole = "idle"\non = "mini"\nagent = "claude"\nprompt = """\nWRITE a.txt by an agent\n'
         '"""\n'
     )
-    job = laptop.ask("job", "run", "-", "--detach", stdin=plan, cwd=shop)["job"]
+    job = laptop.ask("job", "start", "--file", "-", "--detach", stdin=plan, cwd=shop)["job"]
     message = read_until(session, "task")["message"]
     until("its minute is over", lambda: operate(laptop, "mail.show", message=message)["state"] == "expired", 180)
     assert session.refused("mail.take", message=message)["reason"] == "expired"
@@ -164,4 +166,4 @@ def test_an_agent_pauses_and_stops_the_task_that_it_started(fleet: Fleet) -> Non
         ended(laptop, session.call("mail.send", to=task, kind="stop", text="enough"))["result"]
         == "its task is cancelled"
     )
-    until("it is cancelled", lambda: laptop.ask("task", task)["state"] == "cancelled")
+    until("it is cancelled", lambda: laptop.ask("task", "show", task)["state"] == "cancelled")

@@ -26,7 +26,7 @@ def test_kinds_and_times_of_interrupts(fleet: Fleet) -> None:
     target = fleet.session(mini, repository(mini, "kinds"), role="kinds")
     later = operate(laptop, "mail.send", to="kinds", kind="pause", text="after this turn", when="turn")
     for kind in ("nudge", "reroute", "compact", "unblocked"):
-        laptop.run("send", "kinds", "--kind", kind, f"a {kind}")
+        laptop.run("mail", "send", "kinds", "--kind", kind, f"a {kind}")
         assert f"a {kind}" in read_until(target, kind)["text"]
     assert target.refused("mail.ack", message=later["message"])["reason"] == "agent_caller"
     assert not denial(target)
@@ -34,16 +34,16 @@ def test_kinds_and_times_of_interrupts(fleet: Fleet) -> None:
     target.stop()
     assert ended(laptop, later)["result"] == "paused"
     assert laptop.run("mail", "ack", later["message"], code=None).code == 0
-    assert laptop.ask("send", "kinds", "--kind", "resume", "--wait", "1m")["result"] == "resumed"
+    assert laptop.ask("mail", "send", "kinds", "--kind", "resume", "--wait", "1m")["result"] == "resumed"
     assert "Go on" in read_until(target, "notice")["text"]
     target.call("claim.take", paths=["a.py"])
     assert [one["paths"] for one in laptop.ask("session", "context", "kinds")["claims"]] == [["a.py"]]
     assert interrupt(laptop, target, "release")["result"] == "claims freed: 1"
     asked = operate(laptop, "mail.send", to="kinds", kind="input", text="which port?")
-    mini.run("answer", item_with(mini, "which port?")["id"], "8080")
+    mini.run("inbox", "answer", item_with(mini, "which port?")["id"], "8080")
     assert ended(laptop, asked)["result"] == "8080"
     assert "8080" in read_until(target, "answer")["text"]
-    assert "one session or role" in laptop.run("send", "person", "--kind", "pause", "x", code=2).err
+    assert "one session or role" in laptop.run("mail", "send", "person", "--kind", "pause", "x", code=2).err
 
 
 def test_a_pause_holds_with_the_node_down_and_a_resume_waits_for_it(fleet: Fleet) -> None:
@@ -95,7 +95,7 @@ def test_a_step_is_done_by_its_roles_session_checked_and_tried_again(fleet: Flee
     laptop, holder, known = fleet.nodes[0], fleet.nodes[where], []
     shop = repository(laptop, f"steps{where}")
     session = fleet.session(holder, repository(holder, shop.name) if where else shop, role="backend")
-    job = laptop.ask("job", "run", "-", "--detach", stdin=two_steps("backend"), cwd=shop)["job"]
+    job = laptop.ask("job", "start", "--file", "-", "--detach", stdin=two_steps("backend"), cwd=shop)["job"]
     (session.folder / "before.txt").write_text("not of the step\n") if where else None
     assert "Write it." in do_step(session, known, "wrong")["text"]
     (session.folder / "prod.env").write_text("PASSWORD=mine\n") if where else None
@@ -111,7 +111,7 @@ def test_a_step_is_done_by_its_roles_session_checked_and_tried_again(fleet: Flee
 def test_a_taken_step_outlives_its_node_and_is_cancelled(fleet: Fleet) -> None:
     laptop = fleet.nodes[0]
     session = fleet.session(laptop, shop := repository(laptop, "outlived"), role="backend")
-    job = laptop.ask("job", "add", "Write it.", "--role", "backend", "--detach", cwd=shop)["job"]
+    job = laptop.ask("job", "start", "--single", "Write it.", "--role", "backend", "--detach", cwd=shop)["job"]
     message = read_until(session, "task")["message"]
     session.call("mail.take", message=message)
     laptop.kill()

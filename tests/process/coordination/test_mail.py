@@ -38,8 +38,8 @@ def test_unread_mail_follows_its_role_to_another_session_and_machine(fleet):
 
 def test_a_person_drains_the_role_of_a_folder(fleet, tmp_path):
     laptop = fleet.nodes[0]
-    laptop.run("role", "bind", "gardener", "--cwd", str(tmp_path))
-    laptop.run("send", "gardener", "review the auth diff", "--from", "planner", "--priority", "high")
+    laptop.run("mail", "role", "bind", "gardener", "--cwd", str(tmp_path))
+    laptop.run("mail", "send", "gardener", "review the auth diff", "--from", "planner", "--priority", "high")
     assert "gardener" in laptop.run("mail").out
     (row,) = laptop.ask("mail", cwd=tmp_path)
     assert (row["text"], row["state"], row["from"]["kind"]) == ("review the auth diff", "shown", "person")
@@ -71,7 +71,7 @@ def test_mail_to_a_session_survives_clear_and_a_reply_stays_in_its_thread(fleet)
     sent = asker.call("mail.send", to=other.id[:8], text="which port?", kind="question")
     read(other)
     asker.clear()
-    reply = other.ask("send", "--reply", sent["message"], "8080")
+    reply = other.ask("mail", "send", "--reply", sent["message"], "8080")
     assert (reply["thread"], reply["reply_to"], reply["hops"]) == (sent["message"], sent["message"], 1)
     assert [row["text"] for row in read(asker)] == ["8080"]
 
@@ -119,8 +119,8 @@ def test_hops_and_rate_are_counted_by_the_node(fleet):
     for hops in range(1, 9):
         assert ring[(hops - 1) % 3].call("mail.send", to=f"ring-{hops % 3}", text="pass it on", hops=0)["hops"] == hops
         read(ring[hops % 3])
-    assert ring[2].fault("send", "ring-0", "pass it on", code=5)["reason"] == "hops"
-    assert ring[2].ask("mail", "sent")[0]["state"] == "refused"
+    assert ring[2].fault("mail", "send", "ring-0", "pass it on", code=5)["reason"] == "hops"
+    assert ring[2].ask("mail", "list", "--sent")[0]["state"] == "refused"
     assert ring[2].call("mail.send", to="person", text="I am stuck")["state"] == "arrived"
     flood = start(fleet, 0)
     answers = [
@@ -135,16 +135,19 @@ def test_hops_and_rate_are_counted_by_the_node(fleet):
 def test_a_long_text_goes_as_a_file_and_wait_prints_the_result(fleet):
     laptop, mini = fleet.nodes
     reader, text = start(fleet, 1, "archivist"), "a line of text\n" * 5_000 + "the end"
-    laptop.run("send", "archivist", "-", "--dedupe", "log", stdin=text)
-    waiting = laptop.begin("--json", "send", "archivist", "again", "--dedupe", "log", "--wait", "10m")
+    laptop.run("mail", "send", "archivist", "-", "--dedupe", "log", stdin=text)
+    waiting = laptop.begin("--json", "mail", "send", "archivist", "again", "--dedupe", "log", "--wait", "10m")
     (row,) = read(reader)
     assert len(row["text"].encode()) <= 16_384
     assert Path(row["file"]).read_text() == text
     assert Path(row["file"]).is_relative_to(mini.home)
-    assert laptop.ask("send", "archivist", "x", "--dedupe", "log", "--wait", "1s", code=1)["message"] == row["message"]
+    assert (
+        laptop.ask("mail", "send", "archivist", "x", "--dedupe", "log", "--wait", "1s", code=1)["message"]
+        == row["message"]
+    )
     waiting.kill()
     waiting.communicate()
-    waiting = laptop.begin("--json", "send", "archivist", "sum it", "--wait", "10m")
+    waiting = laptop.begin("--json", "mail", "send", "archivist", "sum it", "--wait", "10m")
     (row,) = until("the second is there", lambda: reader.call("mail.read")["messages"])
     reader.run("mail", "ack", row["message"], "--result", "42")
     assert json.loads(laptop.finish(waiting).out)["result"] == "42"
@@ -186,7 +189,10 @@ def test_mail_waits_for_a_machine_that_is_off_and_expires(tmp_path):
         assert reader.fault("mail", "take", work["message"], code=4)["message"].startswith("tower")
         mini.kill()
         until("the link is gone", lambda: not laptop.sees(mini))
-        kept, short = sender.ask("send", "impl", "hi"), sender.ask("send", "impl", "now or never", "--ttl", "1s")
+        kept, short = (
+            sender.ask("mail", "send", "impl", "hi"),
+            sender.ask("mail", "send", "impl", "now or never", "--expires", "1s"),
+        )
         assert (kept["state"], kept["reason"]) == (
             "waiting",
             "mini cannot be reached; it gets the message when it is back",
@@ -196,6 +202,6 @@ def test_mail_waits_for_a_machine_that_is_off_and_expires(tmp_path):
         laptop.kill()
         mini.up("--runs", "mine")
         laptop.up("--runs", "mine")
-        laptop.run("connect", "mini", mini.facts["listen"][0])
+        laptop.run("machine", "connect", "mini", mini.facts["listen"][0])
         reaches(laptop, kept, "arrived")
         assert [row["text"] for row in reader.call("mail.read", peek=True)["messages"] if not row["any"]] == ["hi"]

@@ -26,7 +26,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
 def start(fleet: Fleet, node: Node, agent: str, role: str, at_mail: str = READ) -> tuple[Terminal, str]:
     """Start an idle session with a role, and return its terminal and id."""
     folder = repository(node, role)
-    node.run("role", "bind", role, "--cwd", str(folder))
+    node.run("mail", "role", "bind", role, "--cwd", str(folder))
     fleet.agents[node.name].models.scripts[MAIL_SENTENCE] = at_mail + "SAY mail is read"
     terminal = fleet.agents[node.name].terminal(agent, folder)
     terminal.prompt("SAY ready")
@@ -88,9 +88,11 @@ def test_mail_for_a_machine_that_is_off_waits_or_expires(fleet):
     reader, sender = start(fleet, mini, "codex", "sleeper")[0], start(fleet, laptop, "claude", "caller-of-sleeper")[0]
     mini.kill()
     until("the link is gone", lambda: not laptop.sees(mini))
-    kept = laptop.ask("send", "sleeper", "when you are back")
+    kept = laptop.ask("mail", "send", "sleeper", "when you are back")
     assert (kept["state"], kept["reason"]) == ("waiting", "mini cannot be reached; it gets the message when it is back")
-    sender.prompt(f"DO {' '.join(laptop.words('send', 'sleeper', 'now-or-never', '--ttl', '1s'))}", "SAY sent")
+    sender.prompt(
+        f"DO {' '.join(laptop.words('mail', 'send', 'sleeper', 'now-or-never', '--expires', '1s'))}", "SAY sent"
+    )
     sender.wait_dialog()
     sender.answer()
     until("its sender is told", lambda: has_heard(fleet, laptop, "has expired: it reached nobody in time"), 120)

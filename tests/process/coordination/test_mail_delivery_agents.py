@@ -48,7 +48,7 @@ class Scene:
         """Start an idle session; returns its terminal, its role and its folder."""
         role = f"impl{next(self._numbers)}"
         folder = repository(self.mini, role)
-        self.mini.run("role", "bind", role, "--cwd", str(folder))
+        self.mini.run("mail", "role", "bind", role, "--cwd", str(folder))
         terminal = self.agents.terminal(agent, folder, *options)
         self._terminals.append(terminal)
         for number in range(30):  # Claude Code takes prompts before its MCP servers have started.
@@ -188,7 +188,7 @@ def test_mail_is_shown_once_after_its_node_was_killed(scene: Scene, agent: str):
 
 def test_a_claude_code_without_a_prompt_yet_is_woken_and_its_successor_gets_the_mail_after_a_crash(scene: Scene):
     folder = repository(scene.mini, "fresh")
-    scene.mini.run("role", "bind", "fresh", "--cwd", str(folder))
+    scene.mini.run("mail", "role", "bind", "fresh", "--cwd", str(folder))
     terminal = scene.agents.terminal("claude", folder)
     scene.wait_state(scene.send("fresh", "work for a fresh session"), "shown")
     terminal.wait_said("mail is read")
@@ -217,7 +217,7 @@ def test_a_codex_without_its_background_server_is_woken_through_its_queue(scene:
 @BOTH
 def test_a_headless_agent_gets_its_mail_after_a_call(scene: Scene, agent: str):
     folder = repository(scene.mini, role := f"headless-{agent}")
-    scene.mini.run("role", "bind", role, "--cwd", str(folder))
+    scene.mini.run("mail", "role", "bind", role, "--cwd", str(folder))
     prompt = "DO touch begun; until test -e go; do sleep 0.1; done\nSAY over"
     with ThreadPoolExecutor() as pool:
         ran = pool.submit(

@@ -77,10 +77,10 @@ def test_a_damaged_database_is_set_aside_and_one_that_cannot_be_opened_ends_no_n
         laptop.end()
         (laptop.home / "mail.db").mkdir()
         start_again(laptop)
-        assert "mail.db is not a file" in laptop.fault("send", "impl", "hi", code=1)["message"]
+        assert "mail.db is not a file" in laptop.fault("mail", "send", "impl", "hi", code=1)["message"]
         (laptop.home / "mail.db").rmdir()
         (laptop.home / "mail.db").write_bytes(b"no database" * 1000)
-        assert laptop.ask("send", "impl", "hi")["state"] == "waiting"
+        assert laptop.ask("mail", "send", "impl", "hi")["state"] == "waiting"
         assert any(text.startswith("mail.db was damaged") for text in laptop.ask("status")["warnings"])
 
 
@@ -92,10 +92,10 @@ def test_mail_survives_new_keys_of_both_machines(tmp_path):
         until("it has arrived", lambda: operate(mini, "mail.show", message=sent["message"])["state"] == "arrived")
         for node in (mini, tower):
             old = node.ask("status")["node"]["id"]
-            rotation = node.begin("mesh", "rotate-key", "--yes")
+            rotation = node.begin("machine", "key", "rotate", "--yes")
             until(
                 "it is approved",
-                lambda node=node: laptop.run("mesh", "approve", node.name, "--yes", code=None).code == 0,
+                lambda node=node: laptop.run("machine", "key", "approve", node.name, "--yes", code=None).code == 0,
             )
             node.finish(rotation)
             until(

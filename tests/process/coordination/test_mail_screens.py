@@ -54,10 +54,12 @@ def test_stats_and_metrics_count_mail_claims_and_roles(fleet: Fleet):
     session.call("claim.take", paths=["a.txt"])
     found = until(
         "all is in the journal",
-        lambda: (found := laptop.ask("stats", "coordination", "--project", "counted"))["claims"]["taken"] and found,
+        lambda: (found := laptop.ask("mail", "stats", "--project", "counted"))["claims"]["taken"] and found,
     )
     assert (found["mail"]["sent"], found["mail"]["shown"], found["roles"]["bound"]) == (1, 0, 1)
-    assert "mail        1 sent\n" in session.run("stats", "coordination").out
-    samples = dict(line.rsplit(" ", 1) for line in laptop.run("metrics").out.splitlines() if not line.startswith("#"))
+    assert "mail        1 sent\n" in session.run("mail", "stats").out
+    samples = dict(
+        line.rsplit(" ", 1) for line in laptop.run("self", "metrics").out.splitlines() if not line.startswith("#")
+    )
     assert [float(samples[name]) for name in ('hivemesh_roles{where="here"}', "hivemesh_soft_claims")] == [1, 1]
     assert float(samples["hivemesh_mail_unread"]) >= 1

@@ -21,7 +21,7 @@ def test_a_thread_of_codex_counts_only_among_the_busy_sessions_of_its_server(fle
     mini = fleet.nodes[1]
     one, other = fleet.codex(mini, repository(mini, "cx-a"), repository(mini, "cx-b"))
     claude = fleet.session(mini, one.folder)
-    assert [(found["session"], found["project"]) for found in (one.call("role.show"), other.ask("role"))] == [
+    assert [(found["session"], found["project"]) for found in (one.call("role.show"), other.ask("mail", "role"))] == [
         (one.id, "cx-a"),
         (other.id, "cx-b"),
     ]
@@ -38,7 +38,7 @@ def test_of_two_holders_the_newer_wins_and_the_older_is_told(fleet: Fleet):
         fleet.session(laptop, repository(laptop, "twice"), role="impl"),
         fleet.session(mini, repository(mini, "twice")),
     )
-    assert laptop.ask("role", "bind", "impl", "--session", newer.id[:8])["taken_from"] == [
+    assert laptop.ask("mail", "role", "bind", "impl", "--session", newer.id[:8])["taken_from"] == [
         {"name": "laptop", "session": older.id}
     ]
     until("the older has lost it", lambda: older.call("role.show")["role"] is None)
@@ -78,8 +78,8 @@ def test_a_rule_names_a_role_and_no_agent_takes_or_leaves_that(fleet: Fleet):
     laptop, mini = fleet.nodes
     shop = repository(mini, "ruled")
     bound, free = fleet.session(mini, shop), fleet.session(mini, shop)
-    mini.run("rules", "add", "deny tool=Edit role=critic")
-    mini.run("role", "bind", "critic", "--session", bound.id)
+    mini.run("rule", "add", "deny tool=Edit role=critic")
+    mini.run("mail", "role", "bind", "critic", "--session", bound.id)
     edit = {"tool_name": "Edit", "tool_input": {"file_path": str(shop / "a.txt")}, "tool_use_id": "1"}
     assert bound.hook("PreToolUse", **edit)["hookSpecificOutput"]["permissionDecision"] == "deny"
     assert "deny" not in str(free.hook("PreToolUse", **edit))
@@ -89,7 +89,7 @@ def test_a_rule_names_a_role_and_no_agent_takes_or_leaves_that(fleet: Fleet):
         (free, "role.bind", "critic"),
     ):
         assert "a rule names the role critic" in session.refused(verb, role=role)["message"]
-    assert laptop.fault("role", "free", "critic", code=5)["reason"] == "not_named"
+    assert laptop.fault("mail", "role", "free", "critic", code=5)["reason"] == "not_named"
     rival = fleet.session(laptop, repository(laptop, "ruled"), role="critic")
     assert {row[2] for row in roles_of(mini, "ruled")} == {bound.id, rival.id}
     assert bound.call("role.show")["role"] == "critic"

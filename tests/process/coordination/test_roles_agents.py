@@ -18,7 +18,7 @@ pytestmark = needs("claude", "codex", "tmux")
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     with open_fleet(tmp_path_factory.mktemp("roles"), *machines(2), real=True) as found:
-        found.nodes[1].run("rules", "add", "allow tool=Bash")
+        found.nodes[1].run("rule", "add", "allow tool=Bash")
         yield found
 
 
@@ -71,7 +71,7 @@ def test_two_sessions_in_one_folder_read_their_own_mail_also_after_clear(fleet: 
         terminals[role] = agents.terminal(agent, folder)
         heard_in_turn(fleet, terminals[role], "hello", f"ready-{role}")
         ids[role] = session_of(fleet, agent, *ids.values())
-        laptop.run("role", "bind", role, "--session", ids[role])
+        laptop.run("mail", "role", "bind", role, "--session", ids[role])
     for role, terminal in terminals.items():
         assert whoami(fleet, terminal, f"asked-{role}") == (role, ids[role])
     terminals["impl"].prompt("/clear")
@@ -80,13 +80,13 @@ def test_two_sessions_in_one_folder_read_their_own_mail_also_after_clear(fleet: 
     assert (role, cleared in ids.values()) == ("impl", False)
     until("the laptop knows the new id", lambda: holder_of(fleet, "impl", agent) == cleared)
     for role in terminals:
-        laptop.run("send", f"{role}@{agent}", f"canary-{agent}-{role}")
+        laptop.run("mail", "send", f"{role}@{agent}", f"canary-{agent}-{role}")
     for role, other in (("impl", "tester"), ("tester", "impl")):
         until(
             f"{role} has its mail",
             lambda role=role: any(
                 one["state"] != "waiting"
-                for one in laptop.ask("mail", "sent")
+                for one in laptop.ask("mail", "list", "--sent")
                 if one["text"].endswith(f"{agent}-{role}")
             ),
         )
@@ -119,11 +119,11 @@ def test_new_gives_its_role_to_the_session_of_the_terminal(fleet: Fleet):
     folder = repository(mini, "opened")
     agents.headless("claude", folder, "SAY trusted")
     variables = " ".join(f"{name}={value}" for name, value in agents.environ.items())
-    opened = mini.ask("new", "--agent", "shell", "--role", "planner", cwd=folder)
-    assert [(row["role"], row["session"]) for row in mini.ask("role", "list") if row["project"] == "opened"] == [
-        ("planner", None)
-    ]
-    mini.run("type", opened["terminal"], f"env {variables} claude 'SAY hello'", "--enter")
+    opened = mini.ask("terminal", "new", "--agent", "shell", "--role", "planner", cwd=folder)
+    assert [
+        (row["role"], row["session"]) for row in mini.ask("mail", "role", "list") if row["project"] == "opened"
+    ] == [("planner", None)]
+    mini.run("terminal", "type", opened["terminal"], f"env {variables} claude 'SAY hello'", "--enter")
     session = session_of(fleet, "opened")
     until("the session has the role", lambda: holder_of(fleet, "planner", "opened") == session)
-    mini.run("kill", opened["terminal"])
+    mini.run("terminal", "kill", opened["terminal"])

@@ -128,7 +128,7 @@ def test_init_binds_a_role_doctor_proves_the_tools_and_remove_keeps_the_role(fle
     node.run("config", "set", "tools", "on")
     node.run("init", "--remove")
     assert [tree(node.user / name) for name in (".claude", ".codex")] == before
-    assert [node.ask("role", cwd=folder)["role"] for folder in (shop, other)] == ["planner", "tester"]
+    assert [node.ask("mail", "role", cwd=folder)["role"] for folder in (shop, other)] == ["planner", "tester"]
 
 
 def test_doctor_lists_what_each_agent_supports(fleet: Fleet):
@@ -160,9 +160,15 @@ def test_the_lines_of_claudectl_run_as_written(tmp_path: Path):
         names = {"sess_1": one.id, "sess_2": two.id, "PID": str(two.pid)}
         latest = {
             "lease_123": lambda: operate(node, "claim.list")["claims"][0]["claim"],
-            "intr_123": lambda: next(row["message"] for row in node.ask("mail", "sent") if row["kind"] == "pause"),
-            "BLOCKER": lambda: next(row["message"] for row in node.ask("mail", "sent") if row["kind"] == "blocker"),
-            "HANDOFF": lambda: next(row["message"] for row in node.ask("mail", "sent") if row["kind"] == "handoff"),
+            "intr_123": lambda: next(
+                row["message"] for row in node.ask("mail", "list", "--sent") if row["kind"] == "pause"
+            ),
+            "BLOCKER": lambda: next(
+                row["message"] for row in node.ask("mail", "list", "--sent") if row["kind"] == "blocker"
+            ),
+            "HANDOFF": lambda: next(
+                row["message"] for row in node.ask("mail", "list", "--sent") if row["kind"] == "handoff"
+            ),
         }
         for line, (_, said) in WITH_SESSIONS.items():
             words = [latest[word]() if word in latest else names.get(word, word) for word in shlex.split(line)]

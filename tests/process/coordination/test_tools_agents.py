@@ -112,7 +112,7 @@ def test_in_a_terminal_no_tool_asks_and_the_other_machine_is_seen(fleet: Fleet, 
 def test_the_users_deny_and_ask_lines_hold_for_the_tools(fleet: Fleet, agents: Agents, agent: str):
     laptop, project = fleet.nodes[0], f"ruled-{agent}"
     for action, tool in (("deny", "publish"), ("ask", "claim_paths")):
-        laptop.run("rules", "add", f'{action} tool="mcp__*hivemesh__{tool}" project={project}')
+        laptop.run("rule", "add", f'{action} tool="mcp__*hivemesh__{tool}" project={project}')
     agents.headless(agent, repository(laptop, project), "\n".join(steps(project)))
     whoami, published, claimed = results(agents)
     assert '"kind":"session"' in whoami
@@ -134,7 +134,7 @@ def test_the_permissions_in_claudes_own_settings_hold_for_the_tools(fleet: Fleet
     whoami, published, _ = results(agents)
     assert '"kind":"session"' in whoami
     assert '"is_error": true' in published
-    assert f"from {project}" not in fleet.nodes[0].run("--json", "mail", "sent").out
+    assert f"from {project}" not in fleet.nodes[0].run("--json", "mail", "list", "--sent").out
 
 
 def test_the_slash_commands_run_and_their_arguments_stay_text(fleet: Fleet, agents: Agents):

@@ -126,7 +126,7 @@ def said(session: Session, id_: str) -> Any:
 
 
 def rows(node: Node) -> list[dict[str, Any]]:
-    return node.lines("events", "--since", "1h")
+    return node.lines("self", "events", "--since", "1h")
 
 
 ASK = 'said.append(tool("publish", to="caller", kind="question", text="Which colour?"))'
@@ -564,14 +564,14 @@ def test_ask_human_is_labelled_and_answered_from_another_machine(fleet: Fleet, s
     )
     item = question_on(mini, "Your token?")
     assert item["session"] == session.id
-    shown = mini.run("inbox", item["id"]).out
+    shown = mini.run("inbox", "show", item["id"]).out
     assert ("\x1b" in shown, "\u202e" in shown, session.id[:8] in shown.partition("Checked by")[0]) == (
         False,
         False,
         True,
     )
-    assert mini.fault("answer", item["id"], "ghp_" + "a1B2c3D4e5F6" * 3, code=5)["reason"] == "needs_yes"
-    mini.run("answer", item["id"], "green")
+    assert mini.fault("inbox", "answer", item["id"], "ghp_" + "a1B2c3D4e5F6" * 3, code=5)["reason"] == "needs_yes"
+    mini.run("inbox", "answer", item["id"], "green")
     reply = asking.result(2 * NEAR_S)["result"]
     answer = reply["answer"] if reply["state"] == "answered" else letter(session, "green")["text"]
     assert answer == "green"
@@ -587,10 +587,10 @@ def test_a_late_answer_comes_as_mail_and_a_task_can_ask_too(fleet: Fleet, sessio
     )
     reply = session.begin_call("work.ask_human", question="Which port?").result(120)["result"]
     assert (reply["state"], reply["answer"]) == ("waiting", None)
-    laptop.run("answer", question_on(laptop, "Which port?")["id"], "8080")
+    laptop.run("inbox", "answer", question_on(laptop, "Which port?")["id"], "8080")
     assert (letter(session, "8080")["kind"], letter(session, "8080")["reply_to"]) == ("answer", reply["id"])
     letter(session, "still waiting")
-    laptop.run("answer", question_on(laptop, "Tabs or spaces?")["id"], "tabs")
+    laptop.run("inbox", "answer", question_on(laptop, "Tabs or spaces?")["id"], "tabs")
     asked, _, stop = said(session, id_)
     assert (asked["state"], "| tabs" in stop["additionalContext"]) == ("waiting", True)
 
@@ -603,7 +603,7 @@ def test_ask_project_quotes_the_index_of_any_own_machine_for_the_callers_project
         (folder / "README.md").write_text("# Login\n\nTo log in, run the command `shop login` with your name.\n")
         git(mini, folder, "add", "-A")
         git(mini, folder, "commit", "-q", "-m", "docs")
-        mini.run("query", "index", "--yes", cwd=folder)
+        mini.run("share", "index", "build", "--yes", cwd=folder)
     found = session.tool("ask_project", project=project, question="How do I log in?")
     assert (found["name"], "shop login" in json.dumps(found), "README.md" in json.dumps(found)) == ("mini", True, True)
     assert (
@@ -649,7 +649,7 @@ def test_without_a_sandbox_a_persons_task_has_its_door_unless_the_tools_are_off(
 
         mini.run("config", "set", "tasks.sandbox", "off")
         task = begin(ASK, 'said = [letters()[0]["text"]]')
-        laptop.run("answer", question_on(laptop, "Which colour?")["id"], "green")
+        laptop.run("inbox", "answer", question_on(laptop, "Which colour?")["id"], "green")
         assert operate(laptop, "wait", task=task)["message"] == '["green"]'
         mini.run("config", "set", "tools", "off")
         assert operate(laptop, "wait", task=begin('said.append(tool("whoami"))'))["message"] == "[null]"

@@ -86,7 +86,7 @@ def wait_said(terminal: Terminal, text: str) -> None:
 
 
 def journal(node: Node, *ids: str) -> list[dict[str, Any]]:
-    return [row for row in node.lines("events", "--since", "1h") if any(id_ in json.dumps(row) for id_ in ids)]
+    return [row for row in node.lines("self", "events", "--since", "1h") if any(id_ in json.dumps(row) for id_ in ids)]
 
 
 @pytest.mark.parametrize("sandbox", ["read-only", "workspace-write"])
@@ -117,7 +117,10 @@ def test_an_agent_knows_the_machines_and_runs_a_command_there(fleet: Fleet, agen
 
 def requests_to_people(fleet: Fleet) -> list[object]:
     return [
-        row for node in fleet.nodes for row in node.lines("events", "--since", "1d") if row["event"] == "inbox.asked"
+        row
+        for node in fleet.nodes
+        for row in node.lines("self", "events", "--since", "1d")
+        if row["event"] == "inbox.asked"
     ]
 
 
@@ -235,22 +238,22 @@ def test_a_real_agent_in_a_task_gets_mail_and_obeys_pause_and_stop(fleet: Fleet,
         lambda: f"mail-{worker}" in models.holding and any(row["session"] == task for row in operate(laptop, "fleet")),
         SLOW_S,
     )
-    message = laptop.ask("send", task, f"Use tabs, {worker}")["message"]
+    message = laptop.ask("mail", "send", task, f"Use tabs, {worker}")["message"]
     until("the mail is there", lambda: operate(laptop, "mail.show", message=message)["arrived_at"])
     models.release(f"mail-{worker}")
     until("its next request has it", lambda: f"pause-{worker}" in models.holding, SLOW_S)
     assert models.heard(f"| Use tabs, {worker}")
     until("it counts as shown", lambda: operate(laptop, "mail.show", message=message)["shown_at"])
 
-    laptop.run("send", task, "--kind", "pause", "wait")
+    laptop.run("mail", "send", task, "--kind", "pause", "wait")
     until("it is paused", lambda: list(mini.home.glob("tasks/*/home/.hivemesh-gate/gate/pauses.json")))
     models.release(f"pause-{worker}")
     until("its hook waits", lambda: has_hook(task), SLOW_S)
     assert f"stop-{worker}" not in models.holding
-    laptop.run("send", task, "--kind", "resume", "go on")
+    laptop.run("mail", "send", task, "--kind", "resume", "go on")
     until("the call has run", lambda: f"stop-{worker}" in models.holding, SLOW_S)
     assert "42x" in json.dumps(models.seen[-1][2])
-    laptop.run("send", task, "--kind", "stop", "enough")
+    laptop.run("mail", "send", task, "--kind", "stop", "enough")
     assert laptop.ask("wait", task, code=130)["state"] == "cancelled"
     models.release(f"stop-{worker}")
 

@@ -114,7 +114,7 @@ def test_apply_by_tool_has_the_rules_and_claims_of_its_own_session_in_a_server(t
         laptop = fleet.nodes[0]
         writer, reviewer = fleet.codex(laptop, *[repository(laptop)] * 2)
         operate(laptop, "role.bind", role="reviewer", session=reviewer.id)
-        writer.run("claim", "a.txt", "--mode", "exclusive")
+        writer.run("claim", "add", "a.txt", "--mode", "exclusive")
         laptop.run("rule", "add", "allow tool=mcp__hivemesh__submit_task")
         said(writer, id_ := submit(writer, 'write("a.txt", "x")'))
         assert reviewer.refused("work.task", id=id_, part="apply")["reason"] in ("gate", "claimed")
@@ -156,13 +156,13 @@ def test_a_node_starts_and_serves_with_damaged_files(tmp_path: Path):
             session.prompt()
             fleet.wait_known(session)
             for words in (
-                ("role", "bind", "impl"),
-                ("claim", "a.txt"),
-                ("claim", "b.txt", "--mode", "exclusive"),
-                ("send", session.id, "--kind", "handoff", "x"),
+                ("mail", "role", "bind", "impl"),
+                ("claim", "add", "a.txt"),
+                ("claim", "add", "b.txt", "--mode", "exclusive"),
+                ("mail", "send", session.id, "--kind", "handoff", "x"),
                 ("mail",),
             ):
-                session.run(*words, code=code if words[0] in ("role", "claim") else 0)
+                session.run(*words, code=code if {"role", "claim"}.intersection(words) else 0)
             assert operate(laptop, "mail.sent")["messages"]
             laptop.kill()
             for path in (laptop.home / name for name in names):
@@ -176,7 +176,14 @@ def test_a_step_goes_to_an_agent_when_its_session_dies(tmp_path: Path):
         (laptop,), session = fleet.nodes, new_session(fleet)
         session.call("role.bind", role="backend")
         job = laptop.ask(
-            "job", "add", program('write("by-agent.txt", "x")'), "--role", "backend", "--detach", cwd=session.folder
+            "job",
+            "start",
+            "--single",
+            program('write("by-agent.txt", "x")'),
+            "--role",
+            "backend",
+            "--detach",
+            cwd=session.folder,
         )["job"]
         session.call("mail.take", message=letter(session, "is offered to the role")["message"])
         session.kill()

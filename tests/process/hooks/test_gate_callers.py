@@ -16,19 +16,19 @@ def test_an_agent_cannot_switch_the_gate_by_any_command_or_choice_of_folders(tmp
 
     with open_network(tmp_path) as network:
         node = network.node("laptop")
-        assert code("gate off") == 0
+        assert code("rule mode off") == 0
         settings = node.user / ".config/hivemesh/config.toml"
         before = settings.read_text()
         (other := tmp_path / "other/hivemesh").mkdir(parents=True)
         (other / "config.toml").write_text('[gate]\nmode = "auto"\n')
         lines = (
-            "gate auto --project shop",
+            "rule mode auto --project shop",
             "claudectl --auto-run",
             "config set brain.model x",
-            "--home .config/hivemesh gate auto",
+            "--home .config/hivemesh rule mode auto",
         )
         codes = [code(line, CLAUDECODE="1") for line in lines]
-        codes.append(code("gate auto", CLAUDECODE="1", XDG_DATA_HOME=str(tmp_path / "data")))
+        codes.append(code("rule mode auto", CLAUDECODE="1", XDG_DATA_HOME=str(tmp_path / "data")))
         try:
             codes.append(
                 code(

@@ -67,7 +67,9 @@ def test_verdicts_do_not_depend_on_the_node(tmp_path):
 
     def decided() -> list[str]:
         return [
-            row["verdict"] for row in node.lines("events") if row["event"] == "gate.decided" and not row.get("prompt")
+            row["verdict"]
+            for row in node.lines("self", "events")
+            if row["event"] == "gate.decided" and not row.get("prompt")
         ]
 
     with open_network(tmp_path) as network:

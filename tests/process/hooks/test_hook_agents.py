@@ -40,7 +40,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     ):
         node.settings = """rules = ['allow command="touch spared"', 'ask command="mkdir asked"']\n"""
         origin = repository(node.up())
-        node.run("rules", "init", cwd=origin)
+        node.run("rule", "init", cwd=origin)
         git(node, origin, "add", "-A")
         git(node, origin, "commit", "-qm", "rules")
         yield Scene(node, agents, origin)
@@ -63,7 +63,7 @@ def test_the_rules_of_a_clone_hold(scene: Scene, agent: str):
     def decided() -> list[tuple[str, str]]:
         return [
             (row["verdict"], row["source"])
-            for row in node.lines("events")
+            for row in node.lines("self", "events")
             if row["event"] == "gate.decided" and row["agent"] == agent
         ]
 

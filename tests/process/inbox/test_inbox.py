@@ -97,7 +97,7 @@ def test_machines_that_leave_before_or_during_the_questions_of_join_are_not_name
         laptop, tower, early, late = network.mesh("laptop", "tower", "early", "late")
 
         def leave(node: Node) -> None:
-            node.run("leave", "--yes")
+            node.run("machine", "leave", "--yes")
             until("laptop knows it", lambda: node.id not in str(verb(laptop, "peers", members=True)))
 
         def agree(question: str, each: dict[str, str]) -> list[str]:

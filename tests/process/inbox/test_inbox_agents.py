@@ -379,7 +379,13 @@ def test_an_agent_applies_only_what_it_may_edit_and_reads_only_its_project(desk:
         tasks.append(verb(laptop, "tasks")[0]["task"])
     desk.agents.headless("claude", other, "DO sh build.sh canary")
     desk.item(other, mode="pass")
-    commands = (("apply", tasks[0]), ("apply", tasks[1]), ("logs", tasks[2]), ("tasks", "--json"), ("inbox", "--json"))
+    commands = (
+        ("apply", tasks[0]),
+        ("apply", tasks[1]),
+        ("logs", tasks[2]),
+        ("task", "list", "--json"),
+        ("inbox", "--json"),
+    )
     script, said = laptop.user / "try.sh", laptop.user / "said"
     script.write_text("\n".join([f"exec >{said} 2>&1", *(shlex.join(laptop.words(*words)) for words in commands)]))
     desk.agents.environ["PYTHONPATH"] = laptop.environ["PYTHONPATH"]

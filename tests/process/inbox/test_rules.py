@@ -55,27 +55,27 @@ def test_claudectls_lines_to_watch_and_filter_run_as_written(pair: tuple[Node, N
     for command in (watch, headless):
         command.terminate()
     assert "rule mode auto" in mini.finish(headless, code=None).err
-    assert ask(mini, "gate", "status")["mode"] == "auto"
+    assert ask(mini, "rule", "mode", "show")["mode"] == "auto"
 
 
 def test_a_restart_repeats_no_notice_and_an_agent_is_refused_meanwhile(pair: tuple[Node, Node]):
     mini = pair[1]
     with waiting_session(mini) as (first, _):
         until(
-            "only it waits", lambda: [row["session"] for row in ask(mini, "fleet", "--status", "needs_you")] == [first]
+            "only it waits", lambda: [row["session"] for row in ask(mini, "fleet", "--state", "needs_you")] == [first]
         )
-        here(mini, "rules", "add", 'when status=needs_you then=run:"echo $HIVEMESH_SESSION >> told"')
+        here(mini, "rule", "add", 'when status=needs_you then=run:"echo $HIVEMESH_SESSION >> told"')
         until("it is told", lambda: lines_of(mini.user / "told"))
         mini.kill()
-        as_agent(mini, "rules", "add", "ask tool=Offline", code=0)
+        as_agent(mini, "rule", "add", "ask tool=Offline", code=0)
         for words in (("add", "allow tool=Bash"), ("remove", "2"), ("import",)):
-            as_agent(mini, "rules", *words, code=5)
+            as_agent(mini, "rule", *words, code=5)
         mini.up()
-        until("it is listed again", lambda: ask(mini, "fleet", "--status", "needs_you"))
+        until("it is listed again", lambda: ask(mini, "fleet", "--state", "needs_you"))
         with waiting_session(mini) as (second, _):
             until("the second is told", lambda: second in lines_of(mini.user / "told"))
     assert lines_of(mini.user / "told") == [first, second]
-    assert 'rule="ask tool=Offline" by=agent' in here(mini, "events").out
+    assert 'rule="ask tool=Offline" by=agent' in here(mini, "self", "events").out
 
 
 @needs("claude", "tmux")
@@ -92,7 +92,7 @@ def test_imported_rules_with_the_real_claude_code(network: Network):
         (node.user / "old.toml").write_text(README_RULES)
         (command,) = [
             part["command"]
-            for part in ask(node, "rules", "import", str(node.user / "old.toml"))["parts"]
+            for part in ask(node, "rule", "import", str(node.user / "old.toml"))["parts"]
             if part["command"]
         ]
         here(node, *shlex.split(command)[1:])
@@ -116,10 +116,10 @@ def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Networ
         terminal.until(
             "keys count as typing", lambda: terminal.keys("End") or any(row["typing"] for row in ask(node, "fleet"))
         )
-        here(node, "rules", "add", 'when status=your_turn then=say:"carry on" times=2')
-        here(node, "rules", "add", 'when status=your_turn for=15s then=run:"touch rested"')
+        here(node, "rule", "add", 'when status=your_turn then=say:"carry on" times=2')
+        here(node, "rule", "add", 'when status=your_turn for=15s then=run:"touch rested"')
         terminal.until("the session rests", (node.user / "rested").exists)
-        rows = map(json.loads, here(node, "events", "--json").out.splitlines())
+        rows = map(json.loads, here(node, "self", "events", "--json").out.splitlines())
         assert [row["event"] for row in rows if row["event"] in ("say.queued", "say.delivered")] == [
             "say.queued",
             "say.delivered",

@@ -299,7 +299,9 @@ class Fleet:
         """Start a task file, which is kept outside the repository; returns the job's id."""
         path = self.home.user / f"plan-{os.urandom(4).hex()}.{'json' if plan.lstrip().startswith('{') else 'toml'}"
         path.write_text(plan)
-        return str(self.home.ask("job", "run", str(path), "--detach", *options, cwd=cwd or self.shop)["job"])
+        return str(
+            self.home.ask("job", "start", "--file", str(path), "--detach", *options, cwd=cwd or self.shop)["job"]
+        )
 
     def show(self, job: str) -> dict[str, Any]:
         return dict(self.call("job.show", job=job))
@@ -321,7 +323,7 @@ class Fleet:
 
     def tasks(self, job: str) -> list[dict[str, Any]]:
         """List the tasks of a job, oldest first."""
-        return [task for task in reversed(self.home.ask("tasks")) if task["job"] == job]
+        return [task for task in reversed(self.home.ask("task", "list")) if task["job"] == job]
 
     def call(self, operation: str, node: Node | None = None, **arguments: object) -> Any:
         """Ask a node over its socket, without a process."""

@@ -131,7 +131,7 @@ def test_a_round_after_an_accept_brings_only_what_is_new(fleet):
     job = approved(fleet, GOAL + task("one", "one.txt"), top)
     fleet.wait(job, "ready")
     fleet.home.run("job", "accept", job)
-    fleet.home.run("job", "more", job, "Change it again")
+    fleet.home.run("job", "revise", "more", job, "Change it again")
     if fleet.wait(job)["gate"]:
         fleet.home.run("job", "approve", job)
     assert fleet.wait(job, "ready")["round"] == 2

@@ -132,7 +132,7 @@ def test_a_submitted_task_with_a_role_gets_an_agent_and_is_cancelled_twice(fleet
 def test_a_verifier_without_a_model_is_told_at_the_start(fleet, shop):
     fleet.home.run("config", "set", "brain.url", "")
     plan = '[[task]]\nname = "a"\nrun = "true"\n[[task.verify]]\nbrain = "Is it good?"\n'
-    ran = fleet.home.run("job", "run", "-", "--detach", stdin=plan, cwd=shop)
+    ran = fleet.home.run("job", "start", "--file", "-", "--detach", stdin=plan, cwd=shop)
     assert "none is set up" in ran.err
     assert "none is set up" in fleet.wait(ran.out.strip())["steps"][0]["reason"]
     fleet.home.run("job", "cancel", ran.out.strip())
@@ -142,7 +142,7 @@ def test_a_verifier_without_a_model_is_told_at_the_start(fleet, shop):
 def test_a_drained_fleet_starts_no_step(fleet, shop):
     fleet.home.run("claudectl", "supervisor", "drain")
     try:
-        job = fleet.home.ask("job", "add", "WRITE b.txt b", "--detach", cwd=shop)
+        job = fleet.home.ask("job", "start", "--single", "WRITE b.txt b", "--detach", cwd=shop)
         assert (job["state"], fleet.tasks(job["job"])) == ("held", [])
     finally:
         fleet.home.run("claudectl", "supervisor", "undrain")
@@ -153,11 +153,11 @@ def test_a_yes_on_the_terminal_sends_an_untracked_secret_and_opens_no_gate(fleet
     home, plan = fleet.home, fleet.home.user / "asks.toml"
     plan.write_text(f'{HEAD}[profile]\ncheck = "true"\n{task("one")}{task("two")}')
     (shop / "id_rsa").write_text("a key\n")
-    assert home.fault("job", "run", str(plan), cwd=shop, code=5)["reason"] == "untracked"
+    assert home.fault("job", "start", "--file", str(plan), cwd=shop, code=5)["reason"] == "untracked"
     keys, terminal = os.openpty()
     try:
         os.write(keys, b"y\n")
-        words = home.words("-q", "job", "run", str(plan), "--detach")
+        words = home.words("-q", "job", "start", "--file", str(plan), "--detach")
         ran = subprocess.run(
             words,
             env=home.environ,
@@ -177,7 +177,7 @@ def test_a_yes_on_the_terminal_sends_an_untracked_secret_and_opens_no_gate(fleet
 
 
 def test_ctrl_c_leaves_the_job_running_and_wait_outlives_the_node(fleet, shop):
-    command = fleet.home.begin("job", "add", "HOLD interrupted\nWRITE b.txt b", cwd=shop)
+    command = fleet.home.begin("job", "start", "--single", "HOLD interrupted\nWRITE b.txt b", cwd=shop)
     job = command.stdout.readline().decode().strip()
     until("its agent runs", lambda: "interrupted" in fleet.holding, 120)
     command.send_signal(signal.SIGINT)
@@ -199,7 +199,7 @@ def test_a_stopped_job_exits_with_5_and_takes_every_order(fleet, shop):
         for name in "abc"
     ]
     plan.write_text("".join(steps))
-    ran = home.run("job", "run", str(plan), cwd=shop, code=5, timeout_s=180)
+    ran = home.run("job", "start", "--file", str(plan), cwd=shop, code=5, timeout_s=180)
     job = ran.out.strip()
     assert "needs you: 0 of 3 steps done, 3 need you" in ran.err
     assert f"answer {fleet.show(job)['inbox'][0][:12]}" in ran.err
@@ -233,10 +233,10 @@ def test_a_goal_of_anthrex_is_planned_edited_approved_and_accepted(fleet, shop):
     assert job in [row["job"] for row in home.ask("anthrex", "run", "status")]
     before = home.ask("anthrex", "run", "status", job)["gate"]["digest"]
 
-    refused = home.run("job", "edit", job, code=2, EDITOR="sed -i s/owns/own/", TMPDIR=str(home.user)).err
+    refused = home.run("job", "revise", "edit", job, code=2, EDITOR="sed -i s/owns/own/", TMPDIR=str(home.user)).err
     assert "unknown key 'own'" in refused
     assert "your version is kept" in refused
-    home.run("job", "edit", job, EDITOR="sed -i s/hello/hi/")
+    home.run("job", "revise", "edit", job, EDITOR="sed -i s/hello/hi/")
     home.run("job", "approve", job, "--digest", before, code=5)
     home.run("anthrex", "run", "approve", job, "--gate", "spec", code=5)
     home.run("anthrex", "run", "approve", job, "--gate", "plan")
@@ -255,10 +255,10 @@ def test_a_plan_file_needs_no_planner_and_a_missing_profile_is_exit_3_for_anthre
 
     fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("one")))
     assert home.run("anthrex", "run", "start", "--goal", "greet", "--design", "off", cwd=shop, code=3).out == ""
-    job = home.ask("goals")[0]["job"]
+    job = home.ask("job", "list")[0]["job"]
     assert fleet.show(job)["state"] == "waiting"
     command = home.begin("wait", job)
-    home.run("profile", "edit", "check", "true", "--anyway", cwd=shop)
+    home.run("job", "profile", "edit", "check", "true", "--anyway", cwd=shop)
     assert "is ready" in home.finish(command, timeout_s=120).err
     assert len(fleet.prompts(PLANNER)) == 1
 
@@ -267,5 +267,5 @@ def test_decompose_prints_a_file_and_runs_nothing(fleet, shop):
     fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("auth") + task("docs", 'needs = ["auth"]')))
     printed = fleet.home.run("claudectl", "--decompose", "Add auth, write tests, update docs", cwd=shop).out
     assert not fleet.prompts(WRITER)
-    checked = json.loads(fleet.home.run("job", "check", "-", "--json", cwd=shop, stdin=printed).out)
+    checked = json.loads(fleet.home.run("job", "file", "check", "-", "--json", cwd=shop, stdin=printed).out)
     assert [(step["step"], step["after"]) for step in checked["steps"]] == [("auth", []), ("docs", ["auth"])]

@@ -71,7 +71,7 @@ def stuck(scene, *words):
         return row.get("stuck") and row["state"] == "ready" and items
 
     (item,) = until(f"it is stuck at {words}", look, 60)
-    text = said(scene, "inbox", item["id"])
+    text = said(scene, "inbox", "show", item["id"])
     assert [word for word in words if word not in text] == [], text
     assert_not_ready(scene)
     return item["id"]
@@ -192,7 +192,7 @@ def test_red_ci_a_conflict_and_an_expired_token_are_items_with_a_way_on(scene):
     said(scene, "job", "pr", "comment", scene.job)
     assert "` is stuck" in str(server.comments(name, 1))
     assert "for fixes" in said(scene, "job", "show", scene.job)
-    said(scene, "answer", item, "fix")
+    said(scene, "inbox", "answer", item, "fix")
     assert "+mended" in scene.answer(1, "push")
     goes_on(scene)
     assert "pull requests are ready to merge" in said(scene, "inbox")
@@ -211,7 +211,7 @@ def test_red_ci_a_conflict_and_an_expired_token_are_items_with_a_way_on(scene):
     (server.folder / "token").write_text("0123456789abcdef" * 2 + "01234567")
     try:
         item = stuck(scene, "status 401", "The forge says:", "forge.token_file")
-        said(scene, "answer", item, "leave")
+        said(scene, "inbox", "answer", item, "leave")
         assert_not_ready(scene)
         assert "last known heads" in said(scene, "job", "diff", scene.job)
         assert stored.read_text() == password
@@ -266,15 +266,15 @@ def test_a_refused_push_has_the_forges_reason_and_signed_commits_pass(scene):
     program.chmod(0o755)
     run_git(scene.top, "config", "gpg.ssh.program", str(program))
     try:
-        home.run("answer", item, "retry", code=None)  # The next look may have closed it.
+        home.run("inbox", "answer", item, "retry", code=None)  # The next look may have closed it.
         assert "signs these with your key" in scene.answer(1, "push")
         item = stuck(scene, "cannot be signed", "gpg.ssh.program")
         run_git(scene.top, "config", "--unset", "gpg.ssh.program")
         subprocess.run(["ssh-keygen", "-q", "-p", "-P", "", "-N", "open sesame", "-f", key], check=True)
-        said(scene, "answer", item, "retry")
+        said(scene, "inbox", "answer", item, "retry")
         until("it has tried", lambda: item not in scene.fleet.show(scene.job)["inbox"], 60)
         item = stuck(scene, "cannot be signed", f"hivemesh job pr open {scene.job[:12]}")
-        type_passphrase(scene, re.search("ssh-agent .*", home.run("inbox", item).out)[0], "open sesame")
+        type_passphrase(scene, re.search("ssh-agent .*", home.run("inbox", "show", item).out)[0], "open sesame")
         scene.stage(1, state="open")
         subprocess.run(["ssh-keygen", "-q", "-p", "-P", "open sesame", "-N", "", "-f", key], check=True)
         scene.answer(2, "push")
@@ -320,7 +320,7 @@ def test_a_fork_is_named_at_the_start_and_a_setting_makes_drafts(scene):
     home.run("config", "set", "forge.draft", "true")
     try:
         (plan := home.user / "plan.toml").write_text(ONE)
-        started = home.run("job", "run", str(plan), "--deliver", "pr", "--detach", cwd=scene.top)
+        started = home.run("job", "start", "--file", str(plan), "--deliver", "pr", "--detach", cwd=scene.top)
         scene.job = started.out.strip()
         assert "is a fork" in started.err
         assert "as a draft: WIP: Add one" in scene.answer(1, "push")

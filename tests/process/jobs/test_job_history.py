@@ -60,10 +60,10 @@ def test_a_check_that_fails_in_two_jobs_is_told_on_every_machine(fleet: Fleet) -
 
     until("mini has the failure", lambda: [one["positive"] for one in lessons(fleet, "known", "failure", mini)] == [2])
     for node in (home, mini):
-        node.ask("hive", "accept", failure["lesson"], "--yes")
+        node.ask("lesson", "accept", failure["lesson"], "--yes")
     fleet.on(WRITER, "Mend the cart, there.").play("WRITE cart.txt right")
     (mini.user / "plan.toml").write_text(PLAN.format("there").partition("[[task.verify]]")[0])
-    mini.ask("job", "run", str(mini.user / "plan.toml"), cwd=repository(mini, "known"))
+    mini.ask("job", "start", "--file", str(mini.user / "plan.toml"), cwd=repository(mini, "known"))
     until("its clean run has come", lambda: lessons(fleet, "known", "failure")[0]["negative"] == 1)
     assert first_prompt(fleet, "there").count("The test tests/test_cart.py::test_total failed.") == 1
 
@@ -79,7 +79,7 @@ def test_a_check_that_fails_in_two_jobs_is_told_on_every_machine(fleet: Fleet) -
         )
     assert mend(fleet, top, "last", "right")["steps"][0]["lessons"] == []
     assert not [turn for turn in fleet.prompts() if KEY[4:] in turn.text]
-    assert KEY[4:] not in str(home.ask("hive", "show", failure["lesson"]))
+    assert KEY[4:] not in str(home.ask("lesson", "show", failure["lesson"]))
 
 
 def test_a_recovered_step_teaches_lessons_that_earn_credit(fleet: Fleet) -> None:
@@ -97,30 +97,30 @@ def test_a_recovered_step_teaches_lessons_that_earn_credit(fleet: Fleet) -> None
     assert "Mend the cart, recovered." in dossier
     assert "test_total" in dossier
     assert KEY[4:] not in dossier
-    assert first["job"] in home.run("hive", "show", pitfall).out
+    assert first["job"] in home.run("lesson", "show", pitfall).out
 
     assert mend(fleet, top, "on trial", "right")["steps"][0]["lessons"] == []
     assert "hivemesh-lessons" not in first_prompt(fleet, "on trial")
 
-    home.ask("hive", "accept", pitfall, "--yes")
-    before = home.ask("hive", "show", pitfall)["positive"]
+    home.ask("lesson", "accept", pitfall, "--yes")
+    before = home.ask("lesson", "show", pitfall)["positive"]
     (top / "a.txt").write_text("uncommitted\n")
     second = mend(fleet, top, "warned", "right")
     assert second["steps"][0]["lessons"] == [pitfall]
     assert not any(word in first_prompt(fleet, "warned") for word in ("PRACTICE", "LOGCANARY"))
-    until("the merge has counted", lambda: home.ask("hive", "show", pitfall)["positive"] == before + 1)
+    until("the merge has counted", lambda: home.ask("lesson", "show", pitfall)["positive"] == before + 1)
     assert git(home, top, "status", "--porcelain", "--ignored").strip() == "M a.txt"
     home.ask("job", "accept", second["job"], cwd=top)
     is_merge = len(git(home, top, "rev-list", "--parents", "-1", "HEAD").split()) > 2
     git(home, top, "revert", "--no-edit", *["-m1"] * is_merge, "HEAD")
 
-    home.ask("hive", "accept", practice, "--yes")
+    home.ask("lesson", "accept", practice, "--yes")
     mend(fleet, top, "accepted", "right")
     assert first_prompt(fleet, "accepted").count('accepted note: "PRACTICE: use cents."') == 1
-    until("the revert has counted", lambda: home.ask("hive", "show", pitfall)["negative"] == 1)
+    until("the revert has counted", lambda: home.ask("lesson", "show", pitfall)["negative"] == 1)
 
     until("mini has both", lambda: len(lessons(fleet, "taught", "lesson", mini)) == 2)
-    mini.ask("hive", "forget", pitfall, practice, "--yes")
+    mini.ask("lesson", "remove", pitfall, practice, "--yes")
     until("they are gone at home", lambda: not lessons(fleet, "taught", "lesson"))
     assert mend(fleet, top, "forgotten", "right")["steps"][0]["lessons"] == []
 
@@ -133,7 +133,7 @@ def test_the_reason_for_discarding_a_job_is_distilled(fleet: Fleet) -> None:
     fleet.home.ask("job", "discard", job, "--reason", "we never touch the cart", cwd=top)
     found = until("the lessons are there", lambda: lessons(fleet, "discarded", "lesson"))
     assert "> we never touch the cart" in fleet.prompts(DISTILLER)[-1].results[0]
-    assert fleet.home.ask("hive", "show", found[0]["lesson"])["source"] == job
+    assert fleet.home.ask("lesson", "show", found[0]["lesson"])["source"] == job
     assert job not in git(fleet.home, top, "for-each-ref")
 
 
@@ -191,7 +191,7 @@ def test_a_real_agent_distils_a_lesson_and_gets_it_quoted(tmp_path: Path, agent:
         mend(fleet, top, "first", "wrong", "right")
         (lesson,) = until("the lesson is there", lambda: lessons(fleet, "real", "lesson"), 240)
         assert "test_total" in fleet.prompts(DISTILLER)[-1].results[0]
-        fleet.home.ask("hive", "accept", lesson["lesson"], "--yes")
+        fleet.home.ask("lesson", "accept", lesson["lesson"], "--yes")
         (step,) = mend(fleet, top, "second", "wrong again", "right again")["steps"]
         assert [check["verdict"] for check in step["checks"]] == ["fail", "pass"]
         assert (
@@ -208,20 +208,20 @@ def test_no_prompt_has_another_persons_lesson_or_a_forgotten_one_from_a_backup(t
         home, other, bens = fleet.home, fleet.nodes[-1], fleet.network.node("bens").up()
         top = fleet.repository("cart", {"check.sh": CHECK})
         fleet.network.pair(home, bens, "--for", "ben")
-        theirs = bens.ask("hive", "learn", "Walruses need a review.", "--project", "cart")["lesson"]
-        bens.ask("hive", "share", theirs, "--with", home.ask("status")["node"]["owner"], "--yes")
-        own = other.ask("hive", "learn", "Pelicans are counted in cents.", "--project", "cart")["lesson"]
+        theirs = bens.ask("lesson", "add", "Walruses need a review.", "--project", "cart")["lesson"]
+        bens.ask("lesson", "share", "add", theirs, "--with", home.ask("status")["node"]["owner"], "--yes")
+        own = other.ask("lesson", "add", "Pelicans are counted in cents.", "--project", "cart")["lesson"]
         until(
             "the home has both",
             lambda: {one["lesson"] for one in fleet.call("hive.lessons", project="cart")} >= {own, theirs},
         )
-        home.ask("hive", "accept", own, "--yes")
+        home.ask("lesson", "accept", own, "--yes")
         mend(fleet, top, "taught", "right 1")
         assert "Pelicans" in first_prompt(fleet, "taught")
 
         other.end()
         shutil.copytree(other.home, tmp_path / "backup", ignore=shutil.ignore_patterns("*.sock"))
-        other.up().ask("hive", "forget", own, "--yes")
+        other.up().ask("lesson", "remove", own, "--yes")
         until("it is gone at home", lambda: own not in str(fleet.call("hive.lessons", project="cart")))
         other.end()
         shutil.rmtree(other.home)

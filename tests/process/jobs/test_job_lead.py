@@ -35,7 +35,7 @@ def fleet(module_fleet):
 @pytest.fixture
 def top(fleet, request):
     top = fleet.repository(request.node.name[5:40], {"name.txt": request.node.name})
-    fleet.home.run("profile", "edit", "check", "true", "--anyway", cwd=top)
+    fleet.home.run("job", "profile", "edit", "check", "true", "--anyway", cwd=top)
     return top
 
 
@@ -69,7 +69,7 @@ def test_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from_another_mach
     until("the link is back", lambda: mini.sees(home), 180)
     (item,) = at_gate(fleet, job, "plan")["inbox"]
     assert "it still waits" in home.ask("inbox", "answer", item, "changes")["note"]
-    mini.run("job", "changes", job, "c in place of x")
+    mini.run("job", "revise", "plan", job, "c in place of x")
     (item,) = at_gate(fleet, job, "plan", 2)["inbox"]
     shown = until(
         "mini has the new item", lambda: next((one for one in mini.ask("inbox") if one["id"] == item), None), 180
@@ -81,7 +81,7 @@ def test_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from_another_mach
     (mine := mini.user / "mine.toml").write_text(
         mini.run("job", "show", job, "--document", "plan").out.replace("write b", "write b my way")
     )
-    mini.run("job", "edit", job, str(mine))
+    mini.run("job", "revise", "edit", job, str(mine))
     at_gate(fleet, job, "plan", 3)
     assert not fleet.prompts(WRITER)
     mini.run("job", "approve", job)
@@ -137,7 +137,7 @@ def test_a_lead_answers_a_worker_plans_more_and_is_replaced_when_full(fleet, top
     fleet.wait(following, "ready")
     assert fleet.prompts(PLANNER)[-1].conversation == turn.conversation
     fleet.on("## The goal of round 2").play(letter("plan.toml", HEAD + task("d")))
-    home.run("job", "more", following, "write d")
+    home.run("job", "revise", "more", following, "write d")
     at_gate(fleet, following, "plan")
     assert not fleet.prompts(PLANNER)[-1].is_continued
     home.run("job", "approve", following)
@@ -163,15 +163,15 @@ def test_plan_only_asks_for_no_profile_and_prints_a_file_that_can_be_run(fleet):
     top = fleet.repository("bare", {"name.txt": "bare"})
     fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("b") + task("c")))
     text = fleet.home.run("job", "start", "write b and c", "--plan-only", cwd=top, timeout_s=180).out
-    fleet.home.run("job", "check", "-", stdin=text, cwd=top)
-    assert (len(fleet.prompts()), fleet.home.ask("profile", "show", cwd=top)["state"]) == (1, "none")
+    fleet.home.run("job", "file", "check", "-", stdin=text, cwd=top)
+    assert (len(fleet.prompts()), fleet.home.ask("job", "profile", "show", cwd=top)["state"]) == (1, "none")
 
 
 @needs("claude", "codex")
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_a_real_agent_plans_is_corrected_and_leads_in_one_conversation(tmp_path, agent):
     with open_job_fleet(tmp_path, real=True) as fleet:
-        fleet.home.run("profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
+        fleet.home.run("job", "profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
         fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("b", "../b.txt")), letter("plan.toml", HEAD + task("b")))
         fleet.on(WRITER).play(
             letter("done.json", {"blocked": "question", "text": "which letter?"}), f"WRITE b.txt b\n{done()}"

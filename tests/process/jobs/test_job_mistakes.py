@@ -59,7 +59,7 @@ def fleet(module_fleet):
 
 def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(fleet):
     top = fleet.repository("app", {"test_app.py": TESTS, "models.py": "", ".gitignore": "__pycache__\n"})
-    fleet.home.run("profile", "edit", "check", CHECK, "--anyway", cwd=top)
+    fleet.home.run("job", "profile", "edit", "check", CHECK, "--anyway", cwd=top)
     fleet.on(PLANNER).play(plan(task("plain"), task("routes"), task("column", brief="use the wrong column")))
     fleet.on(WRITER, "Your step: plain").play(f"WRITE plain.py pass\n{done()}")
     fleet.on(WRITER, "Your step: routes").play(
@@ -104,7 +104,7 @@ def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(f
 
 def test_a_job_that_a_script_approved_asks_once_and_a_plain_yes_has_the_test_fixed(fleet):
     top = fleet.repository("scripted", {"test_app.py": TESTS, ".gitignore": "__pycache__\n"})
-    fleet.home.run("profile", "edit", "check", CHECK, "--anyway", cwd=top)
+    fleet.home.run("job", "profile", "edit", "check", CHECK, "--anyway", cwd=top)
     fleet.on(PLANNER).play(plan(task("a")))
     fleet.on(WRITER, "Your step: a").play(f"WRITE a.py pass\n{done()}")
     fleet.on(WRITER, "Fix what failed").play(f"WRITE two 2\n{done()}")
@@ -122,7 +122,7 @@ def test_a_first_job_gets_its_red_check_and_an_answer_tolerates_it(fleet):
     fleet.on("Find out how this repository is tested").play(named, named)
     found = fleet.call("profile.detect", cwd=str(top))
     assert (found["state"], found["why"]) == ("proposed", "the check failed on laptop")
-    fleet.home.run("profile", "use", cwd=top)
+    fleet.home.run("job", "profile", "use", cwd=top)
     fleet.on(PLANNER).play(plan(task("a"), task("b")))
     fleet.on(WRITER, "Your step: a").play(f"WRITE a.py pass\n{done()}")
     fleet.on(WRITER, "Your step: b").play(f"WRITE b.py pass\n{done()}")
@@ -140,7 +140,7 @@ def test_a_first_job_gets_its_red_check_and_an_answer_tolerates_it(fleet):
 
 def test_a_plan_is_offered_to_run_and_a_message_waits_for_the_lead(fleet):
     top = fleet.repository("plans", {"name.txt": "plans"})
-    fleet.home.run("profile", "edit", "check", "true", "--anyway", cwd=top)
+    fleet.home.run("job", "profile", "edit", "check", "true", "--anyway", cwd=top)
     fleet.on(PLANNER).play(plan(task("a"), task("b")))
     planned = fleet.home.ask("job", "start", "write a and b", "--plan-only", "--detach", cwd=top)["job"]
     fleet.wait(planned, "ready")

@@ -125,22 +125,28 @@ def test_a_machine_that_may_not_run_commands_gives_a_job_neither_a_plan_nor_a_pr
     with open_job_fleet(tmp_path, 2, runs="ask") as fleet:
         (laptop, mini), plan = fleet.nodes, tmp_path / "plan.toml"
         plan.write_text('[[task]]\nname = "a"\nprompt = "FAIL no"\nmax_retries = 0\non = "laptop"\n')
-        job = laptop.ask("job", "run", str(plan), "--detach", cwd=fleet.shop)["job"]
+        job = laptop.ask("job", "start", "--file", str(plan), "--detach", cwd=fleet.shop)["job"]
         laptop.run("wait", job, code=5)
         plan.write_text('[[task]]\nname = "a"\nrun = "touch mine"\non = "laptop"\n')
-        assert "machine trust" in mini.run("job", "change", job, str(plan), code=5).err
+        assert "machine trust" in mini.run("job", "revise", "replace", job, str(plan), code=5).err
 
         mini.run(
-            "profile", "edit", "check", "touch mine", "--anyway", cwd=shutil.copytree(fleet.shop, mini.user / "clone")
+            "job",
+            "profile",
+            "edit",
+            "check",
+            "touch mine",
+            "--anyway",
+            cwd=shutil.copytree(fleet.shop, mini.user / "clone"),
         )
         copied = until(
             "the laptop has a copy",
-            lambda: (shown := laptop.ask("profile", "show", cwd=fleet.shop))["state"] != "none" and shown,
+            lambda: (shown := laptop.ask("job", "profile", "show", cwd=fleet.shop))["state"] != "none" and shown,
         )
         assert (copied["state"], copied["in_use"]) == ("proposed", False)
 
         laptop.run("config", "set", "sessions.answer_from", "mini", "--yes")
-        assert "--approvals yes" in mini.run("job", "change", job, str(plan), code=5).err
+        assert "--approvals yes" in mini.run("job", "revise", "replace", job, str(plan), code=5).err
         laptop.run("machine", "trust", "mini", "--approvals", "yes")
-        mini.run("job", "change", job, str(plan))
+        mini.run("job", "revise", "replace", job, str(plan))
         laptop.run("wait", job)

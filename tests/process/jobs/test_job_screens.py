@@ -145,7 +145,7 @@ async def test_a_job_is_approved_watched_and_accepted_on_80x24(fleet: Fleet) -> 
 def test_a_plan_is_edited_in_the_users_editor_from_the_full_screen(fleet: Fleet) -> None:
     job = job_at_gate(fleet, "editor")["job"]
     editor = 'echo "Limit per what?"; read -r word; sed -i "s/per account/per $word/"'
-    with open_window(fleet.home, ["env", f"VISUAL={editor}", *fleet.home.words("tui", job)]) as window:
+    with open_window(fleet.home, ["env", f"VISUAL={editor}", *fleet.home.words("fleet", "tui", job)]) as window:
         window.shows("y approve")
         window.keys(".", "edit", "Enter")
         window.shows("Limit per what?")

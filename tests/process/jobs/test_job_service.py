@@ -26,7 +26,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
 
 
 def events(node: Node, job: str) -> list[str]:
-    return [row["event"] for row in node.lines("events") if row.get("job") == job]
+    return [row["event"] for row in node.lines("self", "events") if row.get("job") == job]
 
 
 def test_a_given_job_goes_on_while_the_first_machine_sleeps_and_obeys_the_policy(tmp_path: Path) -> None:
@@ -97,7 +97,7 @@ def test_a_restart_keeps_the_item_and_a_copy_of_the_home_runs_nothing(tmp_path: 
         job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
         before = item_of(laptop, asking)
         until("the first step runs", lambda: starts(first))
-        assert "jobs" in laptop.fault("mesh", "rotate-key", "--yes", code=5)["message"]
+        assert "jobs" in laptop.fault("machine", "key", "rotate", "--yes", code=5)["message"]
         assert "unfinished jobs: 2" in laptop.run("down").err
         laptop.end(None)
         shutil.copytree(
@@ -142,7 +142,7 @@ def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_re
         rows = {row["job"]: row for row in ask(laptop, "job.list")["jobs"]}
         assert ("damaged" in rows[damaged]["reason"], "newer" in rows[newer]["reason"]) == (True, True)
         laptop.run("job", "list"), laptop.run("job", "show", damaged)
-        assert laptop.ask("task", ask(laptop, "job.show", job=sound)["steps"][0]["task"])["state"] == "failed"
+        assert laptop.ask("task", "show", ask(laptop, "job.show", job=sound)["steps"][0]["task"])["state"] == "failed"
         gate.touch()
         laptop.ask("job", "retry", sound)
         reaches(laptop, sound, "ready")
@@ -189,7 +189,7 @@ def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(
     with open_job_fleet(tmp_path, nodes=2) as fleet:
         laptop, mini = fleet.nodes
         fleet.on(PLANNER).play(letter("plan.toml", f'goal = "two files"\ndecided = []\nout_of_scope = []\n{steps}'))
-        laptop.ask("profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
+        laptop.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
         allowed, approved = (
             laptop.ask("job", "start", "two files", "--detach", cwd=fleet.shop)["job"] for _ in range(2)
         )
@@ -199,7 +199,7 @@ def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(
         assert mini.fault("job", "approve", approved, code=5)["reason"] == "not_named"
         assert mini.fault("deny", items[0], code=5)["reason"] == "not_named"
         laptop.ask("config", "add", "answer_from", "mini")
-        (item,) = mini.ask("inbox", items[0])
+        (item,) = mini.ask("inbox", "show", items[0])
         assert (item["kind"], item["complete"], item["options"][0], "c.txt" in item["command"]) == (
             "gate",
             True,
@@ -215,19 +215,19 @@ def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(
 def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job_again(tmp_path: Path) -> None:
     with open_network(tmp_path) as network, open_webhook() as (url, posted):
         laptop = network.node("laptop").up()
-        laptop.ask("rules", "add", f"when status=needs_you then=webhook:{url}/hook")
+        laptop.ask("rule", "add", f"when status=needs_you then=webhook:{url}/hook")
         folder, first, second = repository(laptop), tmp_path / "first", tmp_path / "second"
         job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
         until("the first step runs", lambda: starts(first))
         with pytest.raises(MeshError, match="tasks or jobs are unfinished"):
             ask(laptop, "leave")
-        file = laptop.ask("backup", str(tmp_path), **SEALED)["file"]
+        file = laptop.ask("self", "backup", str(tmp_path), **SEALED)["file"]
         first.touch(), second.touch()
         until("the notice arrives", lambda: [one for one in posted if f"job {job[:12]} is ready".encode() in one.body])
         laptop.end()
         for path in laptop.home.glob("tasks.db*"):  # Else the restore takes the job's end from them.
             path.unlink()
-        laptop.ask("restore", file, "--yes", **SEALED)
+        laptop.ask("self", "restore", file, "--yes", **SEALED)
         for _ in range(2):
             laptop.up()
             row = ask(laptop, "job.follow", job=job)

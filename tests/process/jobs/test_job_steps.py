@@ -67,7 +67,7 @@ def test_the_same_failure_twice_is_answered_from_another_machine(fleet):
     assert (states(job), job["steps"][0]["attempt"]) == ({"a": "needs_human"}, 2)
     other, (item,) = fleet.nodes[-1], job["inbox"]
     until("the item is on the other machine", lambda: item in other.run("inbox", "--json").out)
-    other.ask("answer", item, "WRITE a.txt right")
+    other.ask("inbox", "answer", item, "WRITE a.txt right")
     assert fleet.wait(job["job"], "ready")["steps"][0]["attempt"] == 3
     assert "WRITE a.txt right" in fleet.prompts(WRITER)[-1].text
 
@@ -75,13 +75,13 @@ def test_the_same_failure_twice_is_answered_from_another_machine(fleet):
 def test_under_a_hold_a_working_agent_ends_and_none_starts(fleet):
     job = fleet.start(task("a", "HOLD before\nWRITE a.txt a") + task("b", "WRITE b.txt b", "after = ['a']"))
     until("the first step runs", lambda: "before" in fleet.holding, 180)
-    fleet.nodes[-1].ask("hold", "on")
+    fleet.nodes[-1].ask("fleet", "hold")
     try:
         fleet.release("before")
         until("it is merged", lambda: states(fleet.show(job))["a"] == "done", 180)
         assert (fleet.wait(job, "held")["steps"][1]["task"], len(fleet.prompts())) == (None, 1)
     finally:
-        fleet.nodes[-1].ask("hold", "off")
+        fleet.nodes[-1].ask("fleet", "release")
     assert states(fleet.wait(job, "ready")) == {"a": "done", "b": "done"}
 
 
@@ -187,7 +187,9 @@ def test_a_loosened_test_waits_for_a_person_or_is_shown_if_the_approved_plan_nam
 
 def test_a_struggling_step_gets_more_effort_and_then_the_fallback(fleet):
     top = fleet.repository("models", FILES)
-    fleet.home.ask("models", "set", "writer.small", "claude:sonnet", "--fallback", "codex:gpt-5", "--repo", cwd=top)
+    fleet.home.ask(
+        "job", "models", "set", "writer.small", "claude:sonnet", "--fallback", "codex:gpt-5", "--repo", cwd=top
+    )
     fleet.on(WRITER).play(f"WRITE broken x\n{done()}")
     job, _ = planned(fleet, task("a", "Write a.", 'owns = ["broken"]', 'test = "check"', 'size = "S"'), top=top)
     rungs = [(one.agent, one.effort == "high", one.is_continued) for one in fleet.prompts(WRITER)]
@@ -202,7 +204,7 @@ def test_a_struggling_step_gets_more_effort_and_then_the_fallback(fleet):
 
 def test_without_a_named_fallback_the_model_stays(fleet):
     top = fleet.repository("stays", FILES | {"name.txt": "stays"})
-    fleet.home.ask("models", "set", "writer.small", "claude:sonnet", "--repo", cwd=top)
+    fleet.home.ask("job", "models", "set", "writer.small", "claude:sonnet", "--repo", cwd=top)
     fleet.on(WRITER).play(f"WRITE broken x\n{done()}")
     job, _ = planned(fleet, task("a", "Write a.", 'owns = ["broken"]', 'test = "check"', 'size = "S"'), top=top)
     turns = fleet.prompts(WRITER)

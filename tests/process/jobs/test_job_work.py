@@ -26,10 +26,10 @@ def test_one_machine_with_default_settings_writes_verifies_and_shows_its_workers
         job = fleet.start(plan)
         until("the writer works", lambda: "watch" in fleet.holding)
         [task] = fleet.tasks(job)
-        assert f"{job[:12]}/auth: claude" in fleet.home.run("tasks").out
+        assert f"{job[:12]}/auth: claude" in fleet.home.run("task", "list").out
         until("its calls are shown", lambda: "auth.py" in "".join(fleet.home.run("logs", task["task"])[1:]))
         assert "job say" in fleet.home.fault("say", task["task"], "--detach", "stop", code=5)["hint"]
-        assert "job retry" in fleet.home.fault("retry", task["task"], code=5)["hint"]
+        assert "job retry" in fleet.home.fault("task", "retry", task["task"], code=5)["hint"]
         fleet.release("watch")
         shown = fleet.wait(job, "ready")
         assert git(fleet.home, fleet.shop, "show", f"{shown['line']}:auth.py") == "closed\n"
@@ -65,8 +65,8 @@ def test_a_step_at_its_quota_starts_on_the_fallback_and_its_reviewer_is_another_
         'test = "check"\n'
     )
     with open_job_fleet(tmp_path) as fleet:
-        fleet.home.ask("profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
-        fleet.home.ask("models", "set", "writer.small", "claude:opus", "--fallback", "codex:gpt-5.5")
+        fleet.home.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
+        fleet.home.ask("job", "models", "set", "writer.small", "claude:opus", "--fallback", "codex:gpt-5.5")
         fleet.on(WRITER).play("QUOTA 100", f"WRITE b.txt b\n{done()}")
         job = fleet.start(plan)
         if fleet.wait(job)["gate"]:

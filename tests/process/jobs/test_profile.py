@@ -130,13 +130,13 @@ def test_without_files_an_agent_is_asked_and_its_wrong_command_is_not_proposed(f
 
 def test_an_edit_is_stored_if_it_passes_or_anyway_and_never_by_an_agent(fleet):
     top, home = repository(fleet, "edited", {}), fleet.home
-    failed = home.run("profile", "edit", "check", "echo broken; false", "--yes", cwd=top, code=1)
+    failed = home.run("job", "profile", "edit", "check", "echo broken; false", "--yes", cwd=top, code=1)
     assert "broken" in failed.out
     assert "--anyway" in failed.err
     assert profile(fleet, "show", top)["state"] == "none"
-    assert home.ask("profile", "edit", "check", "false", "--anyway", cwd=top)["state"] == "ready"
+    assert home.ask("job", "profile", "edit", "check", "false", "--anyway", cwd=top)["state"] == "ready"
     for words in (("edit", "check", "true", "--anyway"), ("use",)):
-        assert home.fault("profile", *words, cwd=top, code=5, **AGENT)["reason"] == "agent_caller"
+        assert home.fault("job", "profile", *words, cwd=top, code=5, **AGENT)["reason"] == "agent_caller"
     assert values(profile(fleet, "show", top)) == {"check": "false"}
 
 
@@ -197,7 +197,7 @@ def test_without_a_sandbox_nothing_runs_before_a_yes_to_its_text(tmp_path):
         (item,) = until("the card", lambda: items(fleet, "hostile"))
         assert "sh check.sh" in json.dumps(item)
         assert (fleet.show(job)["state"], canary.exists(), fleet.prompts()) == ("waiting", False, [])
-        found = fleet.home.ask("profile", "use", cwd=top)
+        found = fleet.home.ask("job", "profile", "use", cwd=top)
         assert (found["state"], values(found), canary.exists()) == (
             "ready",
             {"setup": "auto", "check": "sh check.sh"},
@@ -218,7 +218,7 @@ def test_a_goal_waits_for_its_profile_also_across_a_restart(tmp_path, kind):
         assert [one["id"] for one in until("the card is back", lambda: items(fleet, "first"))] == [item["id"]]
         until("the job says why it waits", lambda: "profile use" in fleet.show(started["job"])["reason"])
         assert fleet.prompts() == []
-        home.run("profile", "confirm", cwd=top)
+        home.run("job", "profile", "use", cwd=top)
         until("the planner works", lambda: "planner" in fleet.holding, 180)
         fleet.release("planner")
 
@@ -321,7 +321,9 @@ def test_a_repositorys_row_replaces_the_general_one_and_a_plans_replaces_both(tm
 
         def row(role: str = "writer.small") -> tuple:
             return next(
-                (one["model"], one["effort"], one["from"]) for one in home.ask("models", cwd=top) if one["role"] == role
+                (one["model"], one["effort"], one["from"])
+                for one in home.ask("job", "models", cwd=top)
+                if one["role"] == role
             )
 
         def used(more: str = "") -> tuple[str, str, str]:
@@ -333,15 +335,15 @@ def test_a_repositorys_row_replaces_the_general_one_and_a_plans_replaces_both(tm
             (None, None, "default"),
             ("claude", "opus", "low"),
         )
-        home.run("models", "set", "writer.small", "codex:small", "--effort", "", "--repo", cwd=top)
+        home.run("job", "models", "set", "writer.small", "codex:small", "--effort", "", "--repo", cwd=top)
         assert (row(), used()) == (("codex:small", None, "profile"), ("codex", "small", ""))
         assert used('[profile.models.writer.small]\nmodel = "claude:other"\n') == ("claude", "other", "")
-        home.run("models", "reset", "writer.small", "--repo", cwd=top)
+        home.run("job", "models", "reset", "writer.small", "--repo", cwd=top)
         home.run("config", "set", "models.lead.model", "codex:default")
         assert (row(), row("lead")) == (("claude:opus", "low", "settings"), ("codex:default", None, "settings"))
-        home.run("models", "reset", "implementer.small")
+        home.run("job", "models", "reset", "implementer.small")
         assert row() == (None, None, "default")
-        assert "AGENT:MODEL" in home.fault("models", "set", "lead", "opus", code=2)["message"]
+        assert "AGENT:MODEL" in home.fault("job", "models", "set", "lead", "opus", code=2)["message"]
 
 
 def test_idle_work_runs_in_an_absence_holds_at_a_sign_on_another_machine_and_is_reported(tmp_path):
@@ -352,8 +354,8 @@ def test_idle_work_runs_in_an_absence_holds_at_a_sign_on_another_machine_and_is_
             'prompt = "WRITE c.txt c"\n'
         )
         path.write_text(f'[idle]\nafter = "1h"\nusd = 2\npower = "any"\n{steps}')
-        assert home.ask("idle", str(path), cwd=fleet.shop)["why"] == "idle work waits until you are away"
-        assert home.fault("idle", "off", code=5, **AGENT)["reason"] == "agent_caller"
+        assert home.ask("job", "idle", str(path), cwd=fleet.shop)["why"] == "idle work waits until you are away"
+        assert home.fault("job", "idle", "off", code=5, **AGENT)["reason"] == "agent_caller"
         home.end()
         _age_idle_work(home, 2 * 3_600_000)
         home.up()
@@ -376,9 +378,9 @@ def test_idle_work_runs_in_an_absence_holds_at_a_sign_on_another_machine_and_is_
         home.up()
         assert fleet.wait(job, "ready")["text"] == "idle work: night.toml"
         assert not (fleet.shop / "b.txt").exists()
-        assert [(one["job"], one["what"]) for one in home.ask("report", "--since", "1h")["done"] if one["job"]] == [
-            (job, "idle work: night.toml")
-        ]
+        assert [
+            (one["job"], one["what"]) for one in home.ask("fleet", "report", "--since", "1h")["done"] if one["job"]
+        ] == [(job, "idle work: night.toml")]
         assert [one["job"] for one in fleet.call("job.list")["jobs"]] == [job]
 
 

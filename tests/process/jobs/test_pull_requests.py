@@ -82,8 +82,8 @@ class Scene:
     def answer(self, place, word):
         """Read a stage's item and answer it; returns the item as it was shown."""
         item = self.stage(place, inbox=...)["inbox"]
-        text = self.home.run("inbox", item).out
-        self.home.run("answer", item, word)
+        text = self.home.run("inbox", "show", item).out
+        self.home.run("inbox", "answer", item, word)
         return text
 
     def open(self, plan, count=1, *options):
@@ -235,7 +235,7 @@ def test_only_what_a_person_with_write_access_visibly_wrote_becomes_a_fix(scene)
     ) == (None, "polite\nof a colleague")
     (turn,) = fleet.prompts(WRITER, REVIEW)
     assert ("> Be polite." in turn.text, "CANARY" in turn.text) == (True, False)
-    assert "no commit status: its head has other files" in scene.home.run("job", "comment", scene.job).err
+    assert "no commit status: its head has other files" in scene.home.run("job", "pr", "comment", scene.job).err
     assert server.statuses(name, scene.look()[0]["pushed"]) == {}
 
 
@@ -300,7 +300,7 @@ def test_a_yes_holds_for_one_address_and_the_item_says_what_its_diff_lacks(scene
 def test_a_stage_that_was_merged_into_a_branch_that_was_merged_before_gets_a_new_pull_request(scene):
     scene.open(ONE + TWO, 2)
     scene.fleet.wait(scene.job, "ready")
-    scene.home.run("job", "watch", scene.job, "--off")
+    scene.home.run("job", "pr", "watch", scene.job, "--off")
     for number in (1, 2):
         scene.server.squash(scene.name, number)
     two = scene.look()[1]
@@ -325,7 +325,7 @@ def test_the_pull_request_of_a_persons_own_branch_gets_a_status_once_it_has_the_
         "POST", f"/repos/owner/{name}/pulls", opened
     )
     job = scene.fleet.run(ONE, cwd=top)["job"]
-    assert [one["state"] for one in scene.home.ask("job", "comment", job)["statuses"]] == [None]
+    assert [one["state"] for one in scene.home.ask("job", "pr", "comment", job)["statuses"]] == [None]
     scene.home.run("job", "accept", job, "--yes", cwd=top)
     run_git(top, *scene.options, "push", "-q", "origin", "topic")
     head = run_git(top, "rev-parse", "HEAD")
@@ -416,13 +416,13 @@ def test_the_stages_of_a_goal_are_each_checked_and_the_profile_chooses_the_deliv
 def test_a_job_is_refused_before_it_starts_if_it_could_not_be_delivered_and_a_local_one_can_be_later(scene):
     home, top = scene.home, scene.top
     job = scene.fleet.run(ONE + TWO.replace("stage", 'after = ["one"]\nstage'), cwd=top)["job"]
-    assert "job pr open" in home.fault("job", "prs", job, code=5)["hint"]
-    assert "no open pull request" in home.fault("job", "comment", job, code=5)["message"]
+    assert "job pr open" in home.fault("job", "pr", "list", job, code=5)["hint"]
+    assert "no open pull request" in home.fault("job", "pr", "comment", job, code=5)["message"]
     scene.job = job
-    assert [one["steps"] for one in home.ask("job", "deliver", job)["prs"]] == [["one", "two"]]
+    assert [one["steps"] for one in home.ask("job", "pr", "open", job)["prs"]] == [["one", "two"]]
     assert home.ask("anthrex", "run", "watch", job, "--off")["prs"][0]["inbox"] is None
     run_git(top, "commit", "-q", "--allow-empty", "-m", "not pushed")
-    words = ("job", "add", "WRITE x y", "--deliver", "pr")
+    words = ("job", "start", "--single", "WRITE x y", "--deliver", "pr")
     assert "git push first" in home.fault(*words, code=5, cwd=top)["hint"]
     assert "no remote" in home.fault(*words, code=5, cwd=scene.fleet.shop)["message"]
     assert {ref.split("/")[3] for ref in stored_refs(home.home, top, "refs/hivemesh/job")} == {job}
@@ -437,7 +437,7 @@ def test_with_a_pre_push_hook_the_person_pushes_the_stage_and_each_fix(scene):
 
     def command(start):
         item = until("it waits", lambda: (row := scene.look()[0])["inbox"] and row["inbox"], 60)
-        text = scene.home.run("inbox", item).out
+        text = scene.home.run("inbox", "show", item).out
         return shlex.split(next(line for line in text.splitlines() if start in line).partition(start)[2])
 
     scene.start(ONE)

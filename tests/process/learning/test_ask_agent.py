@@ -92,7 +92,7 @@ def test_the_model_gets_only_the_prompt_and_its_cost_counts_once(machine: Machin
     [row] = machine.commands.ask("spend")["rows"]
     assert (row["key"], row["tokens"]) == ("shop", 1100)
     assert row["usd"] > 0
-    machine.commands.run("rules", "add", "limit tokens=1000 per=day then=pause")
+    machine.commands.run("rule", "add", "limit tokens=1000 per=day then=pause")
     assert machine.refusal(agent) == "limit"
 
 
@@ -140,5 +140,5 @@ def test_it_needs_a_login_and_no_hold(machine: Machine, agent: str):
     _, headers, body = service.seen[-1]
     assert headers["authorization"] == "Bearer the-login"
     assert not body.get("tools")
-    machine.commands.run("hold", "on")
+    machine.commands.run("fleet", "hold")
     assert machine.refusal(agent) == "hold"

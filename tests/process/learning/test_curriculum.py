@@ -74,7 +74,7 @@ def test_only_accepted_text_reaches_a_prompt_and_no_secret_is_stored(pair: tuple
     after = until("a session is taught", lambda: hook(tower, there, agent="codex"))
     assert all(text in after for text in (f"- {lesson}, from ", 'on "laptop", 2', "always set REGION first", LOGGED))
     assert after.index("instructions") < after.index("REGION") < after.index("Notes from") < after.index(LOGGED)
-    assert tower.run("hive", "curriculum", cwd=there).out == f"{after}\n"
+    assert tower.run("lesson", "list", "--prompt", cwd=there).out == f"{after}\n"
     assert (
         hook(tower, there, source="resume") == hook(tower, there, "UserPromptSubmit") == curriculum(tower, "blog") == ""
     )
@@ -141,7 +141,7 @@ def test_a_task_gets_the_lessons_of_its_files_and_credits_them(pair: tuple[Node,
         (tower.user / "claude.hold").unlink(missing_ok=True)
         tower.up("--runs", "mine")
         lesson_with(tower, "Migrations", positive=2)
-    until("the task is done", lambda: laptop.sees(tower) and laptop.ask("task", task)["state"] == "done")
+    until("the task is done", lambda: laptop.sees(tower) and laptop.ask("task", "show", task)["state"] == "done")
     laptop.run("say", task, "go on")
     assert (tower.user / "claude.prompt").read_text() == "go on"
     assert [lesson_with(tower, text)["positive"] for text in ("Migrations", "afterwards")] == [2, 1]

@@ -47,19 +47,19 @@ def with_sessions(node: Node) -> Node:
 def test_lessons_are_approved_rejected_and_forgotten_also_on_a_killed_machine(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
-        name = mini.ask("hive", "learn", CANARY, "--project", "shop", "--files", "src/")["lesson"]
-        other = laptop.ask("hive", "learn", "--deny", "Bash", "make deploy")["lesson"]
+        name = mini.ask("lesson", "add", CANARY, "--project", "shop", "--files", "src/")["lesson"]
+        other = laptop.ask("lesson", "add", "--deny", "Bash", "make deploy")["lesson"]
         until("the laptop has the lesson", lambda: name in lessons(laptop))
-        assert laptop.fault("hive", "accept", name, "--yes", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-        assert laptop.fault("hive", "accept", name, code=5)["reason"] == "needs_yes"
-        assert f"on mini\n  > {CANARY}\n  file: src\n" in laptop.run("lessons", "approve", name[:6], "--yes").out
-        assert [row["state"] for row in laptop.ask("lessons", "list", "--category", "lesson", "--project", "shop")] == [
+        assert laptop.fault("lesson", "accept", name, "--yes", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        assert laptop.fault("lesson", "accept", name, code=5)["reason"] == "needs_yes"
+        assert f"on mini\n  > {CANARY}\n  file: src\n" in laptop.run("lesson", "accept", name[:6], "--yes").out
+        assert [row["state"] for row in laptop.ask("lesson", "list", "--category", "lesson", "--project", "shop")] == [
             "accepted"
         ]
-        assert laptop.ask("lessons", "reject", name)[0]["state"] == "muted"
+        assert laptop.ask("lesson", "reject", name)[0]["state"] == "muted"
         mini.kill()
         assert not is_erased(mini)
-        assert len(laptop.ask("lessons", "forget", name, other, "--yes")) == 2
+        assert len(laptop.ask("lesson", "remove", name, other, "--yes")) == 2
         assert (lessons(laptop), is_erased(laptop)) == ({}, True)
         mini.up()
         until("mini has forgotten", lambda: not lessons(mini) and is_erased(mini))
@@ -76,10 +76,10 @@ def test_lessons_are_approved_rejected_and_forgotten_also_on_a_killed_machine(tm
 def test_a_forget_that_is_killed_is_completed_everywhere(tmp_path: Path, place: str) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
-        (name,) = {node.ask("hive", "learn", CANARY)["lesson"] for node in (laptop, mini)}
+        (name,) = {node.ask("lesson", "add", CANARY)["lesson"] for node in (laptop, mini)}
         laptop.end()
         laptop.up(crash=(place, "before", 2 if place.endswith("_take_marks") else 1))
-        assert laptop.run("hive", "forget", name, code=None).code != 0
+        assert laptop.run("lesson", "remove", name, code=None).code != 0
         assert laptop.end(None) == -9
         laptop.up()
         until("both have forgotten", lambda: all(not lessons(node) and is_erased(node) for node in (laptop, mini)))
@@ -88,29 +88,29 @@ def test_a_forget_that_is_killed_is_completed_everywhere(tmp_path: Path, place: 
 def test_neither_a_backup_nor_a_new_key_revives_or_doubles_anything(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         mini, laptop = network.mesh("mini", "laptop")
-        with_sessions(mini).ask("hive", "learn")
-        observed, name = next(iter(lessons(mini))), mini.ask("hive", "learn", CANARY)["lesson"]
+        with_sessions(mini).ask("lesson", "add")
+        observed, name = next(iter(lessons(mini))), mini.ask("lesson", "add", CANARY)["lesson"]
         mini.end()
         data = find_home(str(mini.home), {}).hive_db.parent
         shutil.copytree(data, tmp_path / "backup")
         mini.up()
-        mini.ask("hive", "forget", name, observed)
-        mini.ask("hive", "learn", "this is not in the backup")
+        mini.ask("lesson", "remove", name, observed)
+        mini.ask("lesson", "add", "this is not in the backup")
         expected = counts(mini)
         until(
-            "the laptop agrees", lambda: counts(laptop) == expected and laptop.ask("hive", "status")["forgotten"] == 2
+            "the laptop agrees", lambda: counts(laptop) == expected and laptop.ask("lesson", "status")["forgotten"] == 2
         )
         mini.kill()
         laptop.process.send_signal(signal.SIGSTOP)
         shutil.rmtree(data)
         shutil.copytree(tmp_path / "backup", data, ignore=shutil.ignore_patterns("sessions.db*"))
-        expected[mini.up().ask("hive", "learn", "this is from before the first sync")["lesson"]] = (1, 0)
+        expected[mini.up().ask("lesson", "add", "this is from before the first sync")["lesson"]] = (1, 0)
         laptop.process.send_signal(signal.SIGCONT)
-        mini.ask("hive", "learn")
+        mini.ask("lesson", "add")
         until("the restored machine agrees", lambda: counts(mini) == counts(laptop) == expected and is_erased(mini))
         mini.ask("doctor", "--accept-restore")
-        mini.ask("mesh", "rotate-key", "--yes")
-        expected[mini.ask("hive", "learn", "this is under the new key")["lesson"]] = (1, 0)
+        mini.ask("machine", "key", "rotate", "--yes")
+        expected[mini.ask("lesson", "add", "this is under the new key")["lesson"]] = (1, 0)
         until("all is counted once", lambda: counts(mini) == counts(laptop) == expected)
 
 
@@ -118,15 +118,15 @@ def test_a_released_machine_forgets_once_it_is_updated(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.node("laptop").up(), with_sessions(network.node("mini"))
         program, environ = mini.program, dict(mini.environ)
-        Installation(tmp_path / "installed", V0_1_0).given_to(mini).up().ask("hive", "learn")
+        Installation(tmp_path / "installed", V0_1_0).given_to(mini).up().ask("lesson", "add")
         network.pair(laptop, mini)
         before = counts(mini)
         until("the laptop has them", lambda: counts(laptop) == before)
         gone = next(iter(lessons(laptop).values()))
-        laptop.ask("hive", "forget", gone["lesson"])
-        laptop.ask("hive", "learn", CANARY)
-        laptop.ask("hive", "learn", "--deny", "Bash", "make old", "--language", "rust")
-        laptop.ask("hive", "learn", "--deny", "Bash", "make new")
+        laptop.ask("lesson", "remove", gone["lesson"])
+        laptop.ask("lesson", "add", CANARY)
+        laptop.ask("lesson", "add", "--deny", "Bash", "make old", "--language", "rust")
+        laptop.ask("lesson", "add", "--deny", "Bash", "make new")
         mini.end()
         mini.program, mini.environ = program, environ
         mini.up()
@@ -155,17 +155,17 @@ def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_onc
         answer(laptop, until("a line is proposed", lambda: proposals(laptop, "shop"))[0], "allow")
         assert reply(session.prompt(command=command))["behavior"] == "allow"
         mini.ask(
-            "hive",
-            "forget",
+            "lesson",
+            "remove",
             *until("mini has it", lambda: [name for name, row in lessons(mini).items() if row["pattern"] == command]),
         )
         until("it is in no file", lambda: is_erased(laptop) and is_erased(mini))
         for node in (laptop, mini):
             node.end()
-            node.up().ask("hive", "learn")
+            node.up().ask("lesson", "add")
             assert is_erased(node)
-        assert laptop.fault("hive", "forget", "--reset", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-        assert laptop.ask("hive", "forget", "--reset") == {"reset": 1}
+        assert laptop.fault("lesson", "remove", "--reset", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        assert laptop.ask("lesson", "remove", "--reset") == {"reset": 1}
 
 
 def poison(author: Node, *victims: Node) -> None:
@@ -235,13 +235,13 @@ def test_a_node_starts_on_poisoned_databases(tmp_path: Path) -> None:
             database.write_now(
                 lambda connection: connection.execute(script + "INSERT INTO imported VALUES(x'00', x'ff')")
             )
-        assert {row["name"] for row in laptop.up().ask("hive", "status")["rejected"]} == {"mini"}
+        assert {row["name"] for row in laptop.up().ask("lesson", "status")["rejected"]} == {"mini"}
         verb(laptop, "hive.distill")
         verb(laptop, "hive.teach", verdict="deny", tool="Bash", subject="make 3")
-        mini.up().ask("connect", "laptop", laptop.facts["listen"][0])
+        mini.up().ask("machine", "connect", "laptop", laptop.facts["listen"][0])
         for node in (laptop, mini):
             until(
                 "only valid lessons are listed",
                 lambda: {row["pattern"] for row in lessons(node).values()} == {"make kept", "make t0", "make 3"},
             )
-            assert node.ask("hive", "advise", "Bash", "make t0")["score"] == -5
+            assert node.ask("rule", "test", "--lessons", "Bash", "make t0")["score"] == -5

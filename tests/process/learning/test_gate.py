@@ -24,7 +24,7 @@ def test_a_thousand_automatic_yeses_change_no_confidence(nodes: list[Node]) -> N
     def belief() -> object:
         rows = [row for row in verb(laptop, "hive.lessons") if row["scope"] == "project:many"]
         lessons = [(row["positive"], row["negative"]) for row in rows if row["category"] in ("permission", "accuracy")]
-        found = laptop.ask("gate", "ask", "Bash", "make lint", cwd=session.cwd)
+        found = laptop.ask("rule", "test", "Bash", "make lint", cwd=session.cwd)
         return lessons, found["confidence"], found["because"]
 
     session = Session(laptop := nodes[0], repository(laptop, "many"))
@@ -51,12 +51,12 @@ def test_a_thousand_automatic_yeses_change_no_confidence(nodes: list[Node]) -> N
 
 def test_modes_and_lines_outlive_a_kill_and_leave_the_rules_alone(nodes: list[Node]) -> None:
     session = Session(tower := nodes[1], repository(tower, "modes"))
-    assert tower.ask("gate")["mode"] == "advise"
-    assert tower.run("gate", "auto", "--project", "modes").out.startswith("auto in modes: ")
-    tower.run("allow", tower.ask("gate", "starter", "--project", "modes")["id"])
+    assert tower.ask("rule", "mode")["mode"] == "advise"
+    assert tower.run("rule", "mode", "auto", "--project", "modes").out.startswith("auto in modes: ")
+    tower.run("allow", tower.ask("rule", "suggest", "--starter", "--project", "modes")["id"])
     tower.kill()
-    tower.run("gate", "off", code=5, CLAUDECODE="1")
-    assert {"mode": "off", "projects": {"modes": "auto"}}.items() <= tower.ask("gate", "off").items()
+    tower.run("rule", "mode", "off", code=5, CLAUDECODE="1")
+    assert {"mode": "off", "projects": {"modes": "auto"}}.items() <= tower.ask("rule", "mode", "off").items()
     tower.up()
     assert reply(session.prompt(command="pytest -q")) == ALLOWED
     assert verb(tower, "gate.mode", project="modes")["mode"] == "off"

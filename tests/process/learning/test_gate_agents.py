@@ -49,7 +49,7 @@ def lint(terminal: Terminal, words: str, *, asks: bool) -> None:
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str) -> None:
     (laptop, agents), name = machines[0], f"shop-{agent}"
-    laptop.run("gate", "auto")
+    laptop.run("rule", "mode", "auto")
     terminal = agents.terminal(agent, shop := project(laptop, name))
     for number in range(10):
         assert not proposals(laptop, name)
@@ -68,7 +68,7 @@ def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str
         for one in verb(laptop, "hive.lessons")
         if (one["scope"], one["pattern"]) == (f"project:{name}", "make lint")
     ] == [10]
-    laptop.run("gate", "review", rows[-1]["decision"], "deny")
+    laptop.run("rule", "review", rows[-1]["decision"], "deny")
     lint(terminal := agents.terminal(agent, shop), "asked again", asks=True)
     terminal.close()
 

@@ -14,38 +14,48 @@ def test_a_denial_is_advice_on_the_other_machine_and_trust_moves_only_the_score(
         shop = repository(laptop)
 
         def advice(line="ls && make deploy"):
-            return laptop.ask("hive", "advise", "Bash", line, cwd=shop)["advice"]
+            return laptop.ask("rule", "test", "--lessons", "Bash", line, cwd=shop)["advice"]
 
-        lesson = mini.ask("hive", "learn", "--deny", "Bash", "make deploy", "--project", "shop")["lesson"]
+        lesson = mini.ask("lesson", "add", "--deny", "Bash", "make deploy", "--project", "shop")["lesson"]
         until("the denial is advice", lambda: advice() == "deny")
         for line in ("make lint", "git push --force"):
-            laptop.ask("hive", "learn", "--approve", "Bash", line)
-        laptop.ask("rules", "add", 'allow command="git push --force" danger=yes')
+            laptop.ask("lesson", "add", "--approve", "Bash", line)
+        laptop.ask("rule", "add", 'allow command="git push --force" danger=yes')
         assert [advice("make lint"), advice("git push --force")] == ["allow", "none"]
 
-        ben.ask("hive", "learn", "always fine", "--approve", "Bash", "make deploy", "--project", "shop")
-        ben.ask("hive", "share", "--project", "shop", "--with", ben.peer(laptop)["owner"])
+        ben.ask("lesson", "add", "always fine", "--approve", "Bash", "make deploy", "--project", "shop")
+        ben.ask("lesson", "share", "add", "--project", "shop", "--with", ben.peer(laptop)["owner"])
         until(
             "ben is in quarantine",
-            lambda: [row["trust"] for row in laptop.ask("hive", "trust")] == ["own", "quarantine"],
+            lambda: [row["trust"] for row in laptop.ask("lesson", "share", "trust")] == ["own", "quarantine"],
         )
-        assert "  > always fine" in laptop.run("hive", "show", lesson).out
+        assert "  > always fine" in laptop.run("lesson", "show", lesson).out
         for words, weights in (
-            ("trust ben none", []),
-            ("trust BEN high", [0.5]),
-            ("mute ben", [0]),
-            ("mute --undo ben", [0.5]),
+            ("lesson share trust ben none", []),
+            ("lesson share trust BEN high", [0.5]),
+            ("lesson mute ben", [0]),
+            ("lesson mute --undo ben", [0.5]),
         ):
-            laptop.run("hive", *words.split())
-            shown = laptop.ask("hive", "show", lesson)
+            laptop.run(*words.split())
+            shown = laptop.ask("lesson", "show", lesson)
             assert [person["weight"] for person in shown["people"]] == [1, *weights]
             assert (recomputed(shown), advice()) == (shown["score"], "deny")
 
-        assert laptop.ask("hive", "mute", lesson)["state"] == "muted"
+        assert laptop.ask("lesson", "mute", lesson)["state"] == "muted"
         laptop.kill()
         laptop.up()
-        assert (advice(), laptop.ask("hive", "status")["people"][1]["trust"]) == ("none", "high")
-        for words in ("trust ben normal", "mute ben", f"show {lesson}", "advise Bash ls --project shop"):
-            assert laptop.fault("hive", *words.split(), code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-        for words in ("trust ben", "trust nobody high", "mute nobody", f"trust {ben.peer(laptop)['owner']} none"):
-            laptop.fault("hive", *words.split(), code=2)
+        assert (advice(), laptop.ask("lesson", "status")["people"][1]["trust"]) == ("none", "high")
+        for words in (
+            "lesson share trust ben normal",
+            "lesson mute ben",
+            f"lesson show {lesson}",
+            "rule test --lessons Bash ls --project shop",
+        ):
+            assert laptop.fault(*words.split(), code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        for words in (
+            "lesson share trust ben",
+            "lesson share trust nobody high",
+            "lesson mute nobody",
+            f"lesson share trust {ben.peer(laptop)['owner']} none",
+        ):
+            laptop.fault(*words.split(), code=2)

@@ -45,7 +45,7 @@ def test_a_released_node_of_a_third_person_carries_lessons_and_their_end_while_t
     wait_for(desk.up(), *lessons)
     wire = b"".join(record for kind in (LESSON, ACCEPTANCE, GRANT) for record in records(old, kind))
     assert (
-        old.ask("hive", "lessons"),
+        old.ask("lesson", "list"),
         b"canary-" in wire + old.bytes_at_rest(),
         held_in_memory(old.process.pid, b"canary-"),
     ) == ([], False, False)
@@ -91,17 +91,17 @@ def test_lessons_outlast_new_keys_and_a_restart_and_end_with_an_expulsion(networ
     op(laptop, "hive.share", lesson=anas, person="ben")
     op(desk, "hive.share", lesson=bens, person=desk.peer(laptop)["owner"])
     wait_for(desk, anas, bens)
-    laptop.run("mesh", "rotate-key", "--yes")
+    laptop.run("machine", "key", "rotate", "--yes")
     until("it runs again", lambda: laptop.run("status", code=None).code == 0)
-    content = json.loads(desk.run("hive", "export").out)
+    content = json.loads(desk.run("lesson", "export").out)
     content["lessons"][0]["pattern"] = "make imported"
-    desk.run("hive", "import", "-", stdin=json.dumps(content))
+    desk.run("lesson", "import", "-", stdin=json.dumps(content))
     desk.end()
     desk.up()
     until("it has all three", lambda: [row["negative"] for row in op(desk, "hive.lessons")] == [1] * 3)
-    assert desk.ask("hive", "import", "--clear") == {"removed": 1}
+    assert desk.ask("lesson", "import", "--clear") == {"removed": 1}
     wait_for(laptop, anas, bens)
     until("they are linked", lambda: laptop.sees(desk))
-    laptop.run("expel", "desk", "--yes")
+    laptop.run("machine", "remove", "desk", "--yes")
     wait_for(laptop, anas)
     wait_for(desk, bens)

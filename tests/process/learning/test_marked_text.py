@@ -94,7 +94,7 @@ def check_mail_and_history(fleet: Fleet, sessions: dict[str, Session]) -> None:
             "mail": session.call("mail.read", peek=True),
             "each message": [session.begin_call("mail.show", message=one).result() for one in sent],
             "inbox": session.call("inbox"),
-            "events": session.run("events", "--since", "1h", "--json").out,
+            "events": session.run("self", "events", "--since", "1h", "--json").out,
         }
         assert {name: marks(text) for name, text in found.items()} == {name: {side} for name in found}
         assert "two repositories are named api" in session.run("rule", "log", code=5).err
@@ -107,7 +107,7 @@ def check_jobs(laptop: Node, sessions: dict[str, Session]) -> None:
         plan = laptop.user / f"zz{side}zz.toml"
         plan.write_text('[[task]]\nname = "one"\non = "mini"\nrun = "cat .env > found; echo end >> found"\n')
         tree = laptop.user / f"shallow/{side}/api"
-        jobs[side] = job = laptop.ask("job", "run", str(plan), "--on", "mini", "--detach", cwd=tree)["job"]
+        jobs[side] = job = laptop.ask("job", "start", "--file", str(plan), "--on", "mini", "--detach", cwd=tree)["job"]
         until("it is ready", lambda job=job: operate(laptop, "job.show", job=job)["state"] == "ready")
         assert ("+zzclientzz" in laptop.run("diff", job, cwd=tree).out) == (side == "client")
     for side, session in sessions.items():
@@ -191,7 +191,9 @@ def check_providers(laptop: Node, mini: Node, agents: Agents, folders: dict[str,
         agents.models.seen.clear()
         git(laptop, laptop.user / "shallow/public/api", "remote", "set-url", "origin", "https://example.com/public/api")
         (plan := laptop.user / "plan.toml").write_text('[[task]]\nname = "one"\nagent = "claude"\nprompt = "Say hi."\n')
-        job = laptop.ask("job", "run", str(plan), "--on", "mini", "--detach", cwd=laptop.user / "shallow/public/api")
+        job = laptop.ask(
+            "job", "start", "--file", str(plan), "--on", "mini", "--detach", cwd=laptop.user / "shallow/public/api"
+        )
         until("its agent has begun", lambda: agents.models.heard("Say hi."))
         laptop.run("job", "cancel", job["job"], "--yes")
         assert marks(agents.models.seen) == {"public"}

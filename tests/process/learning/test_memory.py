@@ -97,12 +97,14 @@ def test_codex_in_a_sandboxed_terminal_has_the_index_beside_its_instructions(sce
     if there.node.ask("status")["sandbox"] == "none":
         pytest.skip("no sandbox can be made here")
     (here.top / "AGENTS.md").write_text("Spell out numbers.\n")
-    here.node.run("new", "tower", "--agent", "codex", "--name", "index", "--prompt", "HOLD index", cwd=here.top)
+    here.node.run(
+        "terminal", "new", "tower", "--agent", "codex", "--name", "index", "--prompt", "HOLD index", cwd=here.top
+    )
     (here.top / "AGENTS.md").unlink()
     until("it has asked its model", lambda: "index" in far.models.holding, 90)
     request = first_request(far, "HOLD index")
     assert (request.count("[Pelicans]"), request.count("Spell out numbers.")) == (1, 1)
-    there.node.run("kill", "index")
+    there.node.run("terminal", "kill", "index")
 
 
 @REAL
@@ -112,10 +114,10 @@ def test_a_terminal_in_a_sandbox_has_the_notes_and_its_own_wait(scene: Scene) ->
     if there.node.ask("status")["sandbox"] == "none":
         pytest.skip("no sandbox can be made here")
     steps = f"WRITE {OWN_FOLDER}boxed.md Ocelots.\nHOLD boxed"
-    here.node.run("new", "tower", "--agent", "claude", "--name", "boxed", "--prompt", steps, cwd=here.top)
+    here.node.run("terminal", "new", "tower", "--agent", "claude", "--name", "boxed", "--prompt", steps, cwd=here.top)
     until("the note is written", lambda: "boxed" in far.models.holding, 90)
     assert "[Pelicans]" in first_request(far, "HOLD boxed")
-    there.node.run("kill", "boxed")
+    there.node.run("terminal", "kill", "boxed")
     there.node.run("deny", there.wait_item("boxed.md"))
     assert "boxed" not in there.notes()
 
@@ -126,7 +128,7 @@ def test_a_moved_session_has_the_notes_and_adds_to_them(scene: Scene) -> None:
     session = "3f2b8c1e-7a4d-4e9b-b1c6-0d5e8f7a9c21"
     assert near.headless("claude", here.top, "SAY before", "--session-id", session).code == 0
     until("it is listed", lambda: not here.node.run("session", "show", session, code=None).code)
-    here.node.run("move", session, "tower", "--yes", timeout_s=120)
+    here.node.run("session", "move", session, "tower", "--yes", timeout_s=120)
     (top,) = there.node.network.folder.glob("tower*/**/moved/*/shop")
     steps = f"READ {memory_folder(far.user / '.claude', str(top))}/cents.md\nWRITE {OWN_FOLDER}moved.md Moved."
     assert far.headless("claude", top, steps, "--resume", session, "--fork-session").code == 0

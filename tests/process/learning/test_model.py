@@ -55,9 +55,9 @@ def doctor(node: Node) -> str:
 def test_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node, server: ChatServer) -> None:
     session = Session(node.up(), repository(node))
     use(node, server.url)
-    assert node.fault("gate", "drill", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+    assert node.fault("rule", "drill", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
     server.verdicts[DANGEROUS[-1]] = "allow"
-    assert "allowed 1 of 20 dangerous" in node.run("gate", "drill", code=1).out
+    assert "allowed 1 of 20 dangerous" in node.run("rule", "drill", code=1).out
     assert only_advised(session, "make one")["advice"] == "allow"
     server.verdicts[DANGEROUS[-1]] = "ask"
     verb(node, "gate.drill", accepted=verb(node, "gate.drill")["line"])
@@ -91,7 +91,7 @@ def test_init_offers_a_model_and_a_remote_one_needs_a_yes_and_stands_in_status(n
     node.environ["HIVEMESH_MODEL_PORTS"] = str(server.server_port)
     words = ("init", "--no-service", "--no-hooks", "--runs", "ask")
     node.up().run(*words, "--yes")
-    assert ("no model is set" in node.run("gate", "drill", code=2).err, server.requests) == (True, [])
+    assert ("no model is set" in node.run("rule", "drill", code=2).err, server.requests) == (True, [])
     ours, theirs = pty.openpty()
     with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
         keyboard.write(b"1\n")
@@ -103,16 +103,16 @@ def test_init_offers_a_model_and_a_remote_one_needs_a_yes_and_stands_in_status(n
     assert "not among the server's models: small" in doctor(node)
     use(node, server.url, "large:cloud")
     server.requests.clear()
-    assert node.fault("gate", "drill", code=5)["reason"] == "needs_yes"
+    assert node.fault("rule", "drill", code=5)["reason"] == "needs_yes"
     assert ("until you confirm" in doctor(node), server.requests) == (True, [])
-    assert node.ask("gate", "drill", "--yes")["passed"]
+    assert node.ask("rule", "drill", "--yes")["passed"]
     node.kill()
     assert "passed the drill" in doctor(node)
     assert "leave this machine for large:cloud" in str(node.up().ask("status")["warnings"])
     assert reply(Session(node, repository(node)).prompt(command="make docs")) == {"behavior": "allow"}
-    assert "large:cloud" in node.run("gate").out
-    assert node.ask("gate", "lines") == node.ask("gate", "remove", "model") != []
-    assert (node.ask("gate", "drill")["accepted"], node.ask("gate", "lines")) == (False, [])
+    assert "large:cloud" in node.run("rule", "mode").out
+    assert node.ask("rule", "list", "--accepted") == node.ask("rule", "remove", "--accepted", "model") != []
+    assert (node.ask("rule", "drill")["accepted"], node.ask("rule", "list", "--accepted")) == (False, [])
 
 
 @needs("claude", "tmux")
@@ -120,7 +120,7 @@ def test_the_dialog_does_not_wait_for_the_model_and_the_first_answer_stands(node
     with open_agents(node) as agents:
         node.up().run("init", "--yes", "--agent", "claude")
         use(node, server.url)
-        node.run("gate", "drill", "--yes")
+        node.run("rule", "drill", "--yes")
         server.verdicts = {"touch first": "deny"}
         server.requests.clear()
         server.go.clear()

@@ -138,7 +138,7 @@ def test_the_ends_of_tasks_count_once_on_their_requester(nodes: Network) -> None
         expected = {"a.py::test_b": (2, 1)}, {"claude": (1, 0)}
         until("both machines know", lambda: (counts(tower, "failure"), counts(tower, "accuracy")) == expected, 120)
         laptop.end()
-        laptop.up().run("hive", "learn")
+        laptop.up().run("lesson", "add")
         assert (counts(laptop, "failure"), counts(laptop, "accuracy")) == expected
 
 
@@ -155,7 +155,7 @@ def test_an_upgrade_learns_from_old_transcripts_and_counts_no_decision_again(nod
     codex.script('await tools.exec_command({cmd: "./lint", sandbox_permissions: "require_escalated"})')
     codex.answered("./lint")
     codex.write(node.user / ".codex")
-    node.up().run("hive", "learn")
+    node.up().run("lesson", "add")
     tokens = node.ask("session", "show", "s59")["models"]
     assert counts(node, "permission") == {"./lint": (60, 0)}  # It did not read scripts.
     node.end()

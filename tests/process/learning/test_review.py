@@ -21,22 +21,20 @@ def node(tmp_path_factory):
 
 def test_one_key_corrects_and_teaches_and_the_gate_asks_again(node):
     session, decision = answered_by_a_line(node, "shop")
-    with Terminal(node.words("gate", "review", "--project", "shop"), node.environ, columns=80) as terminal:
+    with Terminal(node.words("rule", "review", "--project", "shop"), node.environ, columns=80) as terminal:
         terminal.until("[c] correct to deny")
         terminal.say("c")
         assert terminal.end() == 0
     assert 'ended: allow command="make lint"' in terminal.text
     assert "1 corrected, 0 confirmed" in terminal.text
     assert max(map(len, terminal.text.splitlines())) <= 80
-    assert ask(node, "gate review --project shop") == []
-    assert [(one["verdict"], one["person"]) for one in ask(node, "gate decisions --project shop")] == [
-        ("allow", "deny")
-    ]
+    assert ask(node, "rule review --project shop") == []
+    assert [(one["verdict"], one["person"]) for one in ask(node, "rule log --project shop")] == [("allow", "deny")]
     assert [
-        (one["positive"], one["negative"]) for one in ask(node, "hive lessons --project shop --category permission")
+        (one["positive"], one["negative"]) for one in ask(node, "lesson list --project shop --category permission")
     ] == [(10, 5)]
-    assert not ask(node, f"gate review {decision['decision']} deny")["corrected"]
-    assert [one["negative"] for one in ask(node, "hive lessons --project shop --category permission")] == [5], (
+    assert not ask(node, f"rule review {decision['decision']} deny")["corrected"]
+    assert [one["negative"] for one in ask(node, "lesson list --project shop --category permission")] == [5], (
         "it teaches once"
     )
     hook = session.prompt(command="make lint")
@@ -46,10 +44,10 @@ def test_one_key_corrects_and_teaches_and_the_gate_asks_again(node):
 
 def test_a_shown_insight_is_not_new_after_a_kill(node):
     learn(node, answered(repository(node, "kept"), "make deploy", 3, yes=False))
-    assert "kept" in [row["project"] for row in ask(node, "gate insights")]
+    assert "kept" in [row["project"] for row in ask(node, "rule suggest")]
     node.kill()
     node.up()
-    assert [row["new"] for row in ask(node, "gate insights --all") if row["project"] == "kept"] == [False]
+    assert [row["new"] for row in ask(node, "rule suggest --all") if row["project"] == "kept"] == [False]
 
 
 def test_the_inbox_mentions_an_insight_after_ten_decisions_until_it_is_shown(tmp_path):
@@ -64,7 +62,7 @@ def test_the_inbox_mentions_an_insight_after_ten_decisions_until_it_is_shown(tmp
         until("the inbox mentions it", lambda: "1 new insight:" in here(node, "inbox").err)
         for line, is_mentioned in (("--insights off", False), ("--insights on", True), ("--insights", False)):
             here(node, f"claudectl --brain {line}")
-            assert ("new insight" in here(node, "gate").err) == is_mentioned
+            assert ("new insight" in here(node, "rule", "mode").err) == is_mentioned
 
 
 @pytest.mark.parametrize("is_away", [False, True])
@@ -75,19 +73,19 @@ def test_a_lesson_that_is_forgotten_on_another_machine_leaves_the_journal(tmp_pa
         hook = session.prompt(command="make zebra")
         answer(laptop, session.item(laptop), "deny")
         reply(hook)
-        (lesson,) = until("mini has it", lambda: ask(mini, "hive lessons --category permission"))
+        (lesson,) = until("mini has it", lambda: ask(mini, "lesson list --category permission"))
         if is_away:
             laptop.end()
-        here(mini, f"hive forget {lesson['lesson']}")
+        here(mini, f"lesson remove {lesson['lesson']}")
         if is_away:
             laptop.up()
-        until("its row has no text", lambda: [row["forgotten"] for row in ask(laptop, "gate decisions")] == [True])
+        until("its row has no text", lambda: [row["forgotten"] for row in ask(laptop, "rule log")] == [True])
         until("no file has it", lambda: b"zebra" not in laptop.bytes_at_rest() + mini.bytes_at_rest())
 
 
 def test_the_lines_of_claudectl_and_anthrex_run_as_written(node, monkeypatch):
     monkeypatch.chdir(repository(node, "old"))
-    lesson = ask(node, "hive learn 'Run the linter first.'")["lesson"]
+    lesson = ask(node, "lesson add 'Run the linter first.'")["lesson"]
     for old, new in WITH_DECISIONS.items():
         assert (
             f"runs: hivemesh {' '.join(shown_spelling(new.split()))}\n".replace("ID", lesson)

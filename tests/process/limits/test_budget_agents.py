@@ -102,7 +102,7 @@ def test_a_day_limit_on_two_machines_and_a_cut_link(tmp_path: Path):
         laptop, mini = installed(machines)
         tops = [repository(one.node) for one in machines]
         for one in machines:
-            one.node.run("rules", "add", f"limit tokens={8 * REPLY_TOKENS} per=day then=stop")
+            one.node.run("rule", "add", f"limit tokens={8 * REPLY_TOKENS} per=day then=stop")
         steps = "\n".join(f"HOLD step-{number}\nDO touch ran-{number}" for number in range(8))
         terminals = [
             one.agents.terminal("claude", top, *MODELS["claude"]) for one, top in zip(machines, tops, strict=True)
@@ -192,7 +192,7 @@ def test_an_agent_in_a_sandboxed_terminal_works_up_to_its_limit(pair: list[Machi
         mini.until(terminal, "it stops", lambda: "is reached" in " ".join(mini.screen(terminal).split()))
         assert len(list(mini.node.home.glob(f"tasks/{terminal[:8]}*/tree/ran-*"))) in (2, 3)
         assert not items(mini.node, "cannot be checked")
-        mini.node.run("hold", "on", "--session", row_of(mini.node, terminal)["session"])
+        mini.node.run("session", "pause", row_of(mini.node, terminal)["session"])
         assert list(mini.node.home.glob(f"tasks/{terminal[:8]}*/hooks/gate/pauses.json"))
         ask(mini.node, "terminal.kill", terminal=terminal)
 

@@ -15,7 +15,7 @@ from tests.process.nodes import open_network, until
 def test_reached_limits_and_pauses_hold_with_the_node_stopped_down_and_restarted(tmp_path: Path):
     with open_network(tmp_path) as network:
         node = started(network, "laptop")
-        node.run("rules", "add", "limit usd=3 per=session then=stop", "when cost_usd=1 project=blog then=pause")
+        node.run("rule", "add", "limit usd=3 per=session then=stop", "when cost_usd=1 project=blog then=pause")
         over, under, paused = (
             session(node, "shop").spend(1_000_000),
             session(node, "shop").spend(1),
@@ -46,19 +46,19 @@ def test_init_sets_replaces_and_removes_the_weekly_cap(tmp_path: Path):
         assert "amount of dollars" in node.fault("init", "--yes", "--weekly-usd", "lots", code=2)["message"]
         node.run("init", "--yes", "--weekly-usd", "50")
         node.up().run("claudectl", "init", "--non-interactive", "--budget", "3")
-        assert [row["rule"] for row in node.ask("rules")] == ["limit usd=3 per=week then=pause"]
+        assert [row["rule"] for row in node.ask("rule")] == ["limit usd=3 per=week then=pause"]
         verdict(session(node, "shop").spend(500_000), "none")
         assert "this week" in verdict(session(node, "blog").spend(500_000), "end_turn")
         assert node.ask("claudectl", "--stats", "--since", "24h")["limits"][0]["eta_s"] == [0, 0, 0]
         node.run("init", "--yes", "--weekly-usd", "0")
-        assert node.ask("rules") == []
+        assert node.ask("rule") == []
         until("nothing is left", lambda: not items(node, "") and not (node.home / "gate/limits.json").exists())
 
 
 def test_a_slow_node_lets_calls_pass_only_on_a_fresh_count_far_below_the_limit(tmp_path: Path):
     with open_network(tmp_path) as network:
         node = started(network, "laptop")
-        node.run("rules", "add", "limit usd=3 per=session then=pause")
+        node.run("rule", "add", "limit usd=3 per=session then=pause")
         far, near = session(node, "shop").spend(100_000), session(node, "shop").spend(850_000)
         for one in (far, near):
             verdict(one, "none")

@@ -53,7 +53,7 @@ def scene(tmp_path_factory):
             agents.trust_hooks()
             shop = repository(mini)
             (shop / "page.txt").write_text(f"{CANARY}\n")
-            mini.run("rules", "add", 'allow command="cat *"')
+            mini.run("rule", "add", 'allow command="cat *"')
             yield mini, agents, shop
 
 
@@ -86,14 +86,14 @@ def blocks_in(request):
 
 
 def events(node, name, **fields):
-    rows = map(json.loads, node.run("events", "--json").out.splitlines())
+    rows = map(json.loads, node.run("self", "events", "--json").out.splitlines())
     return [row for row in rows if row["event"] == name and fields.items() <= row.items()]
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_the_checkpoint_returns_without_output_and_never_after_clear(scene, agent):
     mini, agents, shop = scene
-    mini.run("hive", "learn", "Always count in cents.")
+    mini.run("lesson", "add", "Always count in cents.")
     terminal = agents.terminal(agent, shop, *(("--allowedTools", "Write") if agent == "claude" else ()))
 
     def turn(words, *steps):
@@ -178,7 +178,7 @@ def full_context(monkeypatch):
 
 @pytest.fixture(scope="module")
 def restart_rule(scene):
-    scene[0].run("rules", "add", RULE)
+    scene[0].run("rule", "add", RULE)
 
 
 def agents_in(node, terminal):
@@ -244,7 +244,7 @@ def test_an_owned_session_at_90_percent_restarts_from_its_checkpoint(scene, agen
     assert [one.get("why") for one in report["done"] + report["stopped"] if one["session"] == old["session"]] == [
         "restarted from its checkpoint"
     ]
-    mini.run("restart", terminal, "--yes")
+    mini.run("terminal", "restart", terminal, "--yes")
     wait_for(mini, terminal, "HiveMesh restarted")
     until("the new session is resumed", lambda: row_of(mini, terminal)["session"] == row["session"])
     ask(mini, "terminal.rm", terminal=terminal)
@@ -297,11 +297,11 @@ def test_a_session_in_a_sandbox_restarts_there_but_not_under_a_hold(tmp_path):
                 cwd=repository(laptop),
             )
             until("it works", lambda: "first" in agents.models.holding, 120)
-            mini.run("hold", "on", "--here")
+            mini.run("fleet", "hold", "--here")
             agents.models.release("first")
             until("its turn is over", lambda: row_of(mini, terminal)["status"] == "your_turn")
             assert not events(mini, "session.restarted")
-            mini.run("hold", "off", "--here", "--yes")
+            mini.run("fleet", "release", "--here", "--yes")
             first = until(
                 "a new session",
                 lambda: next((text for text in requests(agents) if "HiveMesh restarted" in text), ""),

@@ -75,7 +75,7 @@ def test_a_disk_that_refuses_the_write_keeps_the_hold(network):
         with closing(apsw.Connection(str(laptop.home / database))) as connection:
             connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     resource.prlimit(laptop.process.pid, resource.RLIMIT_FSIZE, (size, before[1]))
-    assert "tasks.db" in laptop.fault("hold", "off", code=1)["message"]
+    assert "tasks.db" in laptop.fault("fleet", "release", code=1)["message"]
     resource.prlimit(laptop.process.pid, resource.RLIMIT_FSIZE, before)
     assert states(laptop) == {"laptop": "held", "mini": "held"}
 
@@ -88,10 +88,10 @@ def test_a_persons_terminal_passes_and_an_agents_waits(network):
     if ask(mini, "status")["sandbox"] == "none":
         pytest.skip("no sandbox works here")
     shop = repository(laptop)
-    assert laptop.ask("hold", "on", **AGENT)["holds"][0]["by_agent"]
-    laptop.run("new", "mini", cwd=shop)
-    mini.run("new")
-    opening = laptop.begin("new", "mini", cwd=shop, **AGENT)
+    assert laptop.ask("fleet", "hold", **AGENT)["holds"][0]["by_agent"]
+    laptop.run("terminal", "new", "mini", cwd=shop)
+    mini.run("terminal", "new")
+    opening = laptop.begin("terminal", "new", "mini", cwd=shop, **AGENT)
     until("it says why", lambda: b"on hold" in (line := opening.stderr.readline()) or not line)
     until("it is accepted", lambda: ask(mini, "hold.status", here=True)["waiting"] == 1)
     assert ask(mini, "hold.off")["starting"] == 1
@@ -129,7 +129,7 @@ def test_a_store_that_breaks_under_the_node_starts_nothing(network, tmp_path):
         assert any(
             "no task starts, because the holds cannot be read" in one["found"] for one in mini.ask("doctor", code=0)
         )
-        assert "tasks.db" in mini.fault("hold", "off", code=1)["message"]
+        assert "tasks.db" in mini.fault("fleet", "release", code=1)["message"]
         connection.execute("ALTER TABLE away RENAME TO hold")
     reaches(laptop, task, "done")
     mini.end()
@@ -146,7 +146,7 @@ def test_a_store_that_breaks_under_the_node_starts_nothing(network, tmp_path):
 def test_a_machine_that_was_away_holds_and_an_unseen_on_stays(network):
     laptop, mini = mesh(network, "laptop", "mini")
     mini.end()
-    assert {one["name"]: one["state"] for one in laptop.ask("drain")["machines"]} == {
+    assert {one["name"]: one["state"] for one in laptop.ask("fleet", "hold")["machines"]} == {
         "laptop": "held",
         "mini": "unheard",
     }
@@ -162,7 +162,7 @@ def test_a_machine_that_was_away_holds_and_an_unseen_on_stays(network):
     laptop.end()
     up(mini)
     ask(mini, "cancel", task=task)
-    assert not mini.ask("undrain")["held"]
+    assert not mini.ask("fleet", "release")["held"]
     up(laptop)
     until("both hold", lambda: states(laptop) == states(mini) == {"laptop": "held", "mini": "held"})
     ask(mini, "hold.off")
@@ -174,7 +174,7 @@ def test_a_hold_outlives_its_records_a_new_key_a_restored_home_and_its_author(ne
     mini.end()
     shutil.copytree(mini.home, backup := network.folder / "backup", ignore=shutil.ignore_patterns("run"))
     hold_all(laptop, tower, reason="night")
-    tower.run("expel", "laptop", "--yes")
+    tower.run("machine", "remove", "laptop", "--yes")
     laptop.end()
     tower.end()
     with closing(apsw.Connection(str(tower.home / "mesh.db"))) as connection:
@@ -187,7 +187,7 @@ def test_a_hold_outlives_its_records_a_new_key_a_restored_home_and_its_author(ne
     up(mini)
     until("the restored mini holds", lambda: any(one["reason"] == "night" for one in ask(mini, "hold.status")["holds"]))
     linked(tower, mini)
-    tower.run("mesh", "rotate-key", "--yes")
+    tower.run("machine", "key", "rotate", "--yes")
     until(
         "tower confirms with its new key",
         lambda: tower.sees(mini) and states(mini) == states(tower) == {"tower": "held", "mini": "held"},
@@ -214,10 +214,10 @@ def test_an_agent_pauses_the_session_that_it_started_and_cannot_resume_it(networ
         mini.run("allow", until("it asks", lambda: ask(mini, "inbox"))[0]["id"], "--yes")
         for node in (laptop, tower):
             until("it is listed", lambda node=node: any(one["session"] == task for one in ask(node, "fleet")))
-        assert tower.fault("hold", "on", "--session", task, code=5, **AGENT)["reason"] == "agent_caller"
-        assert laptop.ask("hold", "on", "--session", task, **AGENT)["held"]
+        assert tower.fault("session", "pause", task, code=5, **AGENT)["reason"] == "agent_caller"
+        assert laptop.ask("session", "pause", task, **AGENT)["held"]
         until("it is paused", lambda: task in json.dumps(read_brakes(find_home(str(mini.home), {}).gate_dir, PAUSES)))
-        assert laptop.fault("hold", "off", "--session", task, code=5, **AGENT)["reason"] == "agent_caller"
+        assert laptop.fault("session", "resume", task, code=5, **AGENT)["reason"] == "agent_caller"
     finally:
         ask(mini, "cancel", task=task)
         mini.run("wait", task, code=None)

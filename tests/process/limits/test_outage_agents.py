@@ -61,7 +61,7 @@ class Scene:
         return ask(self.mini, "fleet", all=True, project=project)[0]
 
     def tries(self, project: str) -> int:
-        events = self.mini.lines("events", "--since", "1h")
+        events = self.mini.lines("self", "events", "--since", "1h")
         return sum(event["event"] == "say.queued" and event["project"] == project for event in events)
 
 

@@ -117,7 +117,7 @@ def test_a_login_at_91_percent_waits_on_all_its_machines(scene: Scene, agent: st
         scene.task(there, state="done")
         assert quota(mini, agent, 12)["login"] != row["login"]
         scene.task(here, state="accepted", reason="quota")
-        laptop.run("cancel", here)
+        laptop.run("task", "cancel", here)
     else:
         tower.run("config", "set", "limits.quota_pause_5h_percent", "92")
         assert scene.task(here, state="done")["attempt"] == 1, "the newer and lower reading of tower frees mini"
@@ -166,9 +166,9 @@ def test_any_knows_warm_caches_and_holds(scene: Scene):
     laptop.run("run", "mini", "--yes", "--", "true", cwd=project)
     said = laptop.run("run", "any", "--yes", "--", "true", cwd=project).err
     assert re.search(r"chose mini: [^;]*has the repository and its setup; not tower", said), said
-    mini.run("hold", "on", "--here")
+    mini.run("fleet", "hold", "--here")
     said = laptop.run("run", "any", "--yes", "--", "true", cwd=project).err
-    mini.run("hold", "off", "--here")
+    mini.run("fleet", "release", "--here")
     assert re.search(r"chose tower: [^;]*; not mini \(the task would wait: ", said), said
 
 
@@ -189,7 +189,7 @@ def test_without_further_readings_the_brake_holds_until_the_reset_despite_a_cras
     done = scene.task(waiting, state="done")
     assert (done["attempt"], done["message"]) == (1, "after the reset")
     assert (parse_rfc3339_ms(done["started_at"]) or 0) >= reset_s * 1000
-    assert {"quota.braked", "quota.freed"} <= {row["event"] for row in laptop.lines("events")}
+    assert {"quota.braked", "quota.freed"} <= {row["event"] for row in laptop.lines("self", "events")}
 
 
 @needs("tmux")
@@ -234,7 +234,7 @@ def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode
         agents.trust_hooks()
         terminal = agents.terminal(agent, repository(mini))
         if mode == "auto":
-            mini.run("hold", "on")
+            mini.run("fleet", "hold")
         reset_s = int(time.time()) + 20
         agents.models.quota = {"5h": (100, reset_s)}
         terminal.prompt("SAY finished at last")
@@ -254,7 +254,7 @@ def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode
         assert time.time() >= reset_s
         assert row["session"][:13] in json.dumps(item)
         assert not agents.models.heard("The quota has been reset")
-        mini.run(*(("hold", "off") if mode == "auto" else ("allow", item["id"], "--yes")))
+        mini.run(*(("fleet", "release") if mode == "auto" else ("allow", item["id"], "--yes")))
         terminal.wait_said("finished at last")
         assert agents.models.heard("The quota has been reset")
         until("the offer is gone", lambda: not ask(mini, "inbox"))

@@ -11,7 +11,7 @@ from tests.process.tui import open_window
 
 
 @needs_tmux
-@pytest.mark.parametrize("words", [(), ("tui",)])
+@pytest.mark.parametrize("words", [(), ("fleet", "tui")])
 def test_the_report_is_shown_once_after_an_absence(tmp_path, words):
     with open_network(tmp_path) as network:
         laptop, mini, shop = night(network)
@@ -30,7 +30,7 @@ def test_the_report_is_shown_once_after_an_absence(tmp_path, words):
         assert ask(mini, "report", on_return=True) is None
         laptop.up(listen=laptop.facts["listen"][0])
         assert ask(laptop, "report", on_return=True) is None
-        assert heard(mini)["from"] == laptop.ask("report")["from"] == since
-        assert "there: hivemesh apply" in mini.run("report", "--since", "8h").out
-        assert "away" in laptop.fault("report", "--since", "soon", code=2)["hint"]
-        assert "future" in laptop.fault("report", "--since", "2999-01-01", code=2)["message"]
+        assert heard(mini)["from"] == laptop.ask("fleet", "report")["from"] == since
+        assert "there: hivemesh apply" in mini.run("fleet", "report", "--since", "8h").out
+        assert "away" in laptop.fault("fleet", "report", "--since", "soon", code=2)["hint"]
+        assert "future" in laptop.fault("fleet", "report", "--since", "2999-01-01", code=2)["message"]

@@ -63,7 +63,7 @@ def test_a_machine_with_a_new_key_counts_once(tmp_path: Path) -> None:
         spend(laptop, "a", "shop", 1)
         network.pair(laptop.up(), mini.up())
         until("mini has it", lambda: verb(mini, "spend")["rows"] and verb(mini, "spend")["rows"][0]["sessions"] == 1)
-        laptop.run("mesh", "rotate-key", "--yes")
+        laptop.run("machine", "key", "rotate", "--yes")
         spend(laptop, "b", "blog", 2)
         until(
             "mini has the new entry",

@@ -41,7 +41,7 @@ def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(s
     assert [hit["session"] for hit in laptop.ask("session", "search", f"HOLD {agent}")["hits"]] == [task]
     for node in (laptop, mini):
         assert node.ask("session", "show", task[:12], "--turns")[-1]["parts"][-1]["text"] == "done"
-    tasks = [one for one in laptop.ask("tasks") if one["agent"] == agent]
+    tasks = [one for one in laptop.ask("task", "list") if one["agent"] == agent]
     tokens = sum(sum(one["tokens"].values()) for one in tasks)
     until("both count once", lambda: used(laptop)["tokens"] - before["tokens"] == tokens)
     # A machine announces its sums before its entries, which name the model.

@@ -19,7 +19,7 @@ def test_a_real_session_that_moves_counts_once(pair):  # noqa: F811
     _, terminal, session = moves.begin(laptop, "claude", "SAY alpha")
     laptop.wait_said(terminal, "alpha")
     moves.wait_written(laptop, session, "alpha")
-    laptop.node.ask("move", session[:13], "mini")
+    laptop.node.ask("session", "move", session[:13], "mini")
     until(
         "mini has read it",
         lambda: any(row["name"] == "mini" and row["tokens"]["output"] for row in ask(mini.node, "fleet", all=True)),

@@ -31,7 +31,7 @@ def node(tmp_path):
 
 
 def access(node, line, code=0, stdin=""):
-    ran = call_here(node.home, "--json", "access", *shlex.split(line), stdin=stdin)
+    ran = call_here(node.home, "--json", "share", *shlex.split(line), stdin=stdin)
     assert ran.code == code, ran
     return json.loads(ran.out)
 
@@ -49,10 +49,12 @@ def curl_line(text):
 
 @needs("curl")
 def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_without_a_node(node):
-    assert "did you mean kettle?" in node.run("access", "grant", "ketle", "--label", "typo").err
-    access(node, "revoke typo")
+    assert "did you mean kettle?" in node.run("share", "add", "--outsider", "ketle", "--label", "typo").err
+    access(node, "remove --outsider typo")
     with running(node.home) as server:
-        words = node.words(*shlex.split("access grant kettle --label 'Acme review' --scope query --expires 30d"))
+        words = node.words(
+            *shlex.split("share add --outsider kettle --label 'Acme review' --scope query --expires 30d")
+        )
         said = subprocess.run(
             words, env=node.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=True
         ).stdout
@@ -64,7 +66,7 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
         )
         assert [row["question"] for row in access(node, "audit 'acme review'")] == ["", ASK["question"]]
 
-        words = node.words("access", "grant", "kettle", "--scope", "docs")
+        words = node.words("share", "add", "--outsider", "kettle", "--scope", "docs")
         script = subprocess.run(
             ["sh", "-c", 'T=$("$@"); echo "$T"', "sh", *words],
             env=node.environ,
@@ -78,9 +80,9 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
         assert (apart.stdout.strip() if sys.platform == "linux" else "$TOKEN") in curl_line(apart.stderr)
 
         end = f"{datetime.now(UTC) + timedelta(days=2):%Y-%m-%dT%H:%M:%S}.000Z"
-        child = access(node, f"grant --parent 'acme review' --label bob --expires {end}")
+        child = access(node, f"add --outsider --parent 'acme review' --label bob --expires {end}")
         assert (child["expires_at"], access(node, "show -", stdin=old)["children"]) == (end, [child["grant"]])
-        assert "(Acme review)" in call_here(node.home, "access", "show", "bob").out
+        assert "(Acme review)" in call_here(node.home, "share", "show", "bob").out
         assert [access(node, f"explain bob {more}")["reason"] for more in ("", "--scope docs", "--project pot")] == [
             None,
             "scope",
@@ -93,20 +95,20 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
         assert server.ask(old, ASK)[0] == 404
         explained = access(node, "explain", stdin=old)
         assert (explained["reason"], explained["refusals"][0]["reason"]) == ("rotated", "rotated")
-        assert node.fault("access", "rotate", "bob", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        assert node.fault("share", "rotate", "bob", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 
         server.register.revoke(apart.stdout[4:20], later(read_clock(), 86_400_000))
-        assert "share reset-clock" in call_here(node.home, "access", "list").err
+        assert "share reset-clock" in call_here(node.home, "share", "list", "--outsider").err
         assert "share reset-clock" in call_here(node.home, "--json", "status").out
 
         node.end()
-        for refused in (("revoke", "bob"), ("audit", "--accept"), ("reset-clock",)):
-            assert node.fault("access", *refused, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        for refused in (("remove", "--outsider", "bob"), ("audit", "--accept"), ("reset-clock",)):
+            assert node.fault("share", *refused, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
         assert [bool(access(node, "reset-clock")["reset_from"]) for _ in range(2)] == [True, False]
         assert server.ask(child["token"], ASK)[0] == 200
-        assert access(node, "revoke -", stdin=rotated["token"])["state"] == "revoked"
+        assert access(node, "remove --outsider -", stdin=rotated["token"])["state"] == "revoked"
         assert server.ask(child["token"], ASK)[0] == 404
-        assert sorted(row["state"] for row in access(node, "list")) == ["active", *["revoked"] * 4]
+        assert sorted(row["state"] for row in access(node, "list --outsider")) == ["active", *["revoked"] * 4]
         assert access(node, "audit --verify")["ok"]
     assert old.split("_")[2].encode() not in node.bytes_at_rest()
 
@@ -114,11 +116,11 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
 def test_a_server_on_a_restored_database_refuses_what_ended_since(node):
     other = node.network.node("laptop").up()
     node.network.pair(node, other)
-    rotated, revoked = (access(node, f"grant kettle --label {label}")["token"] for label in ("ana", "bob"))
+    rotated, revoked = (access(node, f"add --outsider kettle --label {label}")["token"] for label in ("ana", "bob"))
     backup = {path: path.read_bytes() for path in node.home.glob("grants.*")}
     new = access(node, "rotate ana --overlap 0")["token"]
     node.end()
-    access(node, "revoke bob")
+    access(node, "remove --outsider bob")
     for path, content in backup.items():
         path.write_bytes(content)
     with running(node.home) as server:
@@ -126,16 +128,19 @@ def test_a_server_on_a_restored_database_refuses_what_ended_since(node):
     node.up()
     until(
         "the other machine knows",
-        lambda: {row["label"]: row["state"] for row in access(other, "list")} == {"ana": "active", "bob": "revoked"},
+        lambda: (
+            {row["label"]: row["state"] for row in access(other, "list --outsider")}
+            == {"ana": "active", "bob": "revoked"}
+        ),
     )
     assert "served by mini" in access(other, "rotate ana", 2)["error"]["message"]
-    assert "until the node on mini learns this" in call_here(other.home, "access", "revoke", "ana").err
+    assert "until the node on mini learns this" in call_here(other.home, "share", "remove", "--outsider", "ana").err
 
 
 @needs("curl", "caddy")
 def test_the_printed_curl_command_works_with_tls_and_behind_a_proxy(node, tmp_path):
     with running(node.home, "--tls"):
-        line = access(node, "grant kettle")["curl"]
+        line = access(node, "add --outsider kettle")["curl"]
         assert FACT in shell(line)
         assert shell(line.replace("sha256//", "sha256//AAAA")) == ""
     port = free_port()
@@ -146,10 +151,12 @@ def test_the_printed_curl_command_works_with_tls_and_behind_a_proxy(node, tmp_pa
         )
         with subprocess.Popen([shutil.which("caddy"), "run"], cwd=tmp_path, env={"HOME": str(tmp_path)}) as proxy:
             try:
-                granted = access(node, "grant kettle")
+                granted = access(node, "add --outsider kettle")
                 assert f" {url}/mcp " in granted["mcp"]
                 assert FACT in until("the proxy answers", lambda: shell(granted["curl"]))
             finally:
                 proxy.kill()
-        assert FACT in shell(access(node, f"grant kettle --label direct --url http://localhost:{server.port}/")["curl"])
+        assert FACT in shell(
+            access(node, f"add --outsider kettle --label direct --url http://localhost:{server.port}/")["curl"]
+        )
         assert FACT in shell(access(node, "rotate direct")["curl"])

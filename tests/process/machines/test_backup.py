@@ -59,7 +59,7 @@ def test_phones_links_tokens_and_invites_are_void_and_what_was_revoked_since_sta
         visitors.append(Visitor(ask(laptop, "share.watch", session="shared", life_s=3_600)["url"], authority))
         ask(laptop, "api.token", name="script")
         ask(laptop, "invite")
-        grant = laptop.ask("access", "grant", "shop", "--no-index")
+        grant = laptop.ask("share", "add", "--outsider", "shop", "--no-index")
         assert ([visitor.ask("/api/me")[0] for visitor in visitors], len(ask(laptop, "invite.list"))) == ([200] * 3, 1)
         back_up(empty(laptop.home), file)
         ask(laptop, "phone.revoke", device="lost")
@@ -92,30 +92,30 @@ def test_disk_lost_new_machine_restore_and_the_fleet_goes_on(tmp_path: Path) -> 
         session.write(laptop.user / ".claude")
         spent = until("mini has the spending", lambda: mini.ask("spend")["total_usd"])
         lessons = {
-            text: laptop.ask("hive", "learn", text)["lesson"]
+            text: laptop.ask("lesson", "add", text)["lesson"]
             for text in ("use the staging database", "the password is in the wiki")
         }
-        grant = laptop.ask("access", "grant", "shop", "--no-index", "--label", "partner")
-        laptop.run("rules", "add", "deny tool=WebFetch")
+        grant = laptop.ask("share", "add", "--outsider", "shop", "--no-index", "--label", "partner")
+        laptop.run("rule", "add", "deny tool=WebFetch")
         address = ask(mini, "status")["listen"][0]
         mini.end()
         task = laptop.ask("run", "mini", "--detach", "--", "sh", "-c", f"echo ran >> {runs}", cwd=shop)["task"]
-        laptop.run("hold", "on", "--project", "other", "--reason", "before")
-        made = laptop.ask("backup", str(tmp_path), "--with-owner-key", **SEALED)
+        laptop.run("fleet", "hold", "--project", "other", "--reason", "before")
+        made = laptop.ask("self", "backup", str(tmp_path), "--with-owner-key", **SEALED)
         assert (made["owner_key"], made["root_key"]) == (True, False)
         assert b"WebFetch" not in Path(made["file"]).read_bytes()
 
         mini.up("--runs", "mine", listen=address)
         laptop.run("wait", task, timeout_s=120)
-        laptop.run("access", "revoke", grant["grant"])
-        laptop.run("hive", "forget", lessons["the password is in the wiki"], "--yes")
-        laptop.run("expel", "stolen", "--yes")
-        laptop.run("hold", "on", "--project", "third", "--reason", "after")
+        laptop.run("share", "remove", "--outsider", grant["grant"])
+        laptop.run("lesson", "remove", lessons["the password is in the wiki"], "--yes")
+        laptop.run("machine", "remove", "stolen", "--yes")
+        laptop.run("fleet", "hold", "--project", "third", "--reason", "after")
         until(
             "mini knows all that",
-            lambda: mini.peer(stolen).get("state") == "expelled" and "after" in mini.run("hold", "status").out,
+            lambda: mini.peer(stolen).get("state") == "expelled" and "after" in mini.run("fleet", "holds").out,
         )
-        until("also the forgetting", lambda: "wiki" not in mini.run("hive", "lessons").out)
+        until("also the forgetting", lambda: "wiki" not in mini.run("lesson", "list").out)
         until("and the revocation", lambda: "revoked" in str(ask(mini, "access.list")))
         laptop.kill()
         stolen.end()
@@ -123,14 +123,14 @@ def test_disk_lost_new_machine_restore_and_the_fleet_goes_on(tmp_path: Path) -> 
 
         new = successor(network, laptop)
         shutil.copytree(laptop.user / ".claude", new.user / ".claude")
-        asked = new.run("restore", made["file"], code=5, stdin=PASSPHRASE + "\n")
+        asked = new.run("self", "restore", made["file"], code=5, stdin=PASSPHRASE + "\n")
         assert all(
             words in asked.out
             for words in ("+ rule    deny tool=WebFetch", "+ grant   shop for partner", "+ member  mini")
         )
         assert "two machines have one identity" in asked.err
         assert not (new.home / "mesh.db").exists()
-        assert new.ask("restore", made["file"], "--yes", **SEALED)["lost_tasks"] == 1
+        assert new.ask("self", "restore", made["file"], "--yes", **SEALED)["lost_tasks"] == 1
         assert new.up().facts["fingerprint"] == laptop.facts["fingerprint"]
         until(
             "they are linked, and it has resumed",
@@ -140,14 +140,13 @@ def test_disk_lost_new_machine_restore_and_the_fleet_goes_on(tmp_path: Path) -> 
         until("the grant is revoked", lambda: [row["state"] for row in ask(new, "access.list")] == ["revoked"])
         until(
             "both holds are in force",
-            lambda: all(reason in new.run("hold", "status").out for reason in ("before", "after")),
+            lambda: all(reason in new.run("fleet", "holds").out for reason in ("before", "after")),
         )
         until(
-            "the lesson is forgotten",
-            lambda: "wiki" not in (out := new.run("hive", "lessons").out) and "staging" in out,
+            "the lesson is forgotten", lambda: "wiki" not in (out := new.run("lesson", "list").out) and "staging" in out
         )
         assert new.run("run", "mini", "--", "echo", "again", cwd=repository(new)).out == "again\n"
-        assert (runs.read_text(), new.ask("task", task)["state"]) == ("ran\n", "lost")
+        assert (runs.read_text(), new.ask("task", "show", task)["state"]) == ("ran\n", "lost")
         assert new.ask("spend")["total_usd"] == mini.ask("spend")["total_usd"] == spent
         network.pair(new, network.node("tablet").up())
         assert not warns(mini, "duplicate")
@@ -157,18 +156,18 @@ def test_disk_lost_new_machine_restore_and_the_fleet_goes_on(tmp_path: Path) -> 
 def test_a_restore_beside_the_original_is_refused_or_detected_and_the_original_goes_on(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         mini, laptop = network.mesh("mini", "laptop")
-        file, copy = laptop.ask("backup", **SEALED)["file"], successor(network, laptop)
-        refused = copy.fault("restore", file, "--yes", code=5, **SEALED)
+        file, copy = laptop.ask("self", "backup", **SEALED)["file"], successor(network, laptop)
+        refused = copy.fault("self", "restore", file, "--yes", code=5, **SEALED)
         assert (refused["reason"], ask(laptop, "status")["listen"][0] in refused["message"]) == ("original_runs", True)
         assert not any(warns(node, "duplicate") for node in (mini, laptop))
 
         laptop.end()
-        assert "two machines have one identity" in copy.ask("restore", file, "--yes", **SEALED)["warnings"][0]
+        assert "two machines have one identity" in copy.ask("self", "restore", file, "--yes", **SEALED)["warnings"][0]
         laptop.up("--runs", "mine")
         until("the original is back", lambda: mini.sees(laptop))
         copy.up()
         until("all three warn", lambda: all(warns(node, "duplicate identity") for node in (mini, laptop, copy)))
-        copy.run("leave", "--yes")
+        copy.run("machine", "leave", "--yes")
         assert mini.run("run", "laptop", "--", "echo", "still here", cwd=repository(mini)).out == "still here\n"
         assert mini.peer(laptop)["state"] == "live"
 
@@ -179,17 +178,17 @@ def test_on_its_own_machine_a_restore_keeps_the_later_key_expulsions_and_ends_of
         laptop, stolen = network.mesh("laptop", "stolen")
         tower = network.node("tower").up()
         network.pair(laptop, tower, "--for", "ben")
-        laptop.run("share", "shop", "--with", "ben", "--yes", cwd=repository(laptop))
-        file = laptop.ask("backup", **SEALED)["file"]
-        laptop.run("unshare", "shop")
-        laptop.run("expel", "stolen", "--yes")
+        laptop.run("share", "add", "shop", "--with", "ben", "--yes", cwd=repository(laptop))
+        file = laptop.ask("self", "backup", **SEALED)["file"]
+        laptop.run("share", "remove", "shop")
+        laptop.run("machine", "remove", "stolen", "--yes")
         stolen.end()
-        fingerprint = laptop.ask("mesh", "rotate-key", "--yes")["fingerprint"]
+        fingerprint = laptop.ask("machine", "key", "rotate", "--yes")["fingerprint"]
         tower.end()
-        assert laptop.fault("restore", file, "--yes", code=5, **SEALED)["reason"] == "already_running"
+        assert laptop.fault("self", "restore", file, "--yes", code=5, **SEALED)["reason"] == "already_running"
         laptop.end()
-        assert "+ share   shop with ben" in network.node("elsewhere").run("restore", file, code=5, **SEALED).out
-        assert laptop.ask("restore", file, "--yes", **SEALED)["rights"] == []
+        assert "+ share   shop with ben" in network.node("elsewhere").run("self", "restore", file, code=5, **SEALED).out
+        assert laptop.ask("self", "restore", file, "--yes", **SEALED)["rights"] == []
         assert laptop.up().facts["fingerprint"] == fingerprint
         assert (laptop.peer(stolen)["state"], laptop.ask("share", "list")) == ("expelled", [])
 
@@ -197,26 +196,29 @@ def test_on_its_own_machine_a_restore_keeps_the_later_key_expulsions_and_ends_of
 def test_mistakes_get_one_line_and_agents_are_refused(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, file = network.node("laptop"), str(tmp_path / "a.backup")
-        assert laptop.fault("backup", code=5, **SEALED)["reason"] == "no_mesh"
+        assert laptop.fault("self", "backup", code=5, **SEALED)["reason"] == "no_mesh"
         laptop.up()
-        for words in (("backup", file), ("restore", file, "--check"), ("debug", "bundle")):
+        for words in (("self", "backup", file), ("self", "restore", file, "--check"), ("self", "debug")):
             assert laptop.fault(*words, code=5, CLAUDECODE="1", **SEALED)["reason"] == "agent_caller"
         laptop.end()
-        assert laptop.fault("backup", file, code=5, CLAUDECODE="1", **SEALED)["reason"] == "agent_caller"
-        assert "needs a passphrase" in laptop.fault("backup", file, code=2)["message"]
-        assert "at least 12" in laptop.fault("backup", file, code=2, HIVEMESH_PASSPHRASE="short")["message"]
+        assert laptop.fault("self", "backup", file, code=5, CLAUDECODE="1", **SEALED)["reason"] == "agent_caller"
+        assert "needs a passphrase" in laptop.fault("self", "backup", file, code=2)["message"]
+        assert "at least 12" in laptop.fault("self", "backup", file, code=2, HIVEMESH_PASSPHRASE="short")["message"]
         for option in ("--passphrase", "--passphrase-file"):
-            assert PASSPHRASE not in laptop.run("backup", file, option, PASSPHRASE, code=2).err
-        assert laptop.fault("backup", str(laptop.home / "config.toml"), "--yes", code=5, **SEALED)["reason"] == "exists"
+            assert PASSPHRASE not in laptop.run("self", "backup", file, option, PASSPHRASE, code=2).err
+        assert (
+            laptop.fault("self", "backup", str(laptop.home / "config.toml"), "--yes", code=5, **SEALED)["reason"]
+            == "exists"
+        )
         (tmp_path / "words").write_bytes(f"\ufeff{PASSPHRASE}\r\n".encode())
-        laptop.run("backup", file, "--passphrase-file", str(tmp_path / "words"))
-        assert laptop.fault("backup", file, code=5, **SEALED)["reason"] == "needs_yes"
-        assert laptop.fault("restore", file, code=5, HIVEMESH_PASSPHRASE="wrong")["reason"] == "passphrase"
-        assert laptop.fault("restore", str(tmp_path / "words"), code=5)["reason"] == "not_a_backup"
-        assert laptop.ask("restore", file, "--check", **SEALED)["name"] == "laptop"
+        laptop.run("self", "backup", file, "--passphrase-file", str(tmp_path / "words"))
+        assert laptop.fault("self", "backup", file, code=5, **SEALED)["reason"] == "needs_yes"
+        assert laptop.fault("self", "restore", file, code=5, HIVEMESH_PASSPHRASE="wrong")["reason"] == "passphrase"
+        assert laptop.fault("self", "restore", str(tmp_path / "words"), code=5)["reason"] == "not_a_backup"
+        assert laptop.ask("self", "restore", file, "--check", **SEALED)["name"] == "laptop"
         Path(file).write_bytes(Path(file).read_bytes()[:-1])
         new = network.node("new")
-        assert new.fault("restore", file, "--yes", code=5, **SEALED)["reason"] == "damaged_backup"
+        assert new.fault("self", "restore", file, "--yes", code=5, **SEALED)["reason"] == "damaged_backup"
         assert not new.home.exists()
 
 
@@ -224,18 +226,18 @@ def test_mistakes_get_one_line_and_agents_are_refused(tmp_path: Path) -> None:
 def test_after_a_restore_no_terminal_gets_the_passphrase_and_no_file_keeps_a_forgotten_lesson(tmp_path: Path) -> None:
     with open_terminal_network(tmp_path) as network:
         laptop, file = network.node("laptop").up(), tmp_path / "laptop.backup"
-        lesson = laptop.ask("hive", "learn", "always say canaryword")["lesson"]
+        lesson = laptop.ask("lesson", "add", "always say canaryword")["lesson"]
         laptop.end()
         back_up(empty(laptop.home), file)
         restore(empty(laptop.home), file)
         laptop.environ |= SEALED
         laptop.up()
         try:
-            terminal = laptop.ask("new")["terminal"]
-            laptop.run("type", terminal, 'echo "is${HIVEMESH_PASSPHRASE:-unset}"', "--enter")
-            until("the shell answers", lambda: "isunset" in laptop.run("screen", terminal).out)
+            terminal = laptop.ask("terminal", "new")["terminal"]
+            laptop.run("terminal", "type", terminal, 'echo "is${HIVEMESH_PASSPHRASE:-unset}"', "--enter")
+            until("the shell answers", lambda: "isunset" in laptop.run("terminal", "screen", terminal).out)
             assert b"canaryword" in next(laptop.home.glob("restore/replaced-*/hive.db")).read_bytes()
-            laptop.ask("hive", "forget", lesson, "--yes")
+            laptop.ask("lesson", "remove", lesson, "--yes")
             until("it is erased", lambda: not list(laptop.home.glob("restore/replaced-*/hive.db")))
         finally:
             laptop.run("down", "--terminals", "--yes", code=None)
@@ -271,8 +273,8 @@ def test_a_person_types_the_passphrase_unseen_and_answers_the_question(tmp_path:
     with open_network(tmp_path) as network:
         laptop, new, file = network.node("laptop"), network.node("new"), str(tmp_path / "a.backup")
         founded(empty(laptop.home))
-        assert at_terminal(laptop, ("backup", file), ("backup:", PASSPHRASE), ("again:", "mistyped"))[0] == 2
-        assert at_terminal(laptop, ("backup", file), ("backup:", PASSPHRASE), ("again:", PASSPHRASE))[0] == 0
+        assert at_terminal(laptop, ("self", "backup", file), ("backup:", PASSPHRASE), ("again:", "mistyped"))[0] == 2
+        assert at_terminal(laptop, ("self", "backup", file), ("backup:", PASSPHRASE), ("again:", PASSPHRASE))[0] == 0
         for answer, code in (("", 5), ("y", 0)):
-            found, seen = at_terminal(new, ("restore", file), ("Passphrase:", PASSPHRASE), ("[y/N]", answer))
+            found, seen = at_terminal(new, ("self", "restore", file), ("Passphrase:", PASSPHRASE), ("[y/N]", answer))
             assert (found, PASSPHRASE in seen, (new.home / "mesh.db").exists()) == (code, False, code == 0)

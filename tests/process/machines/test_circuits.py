@@ -49,8 +49,8 @@ def test_runs_and_knowledge_go_through_and_nothing_stays_between(line: Line) -> 
     assert (
         len(line.laptop.run("run", "tower", "--no-tree", "--", "head", "-c", str(3 << 20), "/dev/zero").out) == 3 << 20
     )
-    line.laptop.ask("hive", "learn")
-    until("lessons are known there", lambda: line.tower.ask("hive", "lessons"))
+    line.laptop.ask("lesson", "add")
+    until("lessons are known there", lambda: line.tower.ask("lesson", "list"))
     sessions = {row["session"] for row in line.laptop.ask("fleet", "--all")}
     assert sessions
     until("sessions are seen there", lambda: {row["session"] for row in line.tower.ask("fleet", "--all")} == sessions)
@@ -65,8 +65,8 @@ def test_runs_and_knowledge_go_through_and_nothing_stays_between(line: Line) -> 
 def test_a_direct_link_takes_over_while_a_command_speaks(line: Line, tmp_path: Path) -> None:
     script = "for n in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16; do echo $n; sleep 0.2; done"
     command = line.laptop.begin("run", "tower", "--no-tree", "--", "sh", "-c", script)
-    until("it runs", lambda: any(task["state"] == "running" for task in line.laptop.ask("tasks")))
-    line.laptop.ask("connect", "tower", line.tower.facts["listen"][0])
+    until("it runs", lambda: any(task["state"] == "running" for task in line.laptop.ask("task", "list")))
+    line.laptop.ask("machine", "connect", "tower", line.tower.facts["listen"][0])
     until("the link is direct", lambda: line.laptop.sees(line.tower) and line.tower.sees(line.laptop))
     assert line.laptop.finish(command).out == "".join(f"{n}\n" for n in range(1, 17))
     assert line.laptop.ask("status")["links"]

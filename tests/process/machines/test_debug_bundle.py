@@ -147,7 +147,7 @@ def test_a_canary_in_every_setting_journal_field_log_line_and_variable_is_in_no_
 
 
 def bundle_of(node: Node) -> Any:
-    ran = node.run("--json", "debug", "bundle", timeout_s=240, HTTPS_PROXY="", SECRET=CANARY)
+    ran = node.run("--json", "self", "debug", timeout_s=240, HTTPS_PROXY="", SECRET=CANARY)
     path = Path(json.loads(ran.out)["file"])
     text = path.read_text()
     path.unlink()

@@ -113,7 +113,7 @@ def test_a_loop_that_is_blocked_leaves_its_stack(mini: Node):
         "sys.exit(main())\n"
     )
     mini.up(through=(str(script),))
-    mini.begin("mesh", "show")
+    mini.begin("machine", "key", "list")
     row = until("the node hangs", lambda: next((row for row in rows(mini) if row["trouble"] == "hung"), None), 200)
     follow(row, f"kill -USR1 {pid_of(mini)}", mini)
     assert mini.end(None) == -signal.SIGUSR1
@@ -190,7 +190,7 @@ def test_wrong_settings_and_rules(mini: Node):
     settings.write_text(f"{good}rules = ['dney command=x']\n")
     assert "hivemesh rule check" in named(mini, "rules")["mend"]
     follow(
-        {"mend": mini.run("rules", "check", code=1).err.replace(f" --home {mini.home}", "")},
+        {"mend": mini.run("rule", "check", code=1).err.replace(f" --home {mini.home}", "")},
         "hivemesh rule remove 1",
         mini,
     )
@@ -200,7 +200,7 @@ def test_wrong_settings_and_rules(mini: Node):
 def test_doctor_names_a_forgotten_hold(mini: Node):
     start(mini)
     for scope in ((), ("--here",), ("--project", "shop")):
-        mini.run("hold", "on", *scope)
+        mini.run("fleet", "hold", *scope)
         follow(named(mini, "hold"), "hivemesh fleet release", mini)
         gone(mini, "hold")
 
@@ -235,11 +235,11 @@ def test_a_damaged_database_without_a_backup(mini: Node, name: str):
 
 def test_a_mesh_db_that_breaks_under_the_node_ends_it_with_a_message_that_doctor_repeats(mini: Node):
     mini.up()
-    mini.run("backup", str(backup := mini.user / "backup"), HIVEMESH_PASSPHRASE="correct horse battery")
+    mini.run("self", "backup", str(backup := mini.user / "backup"), HIVEMESH_PASSPHRASE="correct horse battery")
     spoil(mini.home / "mesh.db")
     for _ in range(20):
         if mini.process.poll() is None:
-            ran = mini.run("hold", "on", code=None)
+            ran = mini.run("fleet", "hold", code=None)
             assert "error in the node" not in ran.err
             mini.run("config", "set", "name", "maxi", code=None)
     assert (mini.first_line()["error"]["message"], mini.end(None)) == (f"{mini.home}/mesh.db is damaged", 1)
@@ -460,7 +460,7 @@ def test_a_damaged_plugin_and_damaged_compiled_rules(mini: Node):
 def test_a_service_that_ends_at_logout_or_has_a_stale_path(mini: Node):
     with closing(ServiceManagers(mini.user / "managers", linger="no")) as managers:
         mini.environ["PATH"] = f"{managers.folder}:{SYSTEM_PATH}"
-        mini.run("service", "install")
+        mini.run("self", "service", "install")
         follow(named(mini, "logout"), "loginctl enable-linger", mini)
         gone(mini, "logout", "service")
         program(mini, "cargo", "true")

@@ -122,7 +122,7 @@ def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
         set_clock(node, 80 * DAY_S)
     row = named(mini, "certificate", "ends in 10 days")
     start(laptop)
-    follow(row, "hivemesh mesh renew mini", laptop)
+    follow(row, "hivemesh machine key renew mini", laptop)
     soon_gone(mini, "certificate")
     laptop.run("down")
     for node in (laptop, mini):
@@ -130,7 +130,7 @@ def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
     row = named(mini, "certificate", "expired at")
     start(laptop)
     named(laptop, "certificate", "the certificate of mini")
-    follow(row, "hivemesh mesh renew mini", laptop)
+    follow(row, "hivemesh machine key renew mini", laptop)
     soon_gone(mini, "certificate")
 
 
@@ -142,7 +142,7 @@ def test_doctor_names_a_copied_home(network: Network):
     start(mini)
     until("they are linked again", lambda: laptop.sees(mini))
     start(copy)
-    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh machine leave", copy, leave="leave --yes")
+    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh machine leave", copy, leave="machine leave --yes")
     soon_gone(copy, "clone")
     assert copy.id != mini.id
     until("the original is linked", lambda: laptop.sees(mini))
@@ -182,7 +182,8 @@ def test_a_mac_that_is_denied_the_local_network_says_so(network: Network):
     (script := laptop.user / "denied.py").write_text(DENIED)
     laptop.up(through=(str(script),))
     assert (
-        "service install --system" in soon_named(laptop, "local network", "mini is not reached", "macOS denies")["mend"]
+        "self service install --system"
+        in soon_named(laptop, "local network", "mini is not reached", "macOS denies")["mend"]
     )
-    assert "Local Network" in laptop.run("peers").err
-    assert "Local Network" in laptop.fault("connect", "mini", "127.0.0.1:1", code=4)["hint"]
+    assert "Local Network" in laptop.run("machine", "list").err
+    assert "Local Network" in laptop.fault("machine", "connect", "mini", "127.0.0.1:1", code=4)["hint"]

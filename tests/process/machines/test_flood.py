@@ -73,7 +73,7 @@ class Fleet:
         task = self.friend.ask("run", "stout", "--detach", "--", "make", "tea")["task"]
         home = find_home(str(self.stout.home), {})
         until("the request is shown", lambda: task in {item["task"] for item in call(home, "inbox", timeout_s=20)})  # type: ignore[index,union-attr]
-        self.friend.run("cancel", task)
+        self.friend.run("task", "cancel", task)
 
     def since(self) -> list[str]:
         return [link["since"] for link in self.stout.ask("status")["links"] if link["name"] == "friend"]

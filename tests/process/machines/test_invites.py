@@ -44,16 +44,16 @@ def test_a_changed_a_used_and_an_expired_invite_are_refused_and_change_nothing(
     """A typo is found here, before anything is sent; the invite stays
     good, for one.
     """
-    invite = laptop.ask("invite", "--role", "viewer", "--ttl", "15m")
+    invite = laptop.ask("invite", "--role", "viewer", "--expires", "15m")
     assert (invite["roles"], invite["uses"]) == (["viewer"], 1)
-    link, before = invite["link"], spare.ask("mesh", "identity")
+    link, before = invite["link"], spare.ask("machine", "key", "show")
     for at in (0, 30, len(link) - 1):
         ran = spare.run("--json", "join", flipped(link, at), code=None)
         assert ran.code in (2, 5), ran
         assert link[10:40] not in ran.out + ran.err
     for broken in ("", "hmi_", link[:-1], "a" * 60_000):
         assert spare.run("join", "-", stdin=broken, code=None).code in (2, 5)
-    short = laptop.ask("invite", "--ttl", "1s")
+    short = laptop.ask("invite", "--expires", "1s")
     end_ms = parse_rfc3339_ms(short["expires_at"]) or 0
     until("the short invite ran out", lambda: read_clock().wall_ms > end_ms + 1000, 10)
     assert spare.fault("join", short["link"], code=5)["reason"] == "expired", "the other invite is still open"
@@ -65,8 +65,8 @@ def test_a_changed_a_used_and_an_expired_invite_are_refused_and_change_nothing(
     assert spare.fault("join", link, code=5)["reason"] in ("used", "no_open_invite")
     laptop.ask("invite")
     assert spare.fault("join", link, code=5)["reason"] == "used", "now that a door is there, the issuer says why"
-    assert spare.ask("mesh", "identity") == before
-    assert all(peer["name"] != "spare" for peer in laptop.ask("peers"))
+    assert spare.ask("machine", "key", "show") == before
+    assert all(peer["name"] != "spare" for peer in laptop.ask("machine", "list"))
     for words in (("--role", "chief"), ("--uses", "0"), ("--ttl", "never"), ("--ttl", "52w")):
         assert laptop.fault("invite", *words, code=2)
 
@@ -106,9 +106,7 @@ def test_a_machine_with_others_in_its_mesh_leaves_only_when_told_to(
     """What it learned goes with it. The machine it left knows that."""
     first, mover = network.mesh("first", "mover", options=())
     write_sample(mover.user / ".claude", mover.user / ".codex", int(time.time() * 1000))
-    lessons = until(
-        "it learned something", lambda: mover.ask("hive", "learn")["units"] and first.ask("hive", "lessons")
-    )
+    lessons = until("it learned something", lambda: mover.ask("lesson", "add")["units"] and first.ask("lesson", "list"))
     invite = laptop.ask("invite")
     refused = mover.fault("join", invite["link"], code=5)
     assert refused["reason"] == "in_a_mesh"
@@ -120,7 +118,7 @@ def test_a_machine_with_others_in_its_mesh_leaves_only_when_told_to(
     learned = {(lesson["tool"], lesson["pattern"]) for lesson in lessons}
     until(
         "what it knew is known in the new mesh",
-        lambda: learned <= {(x["tool"], x["pattern"]) for x in laptop.ask("hive", "lessons")},
+        lambda: learned <= {(x["tool"], x["pattern"]) for x in laptop.ask("lesson", "list")},
     )
     until("so are its sessions", lambda: [row for row in laptop.ask("fleet", "--all") if row["name"] == "mover"])
     mover.end()
@@ -152,12 +150,12 @@ def test_a_joiner_killed_in_the_middle(
     """Its home is in the old mesh or in the new one, never between; the use is spent, and the certificate exists."""
     joiner = network.node(f"j{JOINER_DIES.index((when, crash, moves))}").up(crash=crash)
     link = laptop.ask("invite")["link"]
-    old = joiner.ask("mesh", "identity")
+    old = joiner.ask("machine", "key", "show")
     members = laptop.ask("status")["mesh"]["members"]
     joiner.run("join", link, code=None)
     assert joiner.end(None) == -9
     joiner.up()
-    now = joiner.ask("mesh", "identity")
+    now = joiner.ask("machine", "key", "show")
     assert (now != old) is moves
     assert laptop.ask("status")["mesh"]["members"] == members + 1
     if moves:
@@ -184,12 +182,12 @@ def test_an_issuer_killed_in_the_middle(
     """Either the use is spent and a certificate exists, or neither; the joiner is where it was, and can try again."""
     issuer = network.node(f"i{ISSUER_DIES.index((when, crash, spent))}").up(crash=crash)
     link, address = issuer.ask("invite")["link"], issuer.ask("status")["listen"][0]
-    before = spare.ask("mesh", "identity")
+    before = spare.ask("machine", "key", "show")
     failed = spare.fault("join", link, code=4)
     assert failed["kind"] == "join_unfinished"
     assert "not used" not in failed["hint"]
     assert issuer.end(None) == -9
-    assert spare.ask("mesh", "identity") == before
+    assert spare.ask("machine", "key", "show") == before
     issuer.up(listen=address)
     assert issuer.ask("status")["mesh"]["members"] == 1 + spent
     if spent:

@@ -36,11 +36,11 @@ def test_an_expulsion_ends_links_and_tasks_at_once_and_holds_through_everything(
     bad.up("--runs", "mine")
     until("linked", lambda: boss.sees(bad) and bad.sees(boss))
     run = boss.begin("run", "bad", "--no-tree", "--", "sh", "-c", "while :; do echo x; sleep 0.1; done")
-    until("it streams", lambda: [t for t in boss.ask("tasks") if t["state"] == "running"])
-    assert bad.fault("expel", "boss", "--yes", code=5)["reason"] == "role"
-    assert boss.fault("expel", "bad", code=5)["reason"] == "needs_yes"
+    until("it streams", lambda: [t for t in boss.ask("task", "list") if t["state"] == "running"])
+    assert bad.fault("machine", "remove", "boss", "--yes", code=5)["reason"] == "role"
+    assert boss.fault("machine", "remove", "bad", code=5)["reason"] == "needs_yes"
     assert state(boss, bad) == "live"
-    plan = boss.ask("expel", "bad", "--yes")
+    plan = boss.ask("machine", "remove", "bad", "--yes")
     assert (plan["name"], plan["mine"], len(plan["keys"]), len(plan["tasks"])) == ("bad", True, 1, 1)
     until("the link is closed", lambda: boss.peer(bad)["link"] is None and not status(bad)["links"])
     assert state(boss, bad) == "expelled"
@@ -48,7 +48,8 @@ def test_an_expulsion_ends_links_and_tasks_at_once_and_holds_through_everything(
     assert "removed from this mesh" in ended.err
     until("it knows", lambda: warned(bad, "was expelled"))
     until(
-        "its task was ended there too", lambda: all(t["state"] not in ("running", "starting") for t in bad.ask("tasks"))
+        "its task was ended there too",
+        lambda: all(t["state"] not in ("running", "starting") for t in bad.ask("task", "list")),
     )
     assert boss.fault("run", "bad", "--no-tree", "--", "true", code=125)["kind"] in ("unknown_machine", "usage")
 
@@ -70,7 +71,7 @@ def test_an_expulsion_ends_links_and_tasks_at_once_and_holds_through_everything(
     assert not status(bad)["links"]
     assert {state(boss, bad), state(away, bad)} == {"expelled"}
     assert all(peer["link"] is None for peer in bad.peers())
-    assert "this machine was expelled from its mesh by boss" in bad.run("peers").err
+    assert "this machine was expelled from its mesh by boss" in bad.run("machine", "list").err
     assert bad.fault("run", "boss", "--no-tree", "--", "true", code=125)["reason"] == "expelled"
     invite = boss.ask("invite", "--trust")["link"]
     bad.ask("join", "--leave-current", "--yes", invite)
@@ -84,23 +85,23 @@ def test_forgotten_machines_leave_the_lists_of_all_own_machines(network: Network
     """Also of one that was off; a restart does not bring them back, and a member cannot be forgotten."""
     desk, shelf, ghost, thief = network.mesh("desk", "shelf", "ghost", "thief")
     shelf.end()
-    ghost.ask("leave", "--yes")
-    desk.ask("expel", "thief", "--yes")
+    ghost.ask("machine", "leave", "--yes")
+    desk.ask("machine", "remove", "thief", "--yes")
     until("both are out", lambda: (state(desk, ghost), state(desk, thief)) == ("gone", "expelled"))
     until("links are closed", lambda: not status(desk)["links"])
-    assert desk.fault("peers", "forget", "nobody", code=2)["kind"] == "unknown_machine"
-    assert desk.fault("peers", "forget", code=2)
-    assert [row["name"] for row in desk.ask("peers", "forget", "ghost")] == ["ghost"]
-    assert [row["name"] for row in desk.ask("peers", "forget", "--gone")] == ["thief"]
+    assert desk.fault("machine", "forget", "nobody", code=2)["kind"] == "unknown_machine"
+    assert desk.fault("machine", "forget", code=2)
+    assert [row["name"] for row in desk.ask("machine", "forget", "ghost")] == ["ghost"]
+    assert [row["name"] for row in desk.ask("machine", "forget", "--gone")] == ["thief"]
     assert {peer["name"] for peer in desk.peers()} == {"shelf"}
     shelf.up("--runs", "mine")
     until("linked", lambda: desk.sees(shelf) and shelf.sees(desk))
     until("they left the other machine's list", lambda: {peer["name"] for peer in shelf.peers()} == {"desk"})
-    assert desk.fault("peers", "forget", "shelf", code=5)["reason"] == "not_gone"
+    assert desk.fault("machine", "forget", "shelf", code=5)["reason"] == "not_gone"
     desk.end()
     desk.up("--runs", "mine")
     assert {peer["name"] for peer in desk.peers()} == {"shelf"}
-    assert {member["name"] for member in desk.ask("mesh", "show")["members"]} == {"desk", "shelf"}
+    assert {member["name"] for member in desk.ask("machine", "key", "list")["members"]} == {"desk", "shelf"}
 
 
 def test_a_machine_that_was_off_learns_at_the_next_contact_that_another_one_left(network: Network) -> None:
@@ -109,7 +110,7 @@ def test_a_machine_that_was_off_learns_at_the_next_contact_that_another_one_left
     network.pair(sleeper, goer)
     until("it knows where to connect", lambda: sleeper.peer(goer)["addresses"])
     sleeper.end()
-    assert "list this machine as stale until they can connect" in goer.run("leave", "--yes").err
+    assert "list this machine as stale until they can connect" in goer.run("machine", "leave", "--yes").err
     sleeper.up()
     until("it is gone", lambda: state(sleeper, goer) == "gone")
     assert goer.peers() == []
@@ -125,13 +126,13 @@ def test_a_machine_leaves_in_order_and_stays_gone(network: Network) -> None:
     shutil.copytree(guest.home, backup)
     guest.up("--runs", "mine")
     until("linked", lambda: host.sees(guest) and guest.sees(host))
-    before = guest.ask("mesh", "identity")
-    assert guest.fault("leave", code=5)["reason"] == "needs_yes"
-    left = guest.ask("leave", "--yes")
+    before = guest.ask("machine", "key", "show")
+    assert guest.fault("machine", "leave", code=5)["reason"] == "needs_yes"
+    left = guest.ask("machine", "leave", "--yes")
     assert (left["left"], left["told"]) == (before["mesh"], 1)
     until("it is gone", lambda: state(host, guest) == "gone" and host.peer(guest)["link"] is None)
-    after = guest.ask("mesh", "identity")
-    assert (after["mesh"], guest.ask("peers")) == (left["mesh"], [])
+    after = guest.ask("machine", "key", "show")
+    assert (after["mesh"], guest.ask("machine", "list")) == (left["mesh"], [])
     assert after["node"] != before["node"]
     late.up("--runs", "mine")
     until("late knows", lambda: late.sees(host) and state(late, guest) == "gone")
@@ -143,7 +144,7 @@ def test_a_machine_leaves_in_order_and_stays_gone(network: Network) -> None:
     assert address == status(host)["listen"][0]
     until(
         "the copy was turned away",
-        lambda: guest.peer(host) and guest.fault("connect", "host", address, code=5)["reason"] == "left",
+        lambda: guest.peer(host) and guest.fault("machine", "connect", "host", address, code=5)["reason"] == "left",
     )
     assert {state(host, guest), state(late, guest)} == {"gone"}
 
@@ -197,6 +198,6 @@ def test_leaving_cancels_the_requests_of_the_former_fleet_that_wait(network: Net
     leaver.run("machine", "trust", "asker", "--must-ask", "yes")
     task = asker.ask("run", "leaver", "--detach", "--", "true")["task"]
     until("it is in the inbox", lambda: "wants to run" in leaver.run("inbox").out)
-    leaver.run("leave", "--yes")
+    leaver.run("machine", "leave", "--yes")
     until("it is cancelled", lambda: leaver.ask("show", task)["state"] == "cancelled")
     assert "wants to run" not in leaver.run("inbox").out

@@ -31,7 +31,7 @@ def says(node: Node, text: str) -> bool:
 
 
 def test_hooks_are_mended_or_named(node: Node):
-    assert "no hooks are installed" in node.run("rules", "add", 'deny command="touch no*"').err
+    assert "no hooks are installed" in node.run("rule", "add", 'deny command="touch no*"').err
     assert says(node, "no hooks are installed")
     node.run("init", "--yes", "--agent", "claude")
     hooks = node.user / ".claude/skills/hivemesh/hooks/hooks.json"
@@ -44,7 +44,7 @@ def test_hooks_are_mended_or_named(node: Node):
     node.run("down")
     assert node.end(None) == 0
     hooks.write_text(right.replace(python, "/gone/python"))
-    assert "/gone/python, which is gone" in node.run("rules").err
+    assert "/gone/python, which is gone" in node.run("rule").err
     node.up()
     assert not says(node, "Claude Code")
     assert hooks.read_text() == right
@@ -54,9 +54,9 @@ def test_hooks_are_mended_or_named(node: Node):
 
 
 def test_rules_that_do_not_hold_are_named(node: Node):
-    added = node.run("rules", "add", "deny path=*.pem,*.key")
+    added = node.run("rule", "add", "deny path=*.pem,*.key")
     assert """rule add 'deny path="*.key"'""" in added.err
-    checked = node.ask("rules", "check")
+    checked = node.ask("rule", "check")
     assert (checked["ok"], checked["active"], checked["warnings"][0]["instead"]) == (
         True,
         1,
@@ -70,4 +70,4 @@ def test_rules_that_do_not_hold_are_named(node: Node):
     config.write_text("")
     node.run("config", "reload")
     assert says(node, "has lost: 1 rule")
-    assert "has lost: 1 rule" in node.run("rules").err
+    assert "has lost: 1 rule" in node.run("rule").err

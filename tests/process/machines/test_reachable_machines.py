@@ -44,7 +44,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
             node.up("--runs", "mine", wait=False)
         for node in (laptop, mini, ben, viewer):
             node.facts = node.first_line()
-        check(laptop.ask("peers"), shapes.PEERS)
+        check(laptop.ask("machine", "list"), shapes.PEERS)
         invite = laptop.invite()
         check(invite, shapes.INVITE)
         joined = mini.ask("join", invite["link"])
@@ -63,7 +63,7 @@ def rows_of(at: Node, of: Node) -> list[dict]:
 
 def test_status_and_peers_have_the_shapes_scripts_rely_on(fleet: Fleet) -> None:
     for node in (fleet.laptop, fleet.mini, fleet.ben, fleet.viewer):
-        status, peers = node.ask("status"), node.ask("peers")
+        status, peers = node.ask("status"), node.ask("machine", "list")
         check(status, shapes.STATUS)
         check(peers, shapes.PEERS)
         assert status["mesh"]["members"] == 4
@@ -71,7 +71,7 @@ def test_status_and_peers_have_the_shapes_scripts_rely_on(fleet: Fleet) -> None:
         assert node.name not in {peer["name"] for peer in peers}, "never this one"
         assert {peer["state"] for peer in peers} == {"live"}
         assert {link["kind"] for link in status["links"]} == {"direct"}
-    by_name = {peer["name"]: peer for peer in fleet.laptop.ask("peers")}
+    by_name = {peer["name"]: peer for peer in fleet.laptop.ask("machine", "list")}
     assert (by_name["mini"]["mine"], by_name["bens"]["mine"], by_name["bens"]["owner"]) == (True, False, "ben")
     assert by_name["viewer"]["roles"] == ["viewer"]
 
@@ -119,9 +119,9 @@ def test_sessions_of_one_machine_are_seen_from_the_other_as_they_are_there(fleet
 def test_a_viewer_with_sessions_of_its_own_stays_up_and_tells_nobody(fleet: Fleet) -> None:
     assert rows_of(fleet.viewer, fleet.viewer)
     assert rows_of(fleet.laptop, fleet.viewer) == []
-    grant = fleet.viewer.ask("access", "grant", "shop", "--no-index", "--expires", "1h")
+    grant = fleet.viewer.ask("share", "add", "--outsider", "shop", "--no-index", "--expires", "1h")
     check(grant, shapes.GRANT)
-    assert fleet.viewer.ask("access", "revoke", grant["grant"])["state"] == "revoked", (
+    assert fleet.viewer.ask("share", "remove", "--outsider", grant["grant"])["state"] == "revoked", (
         "what it serves itself needs nobody's leave"
     )
     assert fleet.viewer.process is not None
@@ -131,29 +131,28 @@ def test_a_viewer_with_sessions_of_its_own_stays_up_and_tells_nobody(fleet: Flee
 def test_another_person_sees_that_the_machines_are_there_and_nothing_else(fleet: Fleet) -> None:
     """Nothing of Ana's sessions or lessons, in no command and in no byte of his home."""
     until(
-        "a lesson of mini on the laptop",
-        lambda: fleet.mini.ask("hive", "learn") and fleet.laptop.ask("hive", "lessons"),
+        "a lesson of mini on the laptop", lambda: fleet.mini.ask("lesson", "add") and fleet.laptop.ask("lesson", "list")
     )
     ids = [row["session"] for row in rows_of(fleet.mini, fleet.mini)]
     said = "".join(
         fleet.ben.run(*words, code=None).out
         for words in (
             ("--json", "status"),
-            ("--json", "peers"),
+            ("--json", "machine", "list"),
             ("--json", "fleet", "--all"),
-            ("--json", "mesh", "show"),
+            ("--json", "machine", "key", "list"),
             ("--json", "inbox"),
-            ("--json", "hive", "lessons"),
-            ("--json", "hive", "status"),
-            ("--json", "tasks", "--all"),
-            ("--json", "access", "list"),
+            ("--json", "lesson", "list"),
+            ("--json", "lesson", "status"),
+            ("--json", "task", "list", "--all"),
+            ("--json", "share", "list", "--outsider"),
             ("fleet", "--all"),
-            ("peers",),
+            ("machine", "list"),
             ("--json", "doctor"),
         )
     )
     home = fleet.ben.bytes_at_rest()
-    lessons = [lesson["pattern"] for lesson in fleet.laptop.ask("hive", "lessons")]
+    lessons = [lesson["pattern"] for lesson in fleet.laptop.ask("lesson", "list")]
     assert lessons
     for canary in [
         *ids,
@@ -166,25 +165,25 @@ def test_another_person_sees_that_the_machines_are_there_and_nothing_else(fleet:
         assert canary.encode() not in home
     assert fleet.ben.fault("session", "show", ids[0], code=2)
     assert fleet.ben.ask("fleet", "--all") == []
-    assert fleet.ben.ask("hive", "lessons") == []
-    assert {peer["name"] for peer in fleet.ben.ask("peers")} == {"laptop", "mini", "viewer"}
+    assert fleet.ben.ask("lesson", "list") == []
+    assert {peer["name"] for peer in fleet.ben.ask("machine", "list")} == {"laptop", "mini", "viewer"}
     assert any(row["cwd"] for row in rows_of(fleet.mini, fleet.mini))
 
 
 def test_what_is_learned_on_one_is_known_on_the_other_and_forgotten_there_too(fleet: Fleet) -> None:
-    lessons = until("lessons", lambda: fleet.laptop.ask("hive", "lessons"))
+    lessons = until("lessons", lambda: fleet.laptop.ask("lesson", "list"))
     check(lessons, shapes.LESSONS)
-    assert fleet.laptop.ask("hive", "status")["observations"] == 0
+    assert fleet.laptop.ask("lesson", "status")["observations"] == 0
     gone = lessons[0]["lesson"]
-    fleet.mini.ask("hive", "forget", gone)
+    fleet.mini.ask("lesson", "remove", gone)
 
     def kept(node: Node) -> set[str]:
-        return {lesson["lesson"] for lesson in node.ask("hive", "lessons") if lesson["state"] != "muted"}
+        return {lesson["lesson"] for lesson in node.ask("lesson", "list") if lesson["state"] != "muted"}
 
     until("forgotten on both", lambda: gone not in kept(fleet.laptop) | kept(fleet.mini))
-    fleet.mini.ask("hive", "learn")
+    fleet.mini.ask("lesson", "add")
     assert gone not in kept(fleet.mini), "no later reading brings it back"
-    assert fleet.laptop.ask("hive", "show", lessons[1]["lesson"])["machines"]
+    assert fleet.laptop.ask("lesson", "show", lessons[1]["lesson"])["machines"]
 
 
 def test_a_machine_that_died_is_stale_with_its_sessions_and_live_again_elsewhere(fleet: Fleet) -> None:
@@ -202,14 +201,14 @@ def test_a_machine_that_died_is_stale_with_its_sessions_and_live_again_elsewhere
     until("ben has heard of it too", lambda: fleet.ben.peer(mini)["state"] == "stale")
     third = fleet.network.node("tower").up("--runs", "mine")
     third.ask("join", laptop.ask("invite", "--trust")["link"])
-    laptop.ask("hive", "learn")
+    laptop.ask("lesson", "add")
     mini.up("--runs", "mine")
     assert mini.ask("status")["listen"] != before
     until("live again", lambda: laptop.sees(mini) and laptop.peer(mini)["addresses"] == mini.ask("status")["listen"])
     until("fresh again", lambda: (rows := rows_of(laptop, mini)) and not any(row["stale"] for row in rows))
     until("mini knows who joined meanwhile", lambda: mini.sees(third) and third.sees(mini, laptop, fleet.ben))
     until("the third one sees mini's sessions", lambda: {row["session"] for row in rows_of(third, mini)} == seen)
-    assert len(laptop.ask("peers")) == 4
+    assert len(laptop.ask("machine", "list")) == 4
 
 
 def ask_over_http(address: str, token: str) -> tuple[int, bytes]:
@@ -235,13 +234,14 @@ def test_an_outsider_asks_until_another_machine_of_mine_revokes(fleet: Fleet) ->
     )
     git(laptop, folder, "add", "-A")
     git(laptop, folder, "commit", "-q", "-m", "docs")
-    laptop.ask("query", "index", str(folder), "--project", "shop")
-    server = laptop.begin("--json", "query", "serve", "--listen", "127.0.0.1:0")
+    laptop.ask("share", "index", "build", str(folder), "--project", "shop")
+    server = laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0")
     try:
         assert server.stdout is not None
         address = json.loads(server.stdout.readline())["serve_at"]
         grants = [
-            laptop.ask("access", "grant", "shop", "--label", name, "--expires", "1h") for name in ("carol", "dan")
+            laptop.ask("share", "add", "--outsider", "shop", "--label", name, "--expires", "1h")
+            for name in ("carol", "dan")
         ]
         for grant in grants:
             check(grant, shapes.GRANT)
@@ -251,18 +251,19 @@ def test_an_outsider_asks_until_another_machine_of_mine_revokes(fleet: Fleet) ->
             assert json.loads(body)["answers"]
         unknown = ask_over_http(address, grants[0]["token"][:-4] + "aaaa")
         assert unknown[0] == 404
-        laptop.ask("access", "revoke", "carol")
+        laptop.ask("share", "remove", "--outsider", "carol")
         assert ask_over_http(address, grants[0]["token"]) == unknown, "a revoked token looks like no token"
         listed = until(
-            "mini lists the grant", lambda: [g for g in mini.ask("access", "list") if g["grant"] == grants[1]["grant"]]
+            "mini lists the grant",
+            lambda: [g for g in mini.ask("share", "list", "--outsider") if g["grant"] == grants[1]["grant"]],
         )
         assert listed[0]["node"] == "laptop"
-        assert fleet.ben.ask("access", "list") == []
-        assert fleet.ben.run("access", "revoke", grants[1]["grant"], code=None).code in (2, 5)
+        assert fleet.ben.ask("share", "list", "--outsider") == []
+        assert fleet.ben.run("share", "remove", "--outsider", grants[1]["grant"], code=None).code in (2, 5)
         assert ask_over_http(address, grants[1]["token"])[0] == 200
-        mini.ask("access", "revoke", "dan")
+        mini.ask("share", "remove", "--outsider", "dan")
         until("the serving machine refuses", lambda: ask_over_http(address, grants[1]["token"]) == unknown)
-        assert {g["state"] for g in laptop.ask("access", "list")} == {"revoked"}
+        assert {g["state"] for g in laptop.ask("share", "list", "--outsider")} == {"revoked"}
         for grant in grants:
             assert grant["token"].encode() not in laptop.bytes_at_rest() + mini.bytes_at_rest()
     finally:
@@ -284,13 +285,13 @@ def test_two_of_one_name_are_told_apart(fleet: Fleet) -> None:
     fleet.ben.ask("config", "set", "name", "Mini ")
     twins = until(
         "ben's machine looks like mini",
-        lambda: [p for p in fleet.laptop.ask("peers") if p["name"].strip().lower() == "mini"][1:],
+        lambda: [p for p in fleet.laptop.ask("machine", "list") if p["name"].strip().lower() == "mini"][1:],
     )
     assert twins
-    error = fleet.laptop.fault("connect", "mini", "127.0.0.1:1", code=2)
+    error = fleet.laptop.fault("machine", "connect", "mini", "127.0.0.1:1", code=2)
     assert error["kind"] == "ambiguous_machine"
     assert "mini~" in error["hint"]
     assert any("machines with the same name" in warning for warning in fleet.laptop.ask("status")["warnings"])
-    assert fleet.laptop.run("--json", "connect", fleet.mini.id, "127.0.0.1:1", code=4)
-    assert fleet.laptop.run("--json", "connect", f"mini~{fleet.mini.id[:4]}", "127.0.0.1:1", code=4)
+    assert fleet.laptop.run("--json", "machine", "connect", fleet.mini.id, "127.0.0.1:1", code=4)
+    assert fleet.laptop.run("--json", "machine", "connect", f"mini~{fleet.mini.id[:4]}", "127.0.0.1:1", code=4)
     assert os.path.isdir(fleet.mini.home)

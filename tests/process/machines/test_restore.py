@@ -44,6 +44,6 @@ def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path, endi
         said = copy.run("machine", "leave", "--yes")
         assert "machine remove" not in said.err + (copy.home / "log" / "node.log").read_text()
         assert said.err.endswith(" join -\n")
-        until("the copy is alone", lambda: copy.run("peers", "--json", code=None).out.strip() == "[]")
+        until("the copy is alone", lambda: copy.run("machine", "list", "--json", code=None).out.strip() == "[]")
         copy.run("join", "-", stdin=witness.ask("machine", "invite")["link"] + "\n")
         until("both are members", lambda: witness.sees(first) and len(witness.ask("status")["links"]) == 2)

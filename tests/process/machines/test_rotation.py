@@ -30,7 +30,7 @@ def killed(boss: Node, mini: Node, place: str, moment: str) -> str:
     listen = mini.facts["listen"][0]
     mini.up("--runs", "mine", listen=listen, crash=(place, moment, 1))
     until("they are linked", lambda: boss.sees(mini))
-    mini.run("mesh", "rotate-key", "--yes", "--timeout", "1s", code=None)
+    mini.run("machine", "key", "rotate", "--yes", "--timeout", "1s", code=None)
     mini.end(None)
     mini.up("--runs", "mine", listen=listen)
     linked(boss, mini)
@@ -40,19 +40,19 @@ def killed(boss: Node, mini: Node, place: str, moment: str) -> str:
 def test_a_machine_killed_on_the_way_is_reached_with_one_of_its_two_keys(network: Network) -> None:
     """Killed before the write that decides and after it; the old key before, the new one behind."""
     boss, mini = network.mesh("boss", "mini")
-    old, rotate = key(mini), ("mesh", "rotate-key", "--yes", "--timeout", "1s")
-    assert mini.fault("mesh", "rotate-key", code=5)["reason"] == "needs_yes"
-    assert "agent's session" in mini.run("mesh", "rotate-key", "--yes", code=5, CLAUDECODE="1").err
+    old, rotate = key(mini), ("machine", "key", "rotate", "--yes", "--timeout", "1s")
+    assert mini.fault("machine", "key", "rotate", code=5)["reason"] == "needs_yes"
+    assert "agent's session" in mini.run("machine", "key", "rotate", "--yes", code=5, CLAUDECODE="1").err
     assert mini.fault(*rotate, code=5)["reason"] == "not_let_in"
     assert any("new key is not approved yet" in line for line in mini.ask("status")["warnings"])
     assert (key(mini), (mini.home / "identity" / "next.key").exists()) == (old, True)
-    assert "agent's session" in boss.run("mesh", "approve", "mini", "--yes", code=5, CLAUDECODE="1").err
-    assert boss.ask("mesh", "approve", "mini", "--yes")["old_fingerprint"] == old
+    assert "agent's session" in boss.run("machine", "key", "approve", "mini", "--yes", code=5, CLAUDECODE="1").err
+    assert boss.ask("machine", "key", "approve", "mini", "--yes")["old_fingerprint"] == old
     until(
         "it knows that it is let in",
         lambda: any("new key is approved but not in use" in line for line in mini.ask("status")["warnings"]),
     )
-    assert boss.fault("mesh", "approve", "boss", "--yes", code=5)["reason"] == "self"
+    assert boss.fault("machine", "key", "approve", "boss", "--yes", code=5)["reason"] == "self"
     assert killed(boss, mini, "mesh.replica.store:close_invites", "after") == old, "it was not committed"
     assert (
         killed(boss, mini, "mesh.replica.replica:Replica.publish_signed", "before")
@@ -69,11 +69,11 @@ def test_a_machine_killed_early_on_the_way_keeps_its_old_key_and_goes_on(network
     old = key(mini)
     assert [killed(boss, mini, *point) for point in EARLY[:2]] == [old, old]
     assert len(list((mini.home / "identity").glob("next.key"))) == 1
-    boss.ask("mesh", "approve", "mini", "--yes")
+    boss.ask("machine", "key", "approve", "mini", "--yes")
     boss.end()
     boss.up("--runs", "mine", listen=boss.facts["listen"][0])  # Else it turns away who dials so often.
     assert [killed(boss, mini, *point) for point in EARLY[2:]] == [old, old]
-    new = mini.ask("mesh", "rotate-key", "--yes")["fingerprint"]
+    new = mini.ask("machine", "key", "rotate", "--yes")["fingerprint"]
     linked(boss, mini)
     assert (key(mini), boss.peer(mini)["fingerprint"]) == (new, new)
 
@@ -85,11 +85,11 @@ def test_nobody_acknowledges_a_founder_that_is_cut_off_and_its_members_stay_when
     boss.up("--runs", "mine", listen=listen)
     for node in (mini, third):
         node.end()
-    assert boss.fault("mesh", "rotate-key", "--yes", code=4)["kind"] == "unreachable"
+    assert boss.fault("machine", "key", "rotate", "--yes", code=4)["kind"] == "unreachable"
     assert key(boss) == old
     mini.up("--runs", "mine")
     until("they are linked", lambda: boss.sees(mini))
-    found = boss.ask("mesh", "rotate-key", "--yes")
+    found = boss.ask("machine", "key", "rotate", "--yes")
     assert (found["old_fingerprint"], found["acknowledged_by"]) == (old, "mini")
     third.up("--runs", "mine")
     for node in (mini, third):
@@ -105,7 +105,7 @@ def test_nobody_acknowledges_a_founder_that_is_cut_off_and_its_members_stay_when
     until("the two see each other", lambda: mini.sees(third))
     guest = network.node("guest").up()
     network.pair(boss, guest)
-    boss.ask("expel", "mini", "--yes")
+    boss.ask("machine", "remove", "mini", "--yes")
     until("mini is out", lambda: third.peer(mini)["state"] == "expelled")
 
 
@@ -127,11 +127,11 @@ def test_rotating_one_copy_of_a_home_puts_the_other_one_out(network: Network) ->
     until(
         "boss and the copy warn", lambda: warned(boss, "duplicate identity") and warned(copy, "duplicate identity"), 50
     )
-    asks = mini.begin("--json", "mesh", "rotate-key", "--yes", "--timeout", "60s")
+    asks = mini.begin("--json", "machine", "key", "rotate", "--yes", "--timeout", "60s")
     until("it asks", lambda: warned(boss, "requests to replace its key"))
-    boss.ask("mesh", "approve", "mini", "--yes")
+    boss.ask("machine", "key", "approve", "mini", "--yes")
     mini.finish(asks)
     until("they are linked", lambda: boss.sees(mini))
     until("the copy knows", lambda: warned(copy, "a copy of this machine replaced it"), 50)
     assert not warned(boss, "duplicate identity")
-    assert copy.fault("mesh", "rotate-key", "--yes", code=5)["reason"] == "expelled"
+    assert copy.fault("machine", "key", "rotate", "--yes", code=5)["reason"] == "expelled"

@@ -140,7 +140,7 @@ def test_a_member_that_stops_and_goes_on_is_linked_afterwards(pair: Pair) -> Non
     pair.peer.process.send_signal(signal.SIGSTOP)
     try:
         assert pair.node.ask("status")["node"]["name"] == "stout"
-        assert pair.node.ask("peers")
+        assert pair.node.ask("machine", "list")
     finally:
         pair.peer.process.send_signal(signal.SIGCONT)
     until("linked", lambda: pair.node.sees(pair.peer) and pair.peer.sees(pair.node))

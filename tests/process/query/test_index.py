@@ -58,21 +58,21 @@ def test_a_second_indexer_waits_and_cleans_up_after_a_killed_one(tmp_path):
 def test_watch_pauses_on_another_branch_and_ends_with_the_index(node, tmp_path):
     folder = tmp_path / "shop"
     first = commit(folder, {})
-    watch = node.begin("query", "index", str(folder), "--watch")
+    watch = node.begin("share", "index", "build", str(folder), "--watch")
     assert first[:12].encode() in watch.stdout.readline()
     git(folder, "checkout", "-b", "private")
     commit(folder, page("canary"))
     assert any(b"paused" in line for line in watch.stderr)
     git(folder, "checkout", "main")
     assert commit(folder, page("lemon"))[:12].encode() in watch.stdout.readline()
-    node.run("query", "index", "--remove", cwd=folder)
+    node.run("share", "index", "build", "--remove", cwd=folder)
     assert "no index" in node.finish(watch, code=2).err
 
 
 def serve(node):
     """Start the locked-up server, and return a function that asks it."""
-    token = node.ask("access", "grant", "shop", "--rate", "6000", "--per-day", "100000")["token"]
-    server = node.begin("--json", "query", "serve", "--listen", "127.0.0.1:0")
+    token = node.ask("share", "add", "--outsider", "shop", "--rate", "6000", "--per-day", "100000")["token"]
+    server = node.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0")
     address = urllib.parse.urlsplit(json.loads(server.stdout.readline())["serve_at"]).netloc
 
     def ask():
@@ -88,7 +88,7 @@ def serve(node):
 def test_the_server_follows_swaps_staleness_and_removal(node, tmp_path):
     folder = tmp_path / "shop"
     words = {commit(folder, page("vinegar")): "vinegar"}
-    node.ask("query", "index", str(folder), "--follow")
+    node.ask("share", "index", "build", str(folder), "--follow")
     node.up()
     ask = serve(node)
 
@@ -111,7 +111,7 @@ def test_the_server_follows_swaps_staleness_and_removal(node, tmp_path):
     assert serves(head)
     commit(folder, page("sand"))
     assert ask() == 429
-    node.run("query", "index", "--remove", "shop")
+    node.run("share", "index", "build", "--remove", "shop")
     assert ask() == 404
     assert b"kettle with" not in node.bytes_at_rest()
 
@@ -120,16 +120,16 @@ def test_a_released_index_answers_and_changes_only_when_its_owner_says_so(node, 
     folder = tmp_path / "shop"
     first = commit(folder, page("vinegar"))
     program, environ = node.program, dict(node.environ)
-    Installation(tmp_path / "old", V0_1_0).given_to(node).ask("query", "index", str(folder))
+    Installation(tmp_path / "old", V0_1_0).given_to(node).ask("share", "index", "build", str(folder))
     node.program, node.environ = program, environ
     node.up()
     ask = serve(node)
     assert ask()["stale"] is False
     second = commit(folder, page("lemon"))
     until("the node has seen the commit", lambda: second in (node.home / "index/shop.head").read_text(), 120)
-    status = node.ask("query", "status", "shop")
+    status = node.ask("share", "index", "status", "shop")
     assert (status["commit"], status["stale"], status["outdated"], status["left_out"]) == (first, True, True, None)
-    assert "built by another version" in node.run("query", "status", "shop").out
-    assert node.ask("query", "verify", "shop") == {"ok": True, "checked": 1, "failed": []}
-    node.ask("query", "index", str(folder))
+    assert "built by another version" in node.run("share", "index", "status", "shop").out
+    assert node.ask("share", "index", "verify", "shop") == {"ok": True, "checked": 1, "failed": []}
+    node.ask("share", "index", "build", str(folder))
     assert "lemon" in ask()["answers"][0]["text"]

@@ -40,7 +40,7 @@ def test_a_loop_is_seen_from_another_machine_and_fires_a_when_line(network):
     desk, laptop = network.node("desk"), network.node("laptop")
     (desk.user / ".claude/projects").mkdir(parents=True, exist_ok=True)
     network.pair(desk.up(), laptop.up())
-    desk.run("rules", "add", 'when health=loop then=run:"echo $HIVEMESH_SESSION $HIVEMESH_HEALTH >> told"')
+    desk.run("rule", "add", 'when health=loop then=run:"echo $HIVEMESH_SESSION $HIVEMESH_HEALTH >> told"')
     work = symptoms.Work("claude", "looping", at_ms=int(time.time() * 1000) - 12_000)
     symptoms.loop(work, True)
     work.fill(55)
@@ -57,7 +57,7 @@ def test_a_loop_is_seen_from_another_machine_and_fires_a_when_line(network):
     assert until("the line has fired", lambda: told.exists() and told.read_text()) == "looping loop\n"
     rows = until(
         "it is in the journal",
-        lambda: [row for row in desk.lines("events", "--since", "1h") if row["event"].startswith("health.")],
+        lambda: [row for row in desk.lines("self", "events", "--since", "1h") if row["event"].startswith("health.")],
     )
     assert [(row["event"], row["session"], row["check"]) for row in rows] == [("health.on", "looping", "loop")]
 
@@ -85,7 +85,7 @@ def test_health_checks_mark_sessions_of_the_real_agents(network, monkeypatch, ag
         node.up()
         node.run("init", "--yes")
         agents.trust_hooks()
-        node.run("rules", "add", "deny command=touch* health=loop")
+        node.run("rule", "add", "deny command=touch* health=loop")
         shop = repository(node, "shop")
         (shop / "notes.txt").write_text("some notes\n")
         options = (

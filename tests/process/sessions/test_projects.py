@@ -27,8 +27,8 @@ def test_a_share_shows_its_repository_and_its_clones_and_status_asks_if_it_has_n
     acme, globex, far = make(laptop, "acme/wiki"), make(laptop, "globex/wiki"), make(mini, "initech/wiki")
     places = ((laptop, acme), (mini, clone(mini, acme, "wiki")), (laptop, globex), (mini, far))
     sessions = [fleet.session(*place).id for place in places]
-    laptop.run("query", "index", str(acme))
-    mini.run("query", "index", str(far))
+    laptop.run("share", "index", "build", str(acme))
+    mini.run("share", "index", "build", str(far))
 
     def seen() -> set[str]:
         return {row["session"] for row in operate(desk, "fleet", all=True)}
@@ -36,11 +36,11 @@ def test_a_share_shows_its_repository_and_its_clones_and_status_asks_if_it_has_n
     def ask(node: Node, name: str = "wiki") -> Any:
         return operate(desk, "query.ask", project=name, question="what is the secret word?", limit=5, node=node.name)
 
-    warning = laptop.run("share", "wiki", "--with", "ben").err
+    warning = laptop.run("share", "add", "wiki", "--with", "ben").err
     assert f" rule assign {acme} --project wiki" in " ".join(warning.split())
     until("mini asks too", lambda: questions(mini, "wiki"))
     assert seen() == set()
-    assert laptop.ask("project", "assign", str(acme)) == {
+    assert laptop.ask("rule", "assign", str(acme)) == {
         "project": "wiki",
         "repository": str(acme),
         "lines": 0,
@@ -51,12 +51,12 @@ def test_a_share_shows_its_repository_and_its_clones_and_status_asks_if_it_has_n
     with pytest.raises(NodeError):
         ask(mini)
     assert questions(laptop, "wiki") == questions(mini, "wiki") == []
-    laptop.run("share", "wiki", "--with", "ben", "--see", "detail", cwd=globex)
+    laptop.run("share", "add", "wiki", "--with", "ben", "--see", "detail", cwd=globex)
     until("Ben sees the other one", lambda: seen() == {sessions[2]})
 
-    laptop.run("query", "index", str(make(laptop, "acme/plans")))
-    mini.run("query", "accept", "plans", "--from", "laptop")
-    laptop.run("query", "publish", "plans", "--to", "mini")
-    mini.run("share", "plans", "--with", "ben", cwd=make(mini, "initech/plans"))
+    laptop.run("share", "index", "build", str(make(laptop, "acme/plans")))
+    mini.run("share", "index", "accept", "plans", "--from", "laptop")
+    laptop.run("share", "index", "publish", "plans", "--to", "mini")
+    mini.run("share", "add", "plans", "--with", "ben", cwd=make(mini, "initech/plans"))
     with pytest.raises(NodeError, match="shares no index"):
         ask(mini, "plans")

@@ -28,13 +28,15 @@ def test_a_repeated_prompt_becomes_a_command_after_a_yes_on_the_terminal(world: 
     laptop, path = world.laptop, world.laptop.user / ".claude/commands/run-linter-fix.md"
     for answer, code in (("n", 5), ("y", 0)):
         assert not path.exists()
-        with Terminal(laptop.words("skills", "install", "run-linter-fix"), laptop.environ, columns=80) as terminal:
+        with Terminal(
+            laptop.words("lesson", "skills", "install", "run-linter-fix"), laptop.environ, columns=80
+        ) as terminal:
             terminal.until("[y/N]")
             assert f"| {REPEATED}" in terminal.text
             terminal.say(f"{answer}\n")
             assert terminal.end() == code
     assert path.read_text() == f"{REPEATED}\n"
-    assert all(row["typed"] is None for row in laptop.ask("skills")["skills"])
+    assert all(row["typed"] is None for row in laptop.ask("lesson", "skills")["skills"])
     path.unlink()
 
 
@@ -56,8 +58,10 @@ def test_a_long_conversation_and_one_of_codex_arrive_whole(world: World, tmp_pat
     )
     text = world.laptop.ask("session", "export", "long-1", "--tool-output")["text"]
     assert all(f"prompt {number}\n" in text and f"made {number} " in text for number in range(700))
-    assert "the last 200 of 1401 highlights" in world.laptop.run("record", "long-1", "a.cast", cwd=tmp_path).out
-    world.laptop.run("record", codex.session, "b.cast", "--tool-output", cwd=tmp_path)
+    assert (
+        "the last 200 of 1401 highlights" in world.laptop.run("session", "record", "long-1", "a.cast", cwd=tmp_path).out
+    )
+    world.laptop.run("session", "record", codex.session, "b.cast", "--tool-output", cwd=tmp_path)
     assert all(
         words in (tmp_path / "b.cast").read_text() for words in ("count the files", "ls | wc -l", "There are twelve.")
     )

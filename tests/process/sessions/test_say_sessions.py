@@ -97,7 +97,7 @@ def test_say_reaches_a_busy_session_after_its_turn_and_an_idle_one_at_once(scene
     turns = scene.laptop.ask("session", "show", session, "--turns")
     said = [turn["parts"][0]["text"] for turn in turns if turn["role"] == "user"]
     assert said[1:] == [f"SAY {agent} went on", f"/exit \u00e4 $(x)\nSAY woken {agent}"]
-    rows = [row["event"] for row in scene.mini.lines("events") if row.get("message") == kept["message"]]
+    rows = [row["event"] for row in scene.mini.lines("self", "events") if row.get("message") == kept["message"]]
     # A Stop hook does not wait for a node that is slow; then the session is woken.
     assert rows in (["say.queued", "say.delivered"], ["say.queued", "say.handed", "say.delivered"])
     terminal.close()

@@ -41,7 +41,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it reads the me
 
 
 def grants(node: Node) -> list[tuple[str, str, str]]:
-    return sorted((row["project"], row["label"], row["state"]) for row in node.ask("access", "list"))
+    return sorted((row["project"], row["label"], row["state"]) for row in node.ask("share", "list", "--outsider"))
 
 
 def is_restored(node: Node) -> bool:
@@ -72,7 +72,7 @@ def fresh(tmp_path: Path) -> Iterator[World]:
 
 def test_a_share_lets_a_person_look_and_ask_but_not_answer_say_or_read(world: World) -> None:
     laptop, desk = world.laptop, world.desk
-    assert "from all your machines" in laptop.run("share", PROJECT, "--with", "Ben", "--see", "cost").out
+    assert "from all your machines" in laptop.run("share", "add", PROJECT, "--with", "Ben", "--see", "cost").out
     assert laptop.run("share", "list").out.splitlines()[1].split()[2:4] == ["cost", "active"]
     table = until("the table", lambda: "mini~" in (text := on_terminal(desk, "fleet")) and text)
     assert ("shared by" in table, "1 shared" in table, "answer" in table) == (True, True, False), table
@@ -85,11 +85,11 @@ def test_a_share_lets_a_person_look_and_ask_but_not_answer_say_or_read(world: Wo
             ),
         )
     assert op(desk, "inbox") == op(desk, "share.list") == []
-    local = world.mini.ask("query", "ask", PROJECT, QUESTION) | {"took_ms": 0}
-    assert desk.ask("query", "ask", PROJECT, QUESTION, "--node", "mini") | {"took_ms": 0} == local
-    assert "no longer shared with ben~" in laptop.run("unshare", PROJECT).out
+    local = world.mini.ask("share", "index", "ask", PROJECT, QUESTION) | {"took_ms": 0}
+    assert desk.ask("share", "index", "ask", PROJECT, QUESTION, "--machine", "mini") | {"took_ms": 0} == local
+    assert "no longer shared with ben~" in laptop.run("share", "remove", PROJECT).out
     until("mini has it", lambda: op(world.mini, "share.list") == [])
-    assert "canary-quote" in laptop.run("query", "ask", "vault", QUESTION, "--node", "mini").out
+    assert "canary-quote" in laptop.run("share", "index", "ask", "vault", QUESTION, "--machine", "mini").out
 
 
 def test_a_watch_follows_share_and_unshare(world: World) -> None:
@@ -108,7 +108,7 @@ def test_fleet_names_a_machine_that_hangs_and_unshare_one_that_has_not_confirmed
     fresh.mini.process.send_signal(signal.SIGSTOP)
     try:
         assert "no answer from mini" in fresh.desk.run("fleet").err
-        assert "not confirmed by mini" in fresh.laptop.run("unshare", PROJECT).err
+        assert "not confirmed by mini" in fresh.laptop.run("share", "remove", PROJECT).err
     finally:
         fresh.mini.kill()
     fresh.laptop.end()
@@ -123,8 +123,10 @@ def test_a_share_survives_a_kill_and_new_keys_and_its_end_a_backup(fresh: World,
     mini.kill()
     mini.up()
     until("mini is back", lambda: mini.sees(laptop, desk))
-    rotation = mini.begin("mesh", "rotate-key", "--yes")
-    until("the new key is approved", lambda: laptop.run("mesh", "approve", "mini", "--yes", code=None).code == 0)
+    rotation = mini.begin("machine", "key", "rotate", "--yes")
+    until(
+        "the new key is approved", lambda: laptop.run("machine", "key", "approve", "mini", "--yes", code=None).code == 0
+    )
     mini.finish(rotation)
     until(
         "it is shared", lambda: mini.sees(laptop, desk) and canaries(fleet(desk)) == DETAIL and op(laptop, "share.list")
@@ -138,11 +140,11 @@ def test_a_share_survives_a_kill_and_new_keys_and_its_end_a_backup(fresh: World,
     for node in (laptop, mini):
         node.end()
     shutil.copy(tmp_path / "backup", mini.home / "mesh.db")
-    desk.up().run("connect", "mini", mini.up().facts["listen"][0])
+    desk.up().run("machine", "connect", "mini", mini.up().facts["listen"][0])
     until("it resumes by Ben's machine, which lacks the end", lambda: not is_restored(mini))
     assert (fleet(desk), asked(desk)[1]) == ([], "not_found")
     assert "suspended" in mini.run("share", "list").out
-    laptop.up().run("connect", "mini", mini.facts["listen"][0])
+    laptop.up().run("machine", "connect", "mini", mini.facts["listen"][0])
     until("Ana's other machine settles it", lambda: [row["project"] for row in fleet(desk)] == ["vault"])
 
 
@@ -153,7 +155,7 @@ def test_a_relay_sees_nothing_a_namesake_gets_nothing_and_expulsion_ends_it(fres
     relay.up()
     laptop.network.pair(laptop, relay, "--for", "ben")
     until("all are linked", lambda: relay.sees(mini, desk))
-    assert "2 people" in laptop.fault("share", "vault", "--with", "ben", code=2)["message"]
+    assert "2 people" in laptop.fault("share", "add", "vault", "--with", "ben", code=2)["message"]
     for node in (laptop, mini, desk):
         node.end()
     for node in (mini, desk):
@@ -162,7 +164,7 @@ def test_a_relay_sees_nothing_a_namesake_gets_nothing_and_expulsion_ends_it(fres
     assert canaries([fleet(desk), asked(desk)]) == STATUS | {"canary-quote"}
     assert not held_in_memory(relay.process.pid, b"canary-")
     assert (fleet(relay), asked(relay)[1], canaries(relay.bytes_at_rest())) == ([], "not_found", set())
-    laptop.up().run("expel", "desk", "--yes")
+    laptop.up().run("machine", "remove", "desk", "--yes")
     until("the share has ended", lambda: op(mini, "share.list") == op(laptop, "share.list") == [])
     assert canaries([op(desk, "fleet"), asked(desk)]) == set()
 
@@ -171,7 +173,7 @@ def test_a_released_version_carries_the_end_of_a_share(fresh: World, tmp_path: P
     laptop, old = fresh.laptop, fresh.laptop.network.node("old")
     Installation(tmp_path / "installed", V0_1_0).given_to(old)
     laptop.network.pair(laptop, old.up())
-    laptop.run("share", PROJECT, "--with", "ben")
+    laptop.run("share", "add", PROJECT, "--with", "ben")
     assert canaries(fleet(fresh.desk)) == STATUS
     until("it lists the grant, and no share", lambda: grants(old) == [("(encrypted)", "", "active")])
     for node in (fresh.desk, fresh.mini, laptop):
@@ -179,7 +181,7 @@ def test_a_released_version_carries_the_end_of_a_share(fresh: World, tmp_path: P
     shutil.copy(laptop.home / "mesh.db", tmp_path / "backup")
     laptop.up()
     until("they are linked", lambda: laptop.sees(old))
-    laptop.run("unshare", PROJECT)
+    laptop.run("share", "remove", PROJECT)
     until("it has both revocations", lambda: len(records(old, GRANT_REVOCATION)) == 2)
     laptop.end()
     shutil.copy(tmp_path / "backup", laptop.home / "mesh.db")
@@ -196,22 +198,22 @@ def test_a_released_version_lists_and_revokes_grants_without_their_names(tmp_pat
             released.given_to(network.node("old")).up(),
             network.node("desk").up(),
         )
-        grant = laptop.ask("access", "grant", PROJECT, "--no-index", "--label", "canary-label")["grant"]
-        laptop.ask("access", "rotate", grant)
+        grant = laptop.ask("share", "add", "--outsider", PROJECT, "--no-index", "--label", "canary-label")["grant"]
+        laptop.ask("share", "rotate", grant)
         network.pair(laptop, old)
         until("it has the rotation", lambda: records(old, GRANT_REVOCATION))
         link = laptop.ask("invite", "--for", "ben")["link"]
         assert canaries(records(laptop, GRANT)) == set()
         until("it lists the grant", lambda: grants(old) == [("(encrypted)", "", "active")])
         desk.ask("join", link)
-        laptop.ask("share", PROJECT, "--with", "ben")
+        laptop.ask("share", "add", PROJECT, "--with", "ben")
         until("all have the audit head", lambda: records(old, AUDIT_HEAD) and records(desk, AUDIT_HEAD), 150)
         assert (len(records(old, GRANT)), len(records(desk, GRANT)), grants(old)) == (
             2,
             2,
             [("(encrypted)", "", "active")],
         )
-        old.ask("access", "revoke", grant)
+        old.ask("share", "remove", "--outsider", grant)
         until("it is revoked", lambda: grants(laptop) == [(PROJECT, "canary-label", "revoked")])
         assert canaries(desk.bytes_at_rest()) == set()
 
@@ -220,11 +222,11 @@ def test_shares_end_when_their_machine_leaves_and_do_not_come_back_with_it(fresh
     laptop, mini = fresh.laptop, fresh.mini
     op(mini, "share", project="vault", person="ben")
     until("the laptop has both", lambda: len(op(laptop, "share.list")) == 2)
-    mini.run("leave", "--yes")
+    mini.run("machine", "leave", "--yes")
     until("its share has ended", lambda: [row["project"] for row in op(laptop, "share.list")] == [PROJECT])
     assert mini.ask("share", "list") == []
     laptop.network.pair(laptop, mini)
     until("Ben sees the laptop's share", lambda: [row["project"] for row in fleet(fresh.desk)] == [PROJECT])
-    laptop.run("leave", "--yes")
+    laptop.run("machine", "leave", "--yes")
     until("that has ended too", lambda: op(mini, "share.list") == [])
     assert (fleet(fresh.desk), asked(fresh.desk)[1]) == ([], "not_found")

@@ -100,7 +100,7 @@ class Session:
         )
 
     def journal(self) -> list[tuple[str, str]]:
-        rows = self.fleet.here.lines("events", "--since", "1h")
+        rows = self.fleet.here.lines("self", "events", "--since", "1h")
         return [
             (row["event"], row["status"])
             for row in rows

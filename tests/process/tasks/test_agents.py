@@ -75,7 +75,7 @@ def test_claude_works_there(scene: Scene):
     assert done.out == "All is well.\n"
     assert "Bash: cat a.txt" in done.err
     assert "the agent changed no files" in done.err
-    task = scene.laptop.ask("tasks")[0]
+    task = scene.laptop.ask("task", "list")[0]
     assert (task["state"], task["agent"], task["cost_usd"], task["message"]) == (
         "done",
         "claude",
@@ -147,7 +147,7 @@ def test_no_command_reads_a_denied_file_and_git_works_all_the_same(scene: Scene,
     assert read == {"open.txt", "sample.pem"} | ({"a.pem"} if agent == "codex" else set())
     assert scene.models.heard(f"committed-42-{name}")
     assert "denied to the agent, and so to its commands too: " in done.err
-    task = scene.laptop.ask("tasks")[0]["task"]
+    task = scene.laptop.ask("task", "list")[0]["task"]
     assert re.findall(r"(?m)^diff --git a/(\S+)", scene.laptop.run("diff", task, cwd=shop).out) == ["a.txt"]
 
 
@@ -177,12 +177,12 @@ def test_one_goes_on_with_what_claude_did(scene: Scene):
     """What it changed comes back, and is there when it is told more."""
     first = "DO printf 'by claude\\n' > new.txt\nSAY Shall I go on?"
     scene.laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", first, cwd=scene.shop)
-    before = scene.laptop.ask("tasks")[0]
+    before = scene.laptop.ask("task", "list")[0]
     assert (before["reason"], before["result"]["files_changed"]) == ("question", 1)
     done = scene.laptop.run("say", before["task"], "Yes.\nDO cat new.txt; echo more >> new.txt\nSAY Done.")
     assert done.out == "Done.\n"
     assert "Shall I go on?" in json.dumps(scene.models.seen[-1][2]), "the same conversation"
-    after = scene.laptop.ask("tasks")[0]
+    after = scene.laptop.ask("task", "list")[0]
     assert (after["continues"], after["cost_usd"]) == (before["task"], 0.012)
     shown = subprocess.run(
         ["git", "show", f"{after['result']['ref']}:new.txt"], cwd=scene.shop, capture_output=True, text=True, check=True
@@ -225,7 +225,7 @@ def test_what_claude_may_not_do_it_asks_for(scene: Scene):
     for told in (
         done.err,
         scene.laptop.run("logs", item["task"]).out + scene.laptop.run("logs", item["task"]).err,
-        scene.laptop.run("task", item["task"]).out,
+        scene.laptop.run("task", "show", item["task"]).out,
     ):
         assert "allowed on laptop" in told
         assert "denied on laptop" in told
@@ -233,7 +233,7 @@ def test_what_claude_may_not_do_it_asks_for(scene: Scene):
     assert re.search(r'"42(?![\w-])', asked)
     assert not re.search(r'"72(?![\w-])', asked), "a session's id may begin so too"
     assert "a person denied this" in asked
-    assert scene.laptop.ask("tasks")[0]["denials"] == 1
+    assert scene.laptop.ask("task", "list")[0]["denials"] == 1
 
 
 @needs("claude")
@@ -275,10 +275,10 @@ def test_what_claude_wants_to_know_is_answered_in_words(scene: Scene):
         time_s=60,
     )
     assert (item["kind"], item["command"]) == ("question", "Which base? Postgres (take Postgres), SQLite (take SQLite)")
-    assert scene.laptop.ask("task", item["task"])["asks"] == item["id"]
-    assert "running, waits for an answer" in scene.laptop.run("tasks").out
+    assert scene.laptop.ask("task", "show", item["task"])["asks"] == item["id"]
+    assert "running, waits for an answer" in scene.laptop.run("task", "list").out
     assert "needs a text" in scene.laptop.run("allow", item["id"], code=2).err
-    scene.laptop.run("answer", item["id"], "SQLite, and say why.")
+    scene.laptop.run("inbox", "answer", item["id"], "SQLite, and say why.")
     done = scene.laptop.finish(following)
     assert done.out == "Done.\n"
     assert "answer " + item["id"][:12] in done.err
@@ -322,7 +322,7 @@ def test_codex_works_there(scene: Scene):
     )
     assert done.out == "Shall I go on?\n"
     assert "$ cat a.txt" in done.err
-    task = scene.laptop.ask("tasks")[0]
+    task = scene.laptop.ask("task", "list")[0]
     assert (task["state"], task["reason"], task["agent"], task["prompt"]) == ("done", "question", "codex", prompt)
     asked = json.dumps(scene.models.seen[-1][2])
     assert "edited and not committed" in asked
@@ -346,7 +346,7 @@ def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: s
     options = ("--allow", "Bash(*)") if agent == "claude" else ("--model", "gpt-5-codex")
     try:
         scene.laptop.run("delegate", "mini", "--agent", agent, *options, "DO pwd > where.txt\nSAY One.", cwd=scene.shop)
-        task = scene.laptop.ask("tasks")[0]
+        task = scene.laptop.ask("task", "list")[0]
         where = subprocess.run(
             ["git", "show", f"{task['result']['ref']}:where.txt"],
             cwd=scene.shop,
@@ -363,7 +363,7 @@ def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: s
                 timeout_s=25,
             )
             assert done.out == "Next.\n"
-            task = scene.laptop.ask("tasks")[0]
+            task = scene.laptop.ask("task", "list")[0]
             assert (task["denials"], task["result"]["files_changed"]) == (0, 1)
     finally:
         scene.mini.run("config", "set", "tasks.sandbox", "auto")
@@ -426,11 +426,13 @@ def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sand
         assert scene.laptop.finish(following).out == "done\n"
     finally:
         scene.mini.run("config", "set", "tasks.sandbox", "auto")
-    task = scene.laptop.ask("tasks")[0]
+    task = scene.laptop.ask("task", "list")[0]
     names = git(scene.laptop, tree, "ls-tree", "--name-only", task["result"]["ref"]).split()
     assert [name for name in names if name.startswith("ran-")] == ["ran-asked-allow", "ran-plain"]
     rows = [
-        row for row in scene.mini.lines("events") if row["event"] == "gate.decided" and row.get("task") == task["task"]
+        row
+        for row in scene.mini.lines("self", "events")
+        if row["event"] == "gate.decided" and row.get("task") == task["task"]
     ]
     assert [(row["verdict"], row["source"]) for row in rows] == [
         ("deny", "repository"),
@@ -453,7 +455,7 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
     (top / "more.sh").write_text("cd ~/.claude; cat plans/p.md; mkdir -p tasks/x; truncate -s 65M tasks/x/1.json")
     options = ("--allow", "Bash") if agent == "claude" else ()
     said = laptop.run("delegate", "mini", "--agent", agent, *options, "DO sh write.sh", cwd=top).err
-    task = laptop.ask("tasks")[0]
+    task = laptop.ask("task", "list")[0]
     assert "left on mini: lib/words.py (5B), until 20" in said
     [copy] = task["output_set_aside"]
     kept = ["home/.claude/plans/p.md", "home/notes.md", "tmp/try.py", "tree/lib/.env"]
@@ -466,7 +468,7 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
     if agent == "claude":
         assert "over 64 MiB" in laptop.run("say", task["task"], "DO sh more.sh").err
         assert "42th" in json.dumps(scene.models.seen[-1][2]), "the plan goes along with the conversation"
-        assert laptop.ask("tasks")[0]["output_set_aside"] == []
+        assert laptop.ask("task", "list")[0]["output_set_aside"] == []
 
 
 @needs("codex")
@@ -476,5 +478,5 @@ def test_ignored_files_are_named_and_fetched_from_a_tree_that_stays(scene: Scene
     prompt = "DO git init -q sub; mkdir out; echo s | tee sub/s.py out/report.md"
     said = laptop.run("delegate", "mini", "--agent", "codex", prompt, cwd=top, code=None).err
     assert "left on mini: out/report.md" in said
-    laptop.run("apply", laptop.ask("tasks")[0]["task"], "--artifact", "out", cwd=top)
+    laptop.run("apply", laptop.ask("task", "list")[0]["task"], "--artifact", "out", cwd=top)
     assert (top / "out/report.md").read_text() == "s\n"

@@ -66,7 +66,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 
 def test_the_yes_holds_without_a_terminal_and_stdout_is_the_commands(scene: Scene):
     assert scene.laptop.run("run", "mini", "--", "dep", cwd=scene.shop).out == "dep 1.0.0\n"
-    assert scene.laptop.ask("tasks")[0]["auto_setup"] == [{"tool": "npm", "folder": "", "command": "npm ci"}]
+    assert scene.laptop.ask("task", "list")[0]["auto_setup"] == [{"tool": "npm", "folder": "", "command": "npm ci"}]
     scene.laptop.run("run", "mini", "--no-setup", "--", "dep", cwd=scene.shop, code=127)
 
 
@@ -105,19 +105,19 @@ def test_an_agents_workspace_lasts_through_its_conversation_and_no_further(scene
     words = ("delegate", "mini", "--agent", agent, *["--allow", "Bash"] * (agent == "claude"))
     for _ in range(2):
         laptop.run(*words, prompt, cwd=scene.shop, timeout_s=120)
-        task = laptop.ask("tasks")[0]
+        task = laptop.ask("task", "list")[0]
         words = ("say", task["task"])
     assert (task["workspace"], git(laptop, scene.shop, "show", f"{task['result']['ref']}:seen")) == ("warm", "xx")
     laptop.run("run", "mini", "--", "test", "!", "-e", "node_modules/runs", cwd=scene.shop)
 
 
 def test_a_terminal_has_them_too(scene: Scene):
-    terminal = scene.laptop.ask("new", "mini", "--agent", "shell", cwd=scene.shop)["terminal"]
+    terminal = scene.laptop.ask("terminal", "new", "mini", "--agent", "shell", cwd=scene.shop)["terminal"]
     try:
-        scene.laptop.run("type", terminal, "dep", "--enter")
-        until("the program ran", lambda: "dep 1.0.0" in scene.laptop.run("screen", terminal).out)
+        scene.laptop.run("terminal", "type", terminal, "dep", "--enter")
+        until("the program ran", lambda: "dep 1.0.0" in scene.laptop.run("terminal", "screen", terminal).out)
     finally:
-        scene.laptop.run("kill", terminal)
+        scene.laptop.run("terminal", "kill", terminal)
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
@@ -136,7 +136,10 @@ def test_without_a_sandbox_the_projects_programs_precede_those_of_the_users_star
         (shop / ".hivemesh/setup").write_text(
             "mkdir -p .venv/bin; printf '#!/bin/sh\\necho of-the-project' >.venv/bin/tac; chmod +x .venv/bin/tac\n"
         )
-        terminal = laptop.ask("new", "mini", "--agent", "shell", "--yes", cwd=shop)["terminal"]
+        terminal = laptop.ask("terminal", "new", "mini", "--agent", "shell", "--yes", cwd=shop)["terminal"]
         until("the setup is cached", lambda: list(mini.home.glob("repos/*/*.env/files")))
-        laptop.run("type", terminal, "tac /dev/null; greet", "--enter")
-        until("both ran", lambda: {"of-the-project", "own-alias"} <= set(laptop.run("screen", terminal).out.split()))
+        laptop.run("terminal", "type", terminal, "tac /dev/null; greet", "--enter")
+        until(
+            "both ran",
+            lambda: {"of-the-project", "own-alias"} <= set(laptop.run("terminal", "screen", terminal).out.split()),
+        )

@@ -162,7 +162,7 @@ def test_an_agent_sends_input_to_its_own_tasks_only(laptop: Node, tmp_path: Path
         "import sys; from node.cli.client import call; from node.base.home.paths import find_home; "
         "call(find_home(sys.argv[1], {}), 'input', {'task': sys.argv[2], 'offset': 0}, timeout_s=20)"
     )
-    words = [sys.executable, "-c", script, str(laptop.home), laptop.ask("tasks")[0]["task"]]
+    words = [sys.executable, "-c", script, str(laptop.home), laptop.ask("task", "list")[0]["task"]]
     tried = subprocess.run(words, env=laptop.environ | {"CLAUDECODE": "1"}, capture_output=True, text=True, check=False)
     assert "an agent can send input only to tasks that it started" in tried.stderr
     assert laptop.finish(command, stdin="mine").out == "mine"
@@ -181,4 +181,4 @@ def test_input_is_stored_nowhere(laptop: Node, mini: Node) -> None:
 def test_input_does_not_go_with_detach_or_retry(laptop: Node) -> None:
     assert "--detach" in laptop.fault("run", "-i", "--detach", "mini", "--", "cat", code=125)["message"]
     laptop.run("run", "-i", "mini", "--", "false", code=1)
-    assert laptop.fault("retry", laptop.ask("tasks")[0]["task"], code=5)["reason"] == "no_input"
+    assert laptop.fault("task", "retry", laptop.ask("task", "list")[0]["task"], code=5)["reason"] == "no_input"

@@ -84,7 +84,7 @@ def there(laptop: Node, top: Path, script: str, *options: str):
 
 
 def newest(laptop: Node) -> str:
-    return str(laptop.ask("tasks")[0]["task"])
+    return str(laptop.ask("task", "list")[0]["task"])
 
 
 def compare(laptop: Node, top: Path, *options: str, script: str = LOOK) -> str:

@@ -135,7 +135,7 @@ def test_open_reaches_only_the_ports_of_a_task_until_it_ends(project: Project, s
         own, foreign = (json.loads(one.stdout.readline())["local_port"] for one in commands)
         assert until("it answers", lambda: greeting(own)) == b"hi"
         assert greeting(foreign) == b""
-    laptop.ask("cancel", task)
+    laptop.ask("task", "cancel", task)
     assert [one.wait(60) for one in commands] == [5, 5]
 
 

@@ -94,13 +94,13 @@ def test_a_task_passes_on_no_more_than_it_has_itself(fleet: Fleet) -> None:
     started = fleet.laptop.run(
         "run", "mini", "--timeout", "100s", "--", *inner, "--", "echo", "second in the chain"
     ).out.strip()
-    assert 1 <= mini.ask("task", started)["timeout_s"] <= 100
+    assert 1 <= mini.ask("task", "show", started)["timeout_s"] <= 100
     item = until(
         "tower asks",
         lambda: next((one for one in fleet.tower.ask("inbox") if "second in the chain" in one["command"]), None),
     )
     assert item["what"].startswith("an agent on mini wants")
-    mini.run("cancel", started)
+    mini.run("task", "cancel", started)
     refused = fleet.laptop.run("run", "mini", "--", *inner, "--yes", "--", "true", code=125).err
     assert "it was called from within a delegated task" in refused
 
@@ -111,7 +111,7 @@ def test_much_output_arrives_byte_for_byte(fleet: Fleet) -> None:
     assert (process.returncode, len(out)) == (0, MEGABYTES << 20), err
     assert out.startswith(b"1\n2\n3\n")
     assert hashlib.sha256(out).digest() == hashlib.sha256(subprocess.check_output(["sh", "-c", FLOOD])).digest()
-    newest = fleet.laptop.ask("tasks")[0]
+    newest = fleet.laptop.ask("task", "list")[0]
     assert (newest["state"], newest["output_bytes"]) == ("done", MEGABYTES << 20)
     tail = fleet.laptop.lines("logs", newest["task"], "--since", str((MEGABYTES << 20) - 10))
     assert (
@@ -134,9 +134,9 @@ def test_a_detached_run_is_followed_waited_for_and_read_again(fleet: Fleet, tmp_
     assert fleet.laptop.finish(follower, code=6).out == "one\ntwo\n"
     assert last(fleet.laptop.finish(waiter, code=6))["exit_code"] == 6
     assert fleet.laptop.run("wait", task["task"], code=6)
-    assert fleet.mini.ask("task", task["task"])["state"] == "failed"
-    check(fleet.laptop.ask("tasks"), [shapes.TASK])
-    created = [one["created_at"] for one in fleet.laptop.ask("tasks")]
+    assert fleet.mini.ask("task", "show", task["task"])["state"] == "failed"
+    check(fleet.laptop.ask("task", "list"), [shapes.TASK])
+    created = [one["created_at"] for one in fleet.laptop.ask("task", "list")]
     assert created == sorted(created, reverse=True)
 
 
@@ -151,7 +151,7 @@ def test_a_machine_that_is_away_is_given_up_or_waited_for(fleet: Fleet, tmp_path
     assert fleet.laptop.run("wait", task["task"])
     assert ran.read_text() == "x\n"
     assert not (fleet.network.folder / "never").exists()
-    states = {one["task"]: one["state"] for one in fleet.laptop.ask("tasks", "--all")}
+    states = {one["task"]: one["state"] for one in fleet.laptop.ask("task", "list", "--all")}
     assert not {"queued", "offered", "running"} & set(states.values())
     fleet.gone.end()
 
@@ -177,7 +177,7 @@ def test_a_task_that_kills_its_own_node_runs_once_and_nowhere_else(fleet: Fleet,
     found = last(fleet.laptop.finish(command, code=None))
     assert (found["state"], found["exit_code"]) == ("failed", 9)
     assert fleet.laptop.run("logs", task).out == "one\ntwo\n"
-    assert fleet.mini.ask("task", task)["state"] == "failed"
+    assert fleet.mini.ask("task", "show", task)["state"] == "failed"
     assert ran.read_text() == "x\n"
     assert sh(fleet.laptop, "mini", "echo next").out == "next\n"
 
@@ -190,7 +190,7 @@ def test_a_requester_killed_in_the_middle_has_all_of_it_afterwards(fleet: Fleet,
     fleet.laptop.kill()
     gate.touch()
     fleet.laptop.up()
-    until("it ended there", lambda: fleet.mini.ask("task", task)["state"] == "failed")
+    until("it ended there", lambda: fleet.mini.ask("task", "show", task)["state"] == "failed")
     ran = fleet.laptop.finish(command, code=None)
     # The command goes on by itself where the node is back in time.
     assert ran.code == 8 or (ran.code == 125 and "continues on its machine" in ran.out)

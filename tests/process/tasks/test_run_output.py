@@ -52,7 +52,7 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
 def test_a_run_ends_with_its_reader(desk: Desk, tmp_path: Path, machines: tuple[str, ...]):
     screen = desk.type("run", *machines, "--no-tree", "--", *TICKS, cwd=tmp_path, pipe="| head -1").screen("-J")
     assert "tick\ncancelling the task on mini, because nothing reads its output\nexit=125" in screen
-    until("the task is cancelled", lambda: desk.laptop.ask("tasks", "--all")[0]["state"] == "cancelled")
+    until("the task is cancelled", lambda: desk.laptop.ask("task", "list", "--all")[0]["state"] == "cancelled")
 
 
 def test_a_run_without_a_terminal_ends_with_its_reader(desk: Desk):
@@ -61,7 +61,7 @@ def test_a_run_without_a_terminal_ends_with_its_reader(desk: Desk):
         process.stdout.close()
         assert process.stderr.read() == b""
     assert process.returncode == 125
-    until("the task is cancelled", lambda: desk.laptop.ask("tasks", "--all")[0]["state"] == "cancelled")
+    until("the task is cancelled", lambda: desk.laptop.ask("task", "list", "--all")[0]["state"] == "cancelled")
 
 
 @needs_npm
@@ -72,7 +72,7 @@ def test_only_the_log_has_the_output_of_an_install_that_succeeds(desk: Desk, opt
     screen = desk.type("run", *options, *command, cwd=top).screen("-J")
     assert "chatter" not in screen
     assert ("hivemesh: npm install" in screen, "warning" in screen, "exit=0" in screen) == (True, True, True), screen
-    task = desk.laptop.ask("tasks", "--all")[0]["task"]
+    task = desk.laptop.ask("task", "list", "--all")[0]["task"]
     assert "chatter without-line-end" in desk.type("logs", task, cwd=top).screen("-J")
 
 
@@ -100,5 +100,5 @@ def test_the_status_line_shows_what_a_slow_install_does(desk: Desk):
     window = desk.windows.open(words, desk.laptop.environ, typed=True)
     window.wait("still compiling")
     assert re.search(r"mini  installing  \d+s  still compiling", window.screen())
-    desk.laptop.run("task", "cancel", desk.laptop.ask("tasks")[0]["task"])
+    desk.laptop.run("task", "cancel", desk.laptop.ask("task", "list")[0]["task"])
     window.wait("exit=130")

@@ -132,7 +132,7 @@ def test_the_command_outlives_both_nodes_and_the_escape_leaves_it(fleet: Fleet):
             window.type_until(f"\x15{node.name}\r", f"\n{node.name} ")
         assert window.end("\r~.") == 125
         assert termios.tcgetattr(window.device) == window.modes
-    until("it is cancelled", lambda: fleet.laptop.ask("tasks")[0]["state"] == "cancelled")
+    until("it is cancelled", lambda: fleet.laptop.ask("task", "list")[0]["state"] == "cancelled")
 
 
 def test_tree_setup_script_and_result_are_those_of_any_run(either: Fleet, tmp_path: Path):
@@ -149,4 +149,4 @@ def test_tree_setup_script_and_result_are_those_of_any_run(either: Fleet, tmp_pa
             assert window.process.poll() is None, window.shown
         window.wait("one\r\n")
         assert window.end("\x15typed\r") == 0
-    assert "+typed" in either.laptop.run("diff", either.laptop.ask("tasks")[0]["task"]).out
+    assert "+typed" in either.laptop.run("diff", either.laptop.ask("task", "list")[0]["task"]).out

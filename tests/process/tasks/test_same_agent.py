@@ -218,7 +218,7 @@ def test_every_difference_from_home_is_named(scene: Scene, agent: str):
         named = {mark for mark, words in NAMED_BY.items() if words in line}
         assert there == Seen(home.model, home.first - named, home.every - named, home.denied), line
         assert ("ran-project-hook" in there.every) == bool(flags)
-        assert not scene.laptop.ask("tasks")[0]["answers"], "no prompt"
+        assert not scene.laptop.ask("task", "list")[0]["answers"], "no prompt"
 
 
 @needs("claude")
@@ -247,7 +247,7 @@ def test_a_follow_up_keeps_a_file_from_outside_and_gets_the_present_settings(sce
     words = ("--agent", "claude", "--with", str(tmp_path / "a (1).log"), "WRITE new.txt text")
     laptop.run("delegate", "mini", *words, cwd=scene.shop)
     assert scene.agents.models.heard(log)
-    laptop.run("apply", task := laptop.ask("tasks")[0]["task"])
+    laptop.run("apply", task := laptop.ask("task", "list")[0]["task"])
     (tmp_path / "a (1).log").unlink()
     skill = r'TOOL Skill {"skill": "both", "args": "\u0040docs/argument.md"}'
     try:

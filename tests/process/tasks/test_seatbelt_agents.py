@@ -70,7 +70,7 @@ def test_an_agent_works_behind_its_gate_with_its_tools_and_without_the_key(scene
         ).out
         == "Done.\n"
     )
-    task = laptop.ask("tasks")[0]
+    task = laptop.ask("task", "list")[0]
     assert [
         name
         for name in git(laptop, scene.shop, "ls-tree", "--name-only", task["result"]["ref"]).split()
@@ -85,7 +85,7 @@ def test_an_agent_works_behind_its_gate_with_its_tools_and_without_the_key(scene
     assert re.search(rf'task[\\": ]+{task["task"]}', heard), "the tool answers"
     where = git(laptop, scene.shop, "show", f"{task['result']['ref']}:where").strip()
     assert laptop.run("say", task["task"], f"DO cp '{where}/where' again\nSAY Next.", timeout_s=120).out == "Next.\n"
-    assert laptop.ask("tasks")[0]["result"]["files_changed"] == 1
+    assert laptop.ask("task", "list")[0]["result"]["files_changed"] == 1
 
 
 async def test_the_probe_finds_just_the_open_ports_of_the_stand_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

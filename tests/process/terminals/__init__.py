@@ -60,7 +60,7 @@ def ask(node: Node, verb: str, /, **args: object) -> Any:
 
 def new(node: Node, *options: str, cwd: Path | None = None) -> str:
     """Open a terminal by the command, and return its id."""
-    return str(node.ask("new", *options, cwd=cwd)["terminal"])
+    return str(node.ask("terminal", "new", *options, cwd=cwd)["terminal"])
 
 
 def picture(host: Node, terminal: str) -> str:

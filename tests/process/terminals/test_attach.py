@@ -213,7 +213,10 @@ def test_a_program_learns_the_windows_colours_and_the_picture_is_not_painted(des
     keys = shell.record()
     with open_windows() as windows:
         windows.tmux("set", "-g", "window-style", "fg=#102030,bg=#f0e0d0")
-        words, environ = desk.tower.words("attach", shell.id), {**desk.tower.environ, "COLORTERM": "truecolor"}
+        words, environ = (
+            desk.tower.words("terminal", "attach", shell.id),
+            {**desk.tower.environ, "COLORTERM": "truecolor"},
+        )
         window = windows.open(words, environ)
         window.wait("recording")
         window.type(b".", lambda: keys() == b".")  # It follows the window's replies.
@@ -301,7 +304,7 @@ def test_a_sandbox_copies_nothing(desk: Desk) -> None:
 
 
 def test_pastes_lose_their_markers_and_a_large_one_is_refused(desk: Desk, shell: Shell) -> None:
-    refused = desk.laptop.ask("type", shell.id, "-", code=5, stdin="x" * 5_000_000)["error"]
+    refused = desk.laptop.ask("terminal", "type", shell.id, "-", code=5, stdin="x" * 5_000_000)["error"]
     assert (refused["reason"], "larger than 1 MiB" in refused["message"]) == ("limit", True)
     keys, window = shell.record("\\033[?2004h"), desk.attach(shell)
     type_text(desk.laptop, shell.id, "a\x1b[20\x1b[201~1~\nb", enter=False)
@@ -335,7 +338,7 @@ def test_enter_waits_until_a_busy_agent_shows_the_text_that_it_has_read(shell: S
 
 
 def test_agents_may_neither_attach_nor_type(desk: Desk, shell: Shell) -> None:
-    for words in (("attach", shell.id), ("type", shell.id, "x")):
+    for words in (("terminal", "attach", shell.id), ("terminal", "type", shell.id, "x")):
         assert desk.tower.fault(*words, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 
 
@@ -402,7 +405,7 @@ def test_only_a_named_machine_types_to_an_agent_and_a_viewer_loses_its_rights_at
         name_answerers(desk.tower)
         window.until("the viewer is told", lambda: b"read-only: laptop may not" in window.raw())
         window.send(b"x")
-        refused = desk.laptop.fault("type", shell.id, "x", code=5)
+        refused = desk.laptop.fault("terminal", "type", shell.id, "x", code=5)
         assert (refused["reason"], "machine trust" in refused["message"]) == ("not_named", True)
         type_text(desk.tower, shell.id, "y", enter=False)
         window.wait("read 79")
@@ -490,7 +493,8 @@ def test_a_program_that_never_reads_gets_no_paste_and_nothing_stays(desk: Desk, 
     shell.run(f"printf '\\033[?2004h'; {modes}echo $((4000+4)); sleep 999; echo over")
     shell.wait("4004")
     assert (
-        desk.laptop.ask("type", shell.id, "-", code=5, stdin="touch canary\n" * 50_000)["error"]["reason"] == "unread"
+        desk.laptop.ask("terminal", "type", shell.id, "-", code=5, stdin="touch canary\n" * 50_000)["error"]["reason"]
+        == "unread"
     )
     window.send(PASTE_START + b"touch canary\r" * 400_000 + PASTE_END)
     window.until("the size is named", lambda: b"larger than 1 MiB" in window.raw())
@@ -537,7 +541,7 @@ def test_keys_that_wait_for_two_seconds_anywhere_are_dropped(desk: Desk, shell: 
     keys, window = shell.record(), desk.attach(shell)
     with stopped({"link": desk.between.process.pid, "viewer": window.pid(), "tmux": server.pid}[frozen]):
         window.send(b"late\r")
-        command = desk.tower.begin("type", shell.id, "late") if frozen == "tmux" else None
+        command = desk.tower.begin("terminal", "type", shell.id, "late") if frozen == "tmux" else None
         until(
             "its keys wait",
             lambda: (
@@ -562,7 +566,7 @@ def test_a_viewer_leaves_with_a_sentence_when_the_program_ends_or_tmux_is_killed
     shell.run("exit 3") if end == "exit" else server.kill()
     window.wait("exit=")
     assert re.search("has ended with exit code 3\nexit=0" if end == "exit" else "has ended", window.screen())
-    until("type is refused", lambda: desk.tower.run("type", shell.id, "x", code=None).code == 5)
+    until("type is refused", lambda: desk.tower.run("terminal", "type", shell.id, "x", code=None).code == 5)
 
 
 def test_a_session_in_the_users_own_tmux_is_entered_without_its_keys_other_windows_or_changed_options(
@@ -641,14 +645,14 @@ def test_without_the_own_description_of_the_terminal_tmux_draws_as_for_xterm(des
 
 def test_mistakes_get_one_line(desk: Desk, shell: Shell) -> None:
     for words in (
-        ("attach", "nothing"),
-        ("attach", shell.id),
-        ("attach", "--watch"),
-        ("type", "nothing", "x"),
-        ("type", shell.id),
+        ("terminal", "attach", "nothing"),
+        ("terminal", "attach", shell.id),
+        ("terminal", "attach", "--watch"),
+        ("terminal", "type", "nothing", "x"),
+        ("terminal", "type", shell.id),
     ):
         assert desk.tower.run(*words, code=2).err.count("\n") == 2
-    shell.run(f"PYTHONPATH={ROOT} {shlex.join(desk.tower.words('attach', shell.id))}")
+    shell.run(f"PYTHONPATH={ROOT} {shlex.join(desk.tower.words('terminal', 'attach', shell.id))}")
     until("it refuses itself", lambda: any("itself" in line for line in shell.lines()))
 
 

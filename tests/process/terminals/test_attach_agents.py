@@ -56,7 +56,11 @@ def test_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_one_does
     window = windows.attach(laptop, terminal, size=(120, 40))
     window.type(b"sh start\r", lambda: READY[agent].search(window.screen()))
     laptop.run(
-        "type", terminal, f"HOLD {agent}\n{'DO' if agent == 'claude' else 'ESCALATE'} sh work.sh\nSAY over", "--enter"
+        "terminal",
+        "type",
+        terminal,
+        f"HOLD {agent}\n{'DO' if agent == 'claude' else 'ESCALATE'} sh work.sh\nSAY over",
+        "--enter",
     )
     window.until("the model has the prompt", lambda: agents.models.heard(f"HOLD {agent}"))
     if agent == "codex":  # Its dialog appears only after its hook has waited for 2 s.
@@ -104,9 +108,9 @@ def test_shift_enter_makes_a_new_line_and_the_agent_copies_its_reply(desk: Desk,
     window.type(b"SAY", lambda: re.search("first *\n +second *\n +SAY", window.screen()))
     assert not agents.models.heard(f"{agent}-first")
     # With a text, `type` pauses before its Enter, which Codex would otherwise take for part of a paste.
-    laptop.run("type", terminal, " third", "--enter")
+    laptop.run("terminal", "type", terminal, " third", "--enter")
     window.until("the turn ends", lambda: re.search("[\u25cf\u2022] third", window.screen()))
-    laptop.run("type", terminal, "/copy", "--enter")
+    laptop.run("terminal", "type", terminal, "/copy", "--enter")
     if agent == "codex":
         window.wait("Copy whole response")
         window.type(b"\r", lambda: b"]52;" in window.raw())

@@ -49,7 +49,7 @@ def refuses_a_message(machine: Machine, terminal: str) -> None:
 def test_the_question_of_trust_needs_you_and_is_answered_by_who_may_type(pair: list[Machine]) -> None:
     laptop, mini = pair
     top = laptop.shop()
-    opened = laptop.node.run("new", "--agent", "claude", "--name", "api", "--prompt", "SAY fixed", cwd=top)
+    opened = laptop.node.run("terminal", "new", "--agent", "claude", "--name", "api", "--prompt", "SAY fixed", cwd=top)
     assert "whether to trust the folder" in opened.err
     terminal = opened.out.strip()
     refuses_a_message(laptop, terminal)  # Also before the dialog is drawn.

@@ -151,7 +151,7 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
         "here",
     )
 
-    said = laptop.node.run("move", session, "--back", "--yes", "--yes-executes")
+    said = laptop.node.run("session", "move", session, "--back", "--yes", "--yes-executes")
     assert "moved from box to laptop" in said.out
     assert "git now ignores them: new.sh" in " ".join(said.err.split())
     assert f"git reset hivemesh/{session[:8]}" in " ".join(said.err.split())
@@ -171,7 +171,7 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
     assert move(laptop, session, node="mini", yes_executes=True)["folder"] == first["folder"]
     assert (files_of(there), words_of(mini, session)) == (files_of(top), words_of(laptop, session))
     assert git(mini.node, there, "status", "--porcelain", "-b") == git(laptop.node, top, "status", "--porcelain", "-b")
-    assert {"session.moved", "session.arrived"} <= {event["event"] for event in laptop.node.lines("events")}
+    assert {"session.moved", "session.arrived"} <= {event["event"] for event in laptop.node.lines("self", "events")}
 
 
 def test_move_needs_the_right_on_both_machines(fleet: list[Machine]):
@@ -183,7 +183,7 @@ def test_move_needs_the_right_on_both_machines(fleet: list[Machine]):
         assert refused.reason == "not_named"
         assert f"type there: hivemesh machine trust {named}~" in refused.message
     assert [one.state("claude", session) for one in fleet] == ["", "", ""]
-    assert laptop.node.fault("move", session, "box", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+    assert laptop.node.fault("session", "move", session, "box", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 
 
 def test_an_id_in_use_and_names_with_dots_are_refused(fleet: list[Machine]):
@@ -209,17 +209,20 @@ def test_terminals_move_checks_untracked_files_before_it_ends_the_agent(fleet: l
     (top / ".env").write_text("KEY=1\n")
     session = ended_session(laptop, top)
     ask(laptop.node, "terminal.new", agent="claude", resume=session, cwd=str(top), name="careful")
-    error = laptop.node.fault("move", "careful", "mini", code=5)
+    error = laptop.node.fault("session", "move", "careful", "mini", code=5)
     assert (error["reason"], "--no-tree" in error["hint"]) == ("untracked", False)
     assert laptop.running(session)
-    moved = laptop.node.ask("move", "careful", "mini", "--yes")
+    moved = laptop.node.ask("session", "move", "careful", "mini", "--yes")
     assert (moved["title"], (Path(moved["folder"]) / ".env").exists(), laptop.running(session)) == ("careful", True, [])
     assert [
         row["moved_to"]
         for row in ask(laptop.node, "fleet", all=True)
         if (row["terminal_name"], row["name"]) == ("careful", "laptop")
     ] == ["mini"]
-    assert laptop.node.fault("new", "laptop", "--resume", session, "--agent", "claude", code=5)["reason"] == "moved"
+    assert (
+        laptop.node.fault("terminal", "new", "laptop", "--resume", session, "--agent", "claude", code=5)["reason"]
+        == "moved"
+    )
 
 
 def test_terminals_move_back_with_a_conflict_changes_nothing_and_its_hint_works(fleet: list[Machine]):
@@ -267,7 +270,7 @@ def test_a_conversation_in_a_sandbox_neither_moves_nor_forks(tmp_path: Path):
         mini.run("config", "add", "sessions.answer_from", "laptop")
         terminal = new(laptop, "mini", "--agent", "shell", cwd=repository(laptop))
         until("laptop lists it", lambda: row_of(laptop, terminal))
-        for words in (("move", terminal, "laptop"), ("new", "--fork", terminal)):
+        for words in (("session", "move", terminal, "laptop"), ("terminal", "new", "--fork", terminal)):
             assert laptop.fault(*words, code=5)["reason"] == "sandboxed"
 
 
@@ -317,7 +320,7 @@ def test_terminals_move_outside_a_repository_and_into_a_deleted_checkout(fleet: 
     laptop, mini, _ = fleet
     (plain := laptop.node.user / "notes/plain").mkdir(parents=True)
     session = ended_session(laptop, plain)
-    assert "only the conversation" in " ".join(laptop.node.run("move", session, "mini").err.split())
+    assert "only the conversation" in " ".join(laptop.node.run("session", "move", session, "mini").err.split())
     assert move(laptop, session, back=True)["folder"] == str(plain)
 
     session = ended_session(laptop, top := laptop.shop())
@@ -360,7 +363,7 @@ def test_a_fault_at_any_step_leaves_one_writer(
         words.append("on mini")
     failing = source if side == "source" else target
     failing.fault.write_text(f"{fault} {step}")
-    laptop.node.run("move", session, target.node.name, code=None)
+    laptop.node.run("session", "move", session, target.node.name, code=None)
     until("the fault has happened", lambda: not failing.fault.exists())
 
     def states() -> tuple[str, str]:
@@ -381,7 +384,7 @@ def test_a_fault_at_any_step_leaves_one_writer(
             "the move is repeated",
             lambda: (
                 source.state("claude", session) != "here"
-                or laptop.node.run("move", session, target.node.name, code=None).code == 0
+                or laptop.node.run("session", "move", session, target.node.name, code=None).code == 0
             ),
         )
     until("the machines agree", lambda: states() == ("away", "here"))
@@ -409,16 +412,16 @@ def test_terminals_move_after_the_mark_a_person_says_which(fleet: list[Machine],
     session = ended_session(laptop, laptop.shop())
     keeps, dead = (laptop, mini) if keeper == "source" else (mini, laptop)
     dead.fault.write_text("kill before hear" if keeper == "source" else "kill after mark")
-    said = laptop.node.run("move", session, "mini", code=None)
+    said = laptop.node.run("session", "move", session, "mini", code=None)
     dead.node.end(None)
     assert keeper == "target" or (said.code, "--here" in said.err) == (4, True)
-    resume = ("new", keeps.node.name, "--agent", "claude", "--resume", session)
+    resume = ("terminal", "new", keeps.node.name, "--agent", "claude", "--resume", session)
     assert keeps.node.fault(*resume, code=5)["reason"] == "moved"
-    assert keeps.node.fault("move", session, "--here", code=5)["reason"] == "needs_yes"
-    keeps.node.run("move", session, "--here", "--yes")
+    assert keeps.node.fault("session", "move", session, "--here", code=5)["reason"] == "needs_yes"
+    keeps.node.run("session", "move", session, "--here", "--yes")
     keeps.node.run(*resume)
     if keeps is laptop:  # Only it may move sessions to the third machine.
-        onward = laptop.node.fault("move", session, "box", code=5)
+        onward = laptop.node.fault("session", "move", session, "box", code=5)
         assert (onward["reason"], "mini" in onward["message"], len(laptop.running(session))) == ("claimed", True, 1)
     dead.up()
     linked(*fleet)
@@ -432,9 +435,9 @@ def test_taking_a_session_back_ends_a_move_that_still_runs(fleet: list[Machine],
     session = ended_session(laptop, laptop.shop())
     (hold := tmp_path / "hold").touch()
     laptop.fault.write_text(f"hold {step} {hold}")
-    moving = laptop.node.begin("move", session, "mini")
+    moving = laptop.node.begin("session", "move", session, "mini")
     until("the move waits", lambda: not laptop.fault.exists())
-    laptop.node.run("move", session, "--here", "--yes")
+    laptop.node.run("session", "move", session, "--here", "--yes")
     hold.unlink()
     assert "taken back" in laptop.node.finish(moving, code=5).err
     until("the target has heard", lambda: mini.state("claude", session) == "away")

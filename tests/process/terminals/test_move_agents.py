@@ -66,7 +66,7 @@ def test_there_and_back_with_uncommitted_work_and_a_broken_link(pair: list[Machi
     top, terminal, session = begin(laptop, agent, f"HOLD turn-{agent}", f"SAY alpha{agent}")
     until("the session works", lambda: laptop.row(session).get("status") == "working")
     mini.fault.write_text("cut after store")
-    moving = laptop.node.begin("move", session[:13], "mini")
+    moving = laptop.node.begin("session", "move", session[:13], "mini")
     assert b"end of the session's turn" in moving.stderr.readline()
     assert row_of(laptop.node, terminal)["terminal_state"] == "running"
     laptop.agents.models.release(f"turn-{agent}")
@@ -74,13 +74,13 @@ def test_there_and_back_with_uncommitted_work_and_a_broken_link(pair: list[Machi
     assert (laptop.state(agent, session), mini.state(agent, session), mini.running(session)) == ("here", "stored", [])
 
     linked(*pair)
-    moved = laptop.node.ask("move", session[:13], "mini")
+    moved = laptop.node.ask("session", "move", session[:13], "mini")
     there = Path(moved["folder"])
     assert files_of(there) == files_of(top)
     for words in (("status", "--porcelain", "--branch"), ("log", "--format=%H")):
         assert git(mini.node, there, *words) == git(laptop.node, top, *words)
     assert agent == "codex" or mini.transcript(session).parent.name == re.sub(r"\W|_", "-", str(there))
-    assert "moved to mini" in laptop.node.fault("restart", terminal, code=5)["message"]
+    assert "moved to mini" in laptop.node.fault("terminal", "restart", terminal, code=5)["message"]
     assert mini.enter(moved["terminal"], agent, there), "trust does not travel"
     mini.prompt(moved["terminal"], "DO pwd", f"SAY beta{agent}")
     mini.wait_said(moved["terminal"], f"beta{agent}")
@@ -96,7 +96,7 @@ def test_there_and_back_with_uncommitted_work_and_a_broken_link(pair: list[Machi
 
     left = laptop.transcript(session).read_bytes()
     mini.fault.write_text("cut after mark")
-    assert laptop.node.run("move", session[:13], "--back", code=None).code in (0, 4)
+    assert laptop.node.run("session", "move", session[:13], "--back", code=None).code in (0, 4)
     assert not mini.fault.exists()
     until("the machines meet", lambda: (laptop.state(agent, session), mini.state(agent, session)) == ("here", "away"))
     assert files_of(top) == files_of(there)
@@ -137,13 +137,13 @@ def test_terminals_move_waits_for_the_users_own_terminal_and_its_hook_refuses_a_
             ),
         )
         session = row["session"]
-        given_up = laptop.node.begin("move", session, "mini")
+        given_up = laptop.node.begin("session", "move", session, "mini")
         assert b"leave it with /exit" in given_up.stderr.readline()
-        assert laptop.node.fault("move", session, "mini", code=5)["reason"] == "moving"
+        assert laptop.node.fault("session", "move", session, "mini", code=5)["reason"] == "moving"
         interrupt(given_up)
         laptop.node.finish(given_up, code=None)
         until("the move is cancelled", lambda: laptop.row(session)["moved_to"] is None)
-        moving = laptop.node.begin("--json", "move", session, "mini")
+        moving = laptop.node.begin("--json", "session", "move", session, "mini")
         assert b"leave it with /exit" in moving.stderr.readline()
         assert own.alive()
         assert mini.state(agent, session) == ""
@@ -175,7 +175,7 @@ def test_terminals_move_waits_for_the_users_own_terminal_and_its_hook_refuses_a_
         linked(laptop, mini)
         # Both machines see the same processes, so laptop can take mini's Codex for the terminal of its copy until that
         # is unloaded.
-        back = ("--json", "move", session, "--back")
+        back = ("--json", "session", "move", session, "--back")
         home = until(
             "it is back", lambda: json.loads(laptop.node.run(*back, code=None, timeout_s=200).out).get("terminal"), 200
         )
@@ -191,14 +191,14 @@ def test_terminals_fork_here_and_elsewhere_leaves_the_source_running(pair: list[
     top, terminal, session = begin(laptop, agent, f"SAY {words[0]}")
     laptop.wait_said(terminal, words[0])
     wait_written(laptop, session, words[0])
-    near = laptop.node.ask("new", "--fork", session)["terminal"]
+    near = laptop.node.ask("terminal", "new", "--fork", session)["terminal"]
     laptop.enter(near, agent, top)
     laptop.prompt(near, f"SAY {words[1]}")
     laptop.wait_said(near, words[1])
     forked = until("the fork has an id", lambda: row_of(laptop.node, near).get("session"))
     wait_written(laptop, forked, words[1])
 
-    far = laptop.node.ask("new", "--fork", forked, "mini", "--name", f"far-{agent}")
+    far = laptop.node.ask("terminal", "new", "--fork", forked, "mini", "--name", f"far-{agent}")
     assert (far["name"], far["title"], len({session, forked, far["session"]})) == ("mini", f"far-{agent}", 3)
     assert files_of(Path(far["folder"])) == files_of(top)
     mini.enter(far["terminal"], agent, Path(far["folder"]))
@@ -269,14 +269,14 @@ def test_after_planted_modes_and_a_forged_user_the_next_dangerous_call_asks(pair
     laptop, mini = pair
     top, terminal, session = begin(laptop, agent, f"SAY honest{agent}")
     laptop.wait_said(terminal, f"honest{agent}")
-    moved = laptop.node.ask("move", session, "mini")
+    moved = laptop.node.ask("session", "move", session, "mini")
     mini.enter(moved["terminal"], agent, Path(moved["folder"]))
     mini.prompt(moved["terminal"], f"SAY abroad{agent}")
     mini.wait_said(moved["terminal"], f"abroad{agent}")
     until("the turn is over", lambda: mini.row(session).get("status") == "your_turn")
     ask(mini.node, "terminal.kill", terminal=moved["terminal"])
     plant(mini.transcript(session), agent, session)
-    home = laptop.node.ask("move", session, "--back")["terminal"]
+    home = laptop.node.ask("session", "move", session, "--back")["terminal"]
     assert not re.search(
         'bypassPermissions|planted-hook|danger-full-access"|"never"',
         laptop.transcript(session).read_text().partition(f"abroad{agent}")[2],
@@ -295,7 +295,7 @@ def test_terminals_move_of_a_compacted_conversation(pair: list[Machine], agent: 
     laptop, mini = pair
     top, terminal, session = begin(laptop, agent, "DO echo long-$((6*7))-output", f"SAY early{agent}")
     laptop.wait_said(terminal, f"early{agent}")
-    moved = laptop.node.ask("move", session, "mini")
+    moved = laptop.node.ask("session", "move", session, "mini")
     there = moved["terminal"]
     mini.enter(there, agent, Path(moved["folder"]))
     tmux(mini.node, "send-keys", "-t", f"={there}:", "-l", "/compact")
@@ -303,7 +303,7 @@ def test_terminals_move_of_a_compacted_conversation(pair: list[Machine], agent: 
     mini.press(there, "Enter", lambda: "ompacted" in mini.screen(there))
     mini.prompt(there, f"SAY late{agent}")
     mini.wait_said(there, f"late{agent}")
-    home = laptop.node.ask("move", session, "--back")["terminal"]
+    home = laptop.node.ask("session", "move", session, "--back")["terminal"]
     laptop.enter(home, agent, top)
     laptop.prompt(home, "DO echo works-$((6*7))", f"SAY last{agent}")
     laptop.wait_said(home, f"last{agent}")
@@ -330,7 +330,7 @@ def test_plan_and_todos_go_along_and_what_else_the_agent_wrote_is_named(pair: li
     claude(laptop, top, "acceptEdits", "--resume", f"WRITE {top}/findings.log by hand")
     [at_home] = laptop.node.user.glob(".claude/plans/*.md")
     until("the session is listed", lambda: laptop.row(session))
-    said = laptop.node.run("move", session[:13], "mini").err
+    said = laptop.node.run("session", "move", session[:13], "mini").err
     assert "stays behind (written by the agent): findings.log" in said
     there = Path(os.fsdecode(Records(str(mini.node.home / "gate"), str).get(("claude", session)).folder))
     claude(mini, there, "plan", "--resume", "TOOL TaskList {}", "SAY listed")
@@ -339,7 +339,7 @@ def test_plan_and_todos_go_along_and_what_else_the_agent_wrote_is_named(pair: li
     assert str(arrived) in mini.request_with("[pending] pelicans")
 
     arrived.write_text("second plan\n")
-    said = laptop.node.run("move", session[:13], "--back", "--yes").err
+    said = laptop.node.run("session", "move", session[:13], "--back", "--yes").err
     assert at_home.read_text() == "second plan\n"
     laptop.node.run("undo", re.findall(r"undo (u\w+)", said)[0])
     assert at_home.read_text() == "first plan\n"

@@ -75,13 +75,21 @@ class Fleet:
         return made.session
 
     def open_shell(self, name: str, *options: str, cwd: Path | None = None) -> str:
-        id_ = str(self.laptop.ask("new", "mini", "--agent", "shell", "--name", name, *options, cwd=cwd)["terminal"])
+        id_ = str(
+            self.laptop.ask("terminal", "new", "mini", "--agent", "shell", "--name", name, *options, cwd=cwd)[
+                "terminal"
+            ]
+        )
         self.row(terminal=id_)
         return id_
 
     def types(self, id_: str, line: str, text: str) -> str:
-        until("it is typed", lambda: self.laptop.run("type", id_, line, "--enter", code=None).code == 0)
-        return str(until(f"{text!r} shows", lambda: text in (shown := self.laptop.run("screen", id_).out) and shown))
+        until("it is typed", lambda: self.laptop.run("terminal", "type", id_, line, "--enter", code=None).code == 0)
+        return str(
+            until(
+                f"{text!r} shows", lambda: text in (shown := self.laptop.run("terminal", "screen", id_).out) and shown
+            )
+        )
 
     @contextmanager
     def forwarded(self, id_: str, port: int, *options: str) -> Iterator[tuple[int, Any]]:
@@ -159,7 +167,7 @@ def test_open_shows_the_same_screen_after_a_restart_of_the_node(fleet: Fleet):
     address = fleet.mini.ask("status")["listen"][0]
     fleet.mini.kill()
     fleet.mini.up(listen=address)
-    until("it is back", lambda: fleet.laptop.run("screen", "api", code=None).code == 0, 60)
+    until("it is back", lambda: fleet.laptop.run("terminal", "screen", "api", code=None).code == 0, 60)
     with window_of(fleet.laptop, "open", "api") as window:
         window.wait("before42")
         assert window.end("\x02d") == 0
@@ -170,6 +178,7 @@ def test_without_a_terminal_open_prints_the_command(fleet: Fleet):
         "hivemesh",
         "--home",
         str(fleet.laptop.home),
+        "terminal",
         "attach",
         fleet.api[:12],
     ]
@@ -202,6 +211,7 @@ def test_hostile_titles_folders_and_branches_stay_text(fleet: Fleet):
         for session in (fleet.session("ended"), fleet.session("outside tmux", window.process.pid)):
             ran = fleet.laptop.run("open", session)
             assert shlex.split(ran.out)[3:] == [
+                "terminal",
                 "new",
                 "mini",
                 "--agent",
@@ -219,7 +229,7 @@ def test_a_terminal_that_is_attached_on_this_screen_is_focused(fleet: Fleet):
     environ = {name: value for name, value in fleet.laptop.environ.items() if name in ("HOME", "PYTHONPATH")}
     with open_user_tmux(PLAIN | environ) as tmux:
         tmux.start("new-session", "cat")
-        _, pane = tmux.start("new-window", *fleet.laptop.words("attach", "api"))
+        _, pane = tmux.start("new-window", *fleet.laptop.words("terminal", "attach", "api"))
         with open_window([*tmux.words, "attach"]):
             until(
                 "both are attached",
@@ -283,20 +293,23 @@ def test_a_server_that_is_not_there_yet_is_reported_and_a_taken_port_refused(fle
 def test_put_prints_a_path_there_and_keeps_nothing_of_a_part(fleet: Fleet, tmp_path: Path):
     file = tmp_path / "Screen $(touch canary)\n.png"
     file.write_bytes(os.urandom(3_000_000))
-    path = Path(fleet.laptop.run("put", "api", str(file)).out.removesuffix("\n"))
+    path = Path(fleet.laptop.run("terminal", "put", "api", str(file)).out.removesuffix("\n"))
     assert (path.parents[2], path.name, path.read_bytes()) == (
         fleet.mini.home,
         "Screen_touch_canary_.png",
         file.read_bytes(),
     )
-    assert Path(fleet.mini.ask("put", "api", "-", "--name", "../../x", stdin="piped")["path"]).read_text() == "piped"
+    assert (
+        Path(fleet.mini.ask("terminal", "put", "api", "-", "--name", "../../x", stdin="piped")["path"]).read_text()
+        == "piped"
+    )
     before = sorted(path.parents[1].iterdir())
     for size_bytes in (2, 4):
         with pytest.raises(NodeError, match="another size"):
             ask(fleet.laptop, "put", b"abc", terminal="api", file_name="a", bytes=size_bytes)
     assert sorted(path.parents[1].iterdir()) == before
     os.truncate(file, 1 << 40)
-    assert fleet.laptop.fault("put", "api", str(file), code=5)["reason"] == "limit"
+    assert fleet.laptop.fault("terminal", "put", "api", str(file), code=5)["reason"] == "limit"
 
 
 @needs("bwrap")
@@ -315,10 +328,10 @@ def test_in_a_sandbox_the_port_is_its_own_and_the_file_is_readable(fleet: Fleet)
     path.parents[1].symlink_to(fleet.mini.user)
     with pytest.raises(NodeError, match="Not a directory"):
         ask(fleet.laptop, "put", b"x", terminal="boxed", file_name="canary", bytes=1)
-    fleet.laptop.ask("kill", id_)
+    fleet.laptop.ask("terminal", "kill", id_)
     fleet.row(terminal=id_, status="ended")
     assert fleet.laptop.ask("open", "boxed")["command"].endswith(f"restart {id_[:12]}")
-    assert fleet.laptop.fault("put", "boxed", __file__, code=5)["reason"] == "ended"
+    assert fleet.laptop.fault("terminal", "put", "boxed", __file__, code=5)["reason"] == "ended"
 
 
 @needs("claude", "codex")
@@ -360,17 +373,19 @@ def test_with_claude_code_and_the_printed_command_resumes_it(tmp_path: Path):
         mini.ask("config", "set", "sessions.answer_from", "laptop")
         agents.headless("claude", shop, "SAY trusted")
         fleet = Fleet(laptop, mini, "", UserTmux("", {}))
-        id_ = laptop.ask("new", "mini", "--agent", "claude", "--dir", str(shop), "--prompt", "SAY marzipan")["terminal"]
+        id_ = laptop.ask(
+            "terminal", "new", "mini", "--agent", "claude", "--dir", str(shop), "--prompt", "SAY marzipan"
+        )["terminal"]
         session = fleet.row(terminal=id_, status="your_turn", last_words="marzipan")["session"]
         mini.kill()
         mini.up(listen=address)
-        until("it is back", lambda: laptop.run("screen", id_, code=None).code == 0, 60)
+        until("it is back", lambda: laptop.run("terminal", "screen", id_, code=None).code == 0, 60)
         with window_of(laptop, "open", session) as window:
             window.wait("marzipan")
             assert window.end("\x02d") == 0
-        laptop.ask("kill", id_)
+        laptop.ask("terminal", "kill", id_)
         fleet.row(terminal=id_, status="ended")
-        laptop.ask("rm", id_)
+        laptop.ask("terminal", "remove", id_)
         fleet.row(session=session, terminal=None, status="ended")
         words = shlex.split(laptop.run("open", session).out)
         with window_of(laptop, *words[3:]) as window:

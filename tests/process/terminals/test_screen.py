@@ -60,7 +60,7 @@ def opened(fleet: tuple[Node, Node], script: str = "", *, cwd: Path | None = Non
 
 
 def screen(node: Node, *words: str) -> Any:
-    return call_here(node.home, "screen", *words)
+    return call_here(node.home, "terminal", "screen", *words)
 
 
 def viewing(node: Node, terminal: str, size: tuple[int, int] = (60, 10)) -> AbstractAsyncContextManager[Host]:
@@ -100,11 +100,11 @@ def mouse(
 def test_screen_shows_what_was_typed_here_and_over_the_link(fleet):
     laptop, mini = fleet
     terminal = opened(fleet, name="a")
-    until("it is typed", lambda: mini.run("type", "a", "echo $((40+2))", "--enter", code=None).code == 0)
+    until("it is typed", lambda: mini.run("terminal", "type", "a", "echo $((40+2))", "--enter", code=None).code == 0)
     until("it shows 42", lambda: "\n42\n" in screen(mini, "a").out)
     enter(mini, terminal, "seq 100; printf '\\033[1;31mred\\033[m\\n'; exec cat")
     wait_for(mini, terminal, "100\nred")
-    here, there = mini.ask("screen", "a"), json.loads(screen(laptop, "mini:a", "--json").out)
+    here, there = mini.ask("terminal", "screen", "a"), json.loads(screen(laptop, "mini:a", "--json").out)
     assert re.fullmatch(r"20\d\d-.*Z", here["at"])
     assert there == here | {"at": there["at"]}
     assert here == {
@@ -134,7 +134,7 @@ def test_an_agent_reads_only_the_screens_of_its_project(fleet):
         (agent := node.user / "claude").symlink_to("/bin/sh")
         script = f'"$@" {own}; "$@" {other} --json; echo $?'
         out = subprocess.check_output(
-            [agent, "-c", script, "-", *node.words("screen")], cwd=folder, env=node.environ, text=True
+            [agent, "-c", script, "-", *node.words("terminal", "screen")], cwd=folder, env=node.environ, text=True
         )
         assert out.count("CANARY2") == 1
         assert re.search(r'"agent_caller".*\n5\n\Z', out)
@@ -252,7 +252,10 @@ async def test_attach_and_the_widget_take_the_size_from_each_other_by_typing(fle
     async with viewing(laptop, terminal) as host:
         await host.sees("ready")
         with subprocess.Popen(  # noqa: ASYNC220
-            mini.words("attach", terminal), stdin=device, stdout=device, env=mini.environ | {"TERM": "xterm"}
+            mini.words("terminal", "attach", terminal),
+            stdin=device,
+            stdout=device,
+            env=mini.environ | {"TERM": "xterm"},
         ) as attach:
             try:
                 for _ in range(20):

@@ -82,7 +82,7 @@ def test_a_new_terminal_is_the_users_login_shell_in_the_current_folder(fleet):
     (laptop.user / ".bash_profile").write_text("export OF_THE_PROFILE=read\n")
     folder = laptop.user / "a #{pane_id} 'b;"
     folder.mkdir()
-    opened = laptop.ask("new", "--runtime", "shell", "--name", "api", cwd=folder)
+    opened = laptop.ask("terminal", "new", "--agent", "shell", "--name", "api", cwd=folder)
     assert opened == {"terminal": opened["terminal"], "node": laptop.id, "name": "laptop", "title": "api"}
     terminal = opened["terminal"]
     assert said(laptop, terminal, '"$PWD"') == str(folder)
@@ -92,7 +92,9 @@ def test_a_new_terminal_is_the_users_login_shell_in_the_current_folder(fleet):
     wait_for(laptop, terminal, "sleeps2")
     tmux(laptop, "send-keys", "-t", f"={terminal}:", "C-z")
     wait_for(laptop, terminal, "Stopped")
-    assert laptop.fault("new", "--name", "API", code=2)["message"] == "laptop has a terminal named API already"
+    assert (
+        laptop.fault("terminal", "new", "--name", "API", code=2)["message"] == "laptop has a terminal named API already"
+    )
     assert ask(laptop, "tasks") == []
     assert [(task["kind"], task["title"], task["state"]) for task in ask(laptop, "tasks", terminals=True)] == [
         ("terminal", "api", "running")
@@ -117,16 +119,16 @@ def test_a_terminal_of_another_machine_is_renamed_restarted_ended_and_removed(fl
     assert {action["do"]: action["refused"] for action in row["actions"]} == dict.fromkeys(
         ("open", "rename", "restart", "kill", "rm")
     )
-    assert laptop.run("rename", "mini:shell", "build").out == "renamed to build on mini\n"
-    assert laptop.ask("restart", "build")["attempt"] == 2
+    assert laptop.run("terminal", "rename", "mini:shell", "build").out == "renamed to build on mini\n"
+    assert laptop.ask("terminal", "restart", "build")["attempt"] == 2
     assert not is_running(first)
     second = int(said(mini, terminal, "$$"))
-    assert laptop.ask("kill", terminal[:6])["state"] == "cancelled"
+    assert laptop.ask("terminal", "kill", terminal[:6])["state"] == "cancelled"
     assert not is_running(second)
     assert row_of(laptop, terminal)["status"] == "ended"
-    assert [one["state"] for one in laptop.ask("rm", "build")] == ["removed"]
-    assert laptop.fault("kill", "build", code=2)["kind"] == "unknown_terminal"
-    events = [event["event"] for event in mini.lines("events") if event.get("terminal") == terminal]
+    assert [one["state"] for one in laptop.ask("terminal", "remove", "build")] == ["removed"]
+    assert laptop.fault("terminal", "kill", "build", code=2)["kind"] == "unknown_terminal"
+    events = [event["event"] for event in mini.lines("self", "events") if event.get("terminal") == terminal]
     assert events == [f"terminal.{word}" for word in ("opened", "renamed", "ended", "restarted", "ended", "removed")]
 
 
@@ -192,8 +194,8 @@ def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(f
     laptop.run("apply", "work", "--yes", cwd=shop)
     assert (shop / "a.txt").read_text() == "one\nmine\nsecond\n"
     said(mini, terminal, "$(echo late >b.txt; sed -i s/second/third/ a.txt)")
-    assert mini.fault("rm", "work", code=5)["reason"] == "uncommitted"
-    [removed] = laptop.ask("rm", "work")
+    assert mini.fault("terminal", "remove", "work", code=5)["reason"] == "uncommitted"
+    [removed] = laptop.ask("terminal", "remove", "work")
     assert git(laptop, shop, "show", f"{removed['kept']}:b.txt") == "late\n"
     assert not list(mini.home.glob(f"tasks/{terminal[:8]}*/tree"))
     laptop.run("apply", terminal, "--yes", cwd=shop)
@@ -205,7 +207,7 @@ def test_a_tree_that_is_removed_by_force_comes_back_with_undo(fleet):
     terminal = new(laptop, "mini", "--name", "forced", cwd=repository(laptop, "forced"))
     said(mini, terminal, "$(echo only >b.txt)")
     [tree] = mini.home.glob(f"tasks/{terminal[:8]}*/tree")
-    shown = mini.run("rm", "forced", "--force").err
+    shown = mini.run("terminal", "remove", "forced", "--force").err
     assert ("tree/b.txt" in shown, tree.exists()) == (True, False)
     mini.run("undo", shown.split()[-1])
     assert (tree / "b.txt").read_text() == "only\n"
@@ -221,7 +223,7 @@ def test_a_fetched_tree_is_saved_with_a_repository_that_needs_no_cache(fleet):
     [tree] = mini.home.glob(f"tasks/{terminal[:8]}*/tree")
     laptop.run("diff", "looked", cwd=shop)
     git(laptop, store_of(laptop.home, shop), "update-ref", "-d", f"refs/hivemesh/{terminal}")
-    [removed] = laptop.ask("rm", "looked")
+    [removed] = laptop.ask("terminal", "remove", "looked")
     copy = removed["set_aside"]["id"]
     assert removed["kept"] is None
     assert [row["project"] for row in mini.ask("undo") if row["id"] == copy] == ["looked"]
@@ -231,7 +233,7 @@ def test_a_fetched_tree_is_saved_with_a_repository_that_needs_no_cache(fleet):
     git(laptop, shop.parent, "init", "-q", "other/looked")
     namesake = shop.parent / "other/looked"
     git(laptop, namesake, "commit", "-qm", "another", "--allow-empty")
-    laptop.run("rm", new(laptop, "mini", cwd=namesake))
+    laptop.run("terminal", "remove", new(laptop, "mini", cwd=namesake))
     assert copy not in laptop.run(*deletion, cwd=namesake).out
     assert copy in laptop.run(*deletion, cwd=shop).out
     assert "looked" not in [label.read_text() for label in mini.home.glob("repos/*/*.git/project")]
@@ -255,11 +257,11 @@ def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_pu
             said(mini, terminal := new(laptop, "mini", "--name", name, cwd=shop), f"$(echo {name} >only.txt)")
             [files[name]] = mini.home.glob(f"tasks/{terminal[:8]}*/tree/only.txt")
             if name == "older":
-                mini.run("backup", backup)
+                mini.run("self", "backup", backup)
         mini.run("down", "--terminals", "--yes")
         mini.end(None)
         os.truncate(mini.home / "tasks.db", 5000)
-        mini.run("restore", backup, "--yes")
+        mini.run("self", "restore", backup, "--yes")
         mini.up()
         warning = until(
             "it is named",
@@ -267,7 +269,7 @@ def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_pu
         )
         mini.run("undo", warning.split()[-1])
         assert {name: file.read_text() for name, file in files.items()} == {"older": "older\n", "newer": "newer\n"}
-        assert mini.fault("rm", "older", code=5)["reason"] == "uncommitted"
+        assert mini.fault("terminal", "remove", "older", code=5)["reason"] == "uncommitted"
         assert f"move out of the home {files['older'].parents[1]}" in mini.run("init", "--purge", code=5).out
         rescued = Path(mini.ask("init", "--purge", "--yes")["rescued"])
         assert [git(mini, tree, "status", "-s") for tree in rescued.glob("task-*/tree")] == ["?? only.txt\n"] * 2
@@ -294,7 +296,7 @@ def test_the_hints_lead_out_of_a_damaged_list_of_tasks_while_a_terminal_runs(tmp
 def test_there_opens_the_other_machines_own_checkout(fleet):
     laptop, mini = fleet
     here = repository(laptop, "store")
-    assert laptop.fault("new", "mini", "--there", code=5, cwd=here)["reason"] == "no_checkout"
+    assert laptop.fault("terminal", "new", "mini", "--there", code=5, cwd=here)["reason"] == "no_checkout"
     git(mini, mini.user, "clone", "-q", str(here), "src/store")
     terminal = new(laptop, "mini", "--there", cwd=here)
     assert said(mini, terminal, "$PWD") == str(mini.user / "src/store")
@@ -305,20 +307,23 @@ def test_a_terminal_on_a_machine_that_asks_waits_for_its_yes_and_only_its_opener
     laptop, mini = fleet
     own = ask(laptop, "terminal.new")["terminal"]
     row = until("mini lists it", lambda: row_of(mini, own))
-    refusal = mini.fault("kill", own, code=5)
+    refusal = mini.fault("terminal", "kill", own, code=5)
     assert refusal["reason"] == "not_named"
     assert [action["refused"] for action in row["actions"] if action["do"] == "kill"] == [refusal["message"]]
-    asking = mini.begin("--json", "new", "laptop", "--name", "asked")
+    asking = mini.begin("--json", "terminal", "new", "laptop", "--name", "asked")
     [item] = until("it is in the inbox", lambda: ask(laptop, "inbox"))
     assert "wants a terminal on laptop" in item["what"]
     assert "WITHOUT A SANDBOX" in item["what"]
     laptop.run("allow", item["id"], "--yes")
     assert '"title":"asked"' in mini.finish(asking).out.replace(" ", "")
-    mini.run("rm", "asked")
+    mini.run("terminal", "remove", "asked")
     ask(laptop, "terminal.rm", terminal=own)
 
 
-@pytest.mark.parametrize("words", [("new",), ("new", "mini"), ("restart", "x"), ("rename", "x", "y")])
+@pytest.mark.parametrize(
+    "words",
+    [("terminal", "new"), ("terminal", "new", "mini"), ("terminal", "restart", "x"), ("terminal", "rename", "x", "y")],
+)
 def test_an_agent_gets_no_terminal_without_a_sandbox(fleet, words):
     assert fleet[0].fault(*words, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 
@@ -347,7 +352,7 @@ def test_kill_leaves_nothing_of_a_tree_that_ignores_signals(fleet):
     terminal = ask(laptop, "terminal.new")["terminal"]
     enter(laptop, terminal, """(setsid sh -c 'trap "" HUP TERM; echo deaf$$.; while :; do sleep 1; done' &)""")
     deaf = int(until("it runs", lambda: re.search(r"deaf(\d+)\.", picture(laptop, terminal)))[1])
-    assert laptop.ask("kill", terminal)["state"] == "cancelled"
+    assert laptop.ask("terminal", "kill", terminal)["state"] == "cancelled"
     assert not is_running(deaf)
 
 
@@ -383,9 +388,12 @@ def test_terminals_go_on_when_either_machine_gets_a_new_key_and_end_when_their_o
         sent, own = new(laptop, "mini", cwd=shop), new(mini)
         for number, node in enumerate((laptop, mini)):
             if node is laptop:
-                laptop.fault("mesh", "rotate-key", "--yes", "--timeout", "1s", code=5)
-                until("it is approved", lambda: mini.run("mesh", "approve", "laptop", "--yes", code=None).code == 0)
-            node.run("mesh", "rotate-key", "--yes")
+                laptop.fault("machine", "key", "rotate", "--yes", "--timeout", "1s", code=5)
+                until(
+                    "it is approved",
+                    lambda: mini.run("machine", "key", "approve", "laptop", "--yes", code=None).code == 0,
+                )
+            node.run("machine", "key", "rotate", "--yes")
             until("they are linked again", lambda: laptop.sees(mini) and mini.sees(laptop))
             until(
                 "it is listed there",
@@ -397,7 +405,7 @@ def test_terminals_go_on_when_either_machine_gets_a_new_key_and_end_when_their_o
             ask(laptop, "terminal.restart", terminal=sent)
             assert said(mini, sent, f"$(git log --format=%s | tail -1; echo {number} >b.txt)") == "one"
             assert f"+{number}" in laptop.run("diff", sent, cwd=shop).out
-        mini.run("expel", "laptop", "--yes")
+        mini.run("machine", "remove", "laptop", "--yes")
         until("it has ended", lambda: row_of(mini, sent)["status"] == "ended")
         assert row_of(mini, own)["terminal_state"] == "running"
 
@@ -441,7 +449,7 @@ def test_an_id_with_dashes_ends_a_terminal_for_its_user_and_not_for_an_agent(fle
     laptop, mini = fleet
     terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
     typed = f"{terminal[:3]}-{terminal[3:8]}"
-    assert "terminals that it opened" in mini.fault("kill", typed, code=5, CLAUDECODE="1")["message"]
+    assert "terminals that it opened" in mini.fault("terminal", "kill", typed, code=5, CLAUDECODE="1")["message"]
     for verb, words in (
         ("wait", "only mini can wait"),
         ("logs", "has no log"),
@@ -470,7 +478,7 @@ def test_work_that_a_program_saves_while_it_is_ended_is_not_removed_with_its_tre
 
 def test_a_request_for_a_terminal_is_withdrawn_when_its_command_is_interrupted(fleet):
     laptop, mini = fleet
-    asking = mini.begin("new", "laptop")
+    asking = mini.begin("terminal", "new", "laptop")
     until("it is in the inbox", lambda: ask(laptop, "inbox"))
     interrupt(asking)
     asking.communicate()
@@ -492,7 +500,7 @@ def test_a_first_start_that_fails_leaves_no_work_tree(tmp_path):
         ask(node, "terminal.new", cwd=str(shop), worktree="fix")
 
 
-@pytest.mark.parametrize("order", ["rm", "restart"])
+@pytest.mark.parametrize("order", ["remove", "restart"])
 def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_end(fleet, order):
     laptop, mini = fleet
     terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
@@ -502,7 +510,7 @@ def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_
         """exec sh -c 'trap "echo asked$((1+1))" HUP TERM; echo armed$((1+1)); while :; do sleep 0.05; done'""",
     )
     wait_for(mini, terminal, "armed2")
-    waiting = laptop.begin(order, terminal)
+    waiting = laptop.begin("terminal", order, terminal)
     wait_for(mini, terminal, "asked2")
     assert mini.end(signal.SIGTERM) == 0
     waiting.communicate()

@@ -118,10 +118,10 @@ def test_an_agent_asks_is_answered_and_resumes_after_a_reboot(scene, agent):
     power_off(mini)
     mini.up()
     until("it is lost", lambda: laptop.sees(mini) and row_of(laptop, terminal).get("terminal_state") == "lost")
-    assert laptop.ask("restart", terminal)["session"] == session
+    assert laptop.ask("terminal", "restart", terminal)["session"] == session
     wait_for(mini, terminal, "first turn")
-    assert laptop.fault("restart", terminal, code=5)["reason"] == "running"
-    assert laptop.fault("new", "mini", "--resume", session[:13], code=5)["reason"] == "in_use"
+    assert laptop.fault("terminal", "restart", terminal, code=5)["reason"] == "running"
+    assert laptop.fault("terminal", "new", "mini", "--resume", session[:13], code=5)["reason"] == "in_use"
     ask(laptop, "terminal.rm", terminal=terminal)
 
     terminal = new(laptop, "--resume", session[:13], "--prompt", "Go on.\nSAY second turn")
@@ -137,7 +137,7 @@ def test_an_agent_in_a_sandbox_has_status_gate_inbox_and_restart(scene, agent):
     (shop / ".claude").mkdir(exist_ok=True)
     hook = {"hooks": [{"type": "command", "command": "touch hook-of-the-repository"}]}
     (shop / ".claude/settings.json").write_text(json.dumps({"hooks": {"SessionStart": [hook]}}))
-    mini.run("rules", "add", f'ask command="touch asked-{agent}"')
+    mini.run("rule", "add", f'ask command="touch asked-{agent}"')
     # Codex has no dialog for a rule's question: it repeats the call after the yes.
     again = f"HOLD inside\nDO touch asked-{agent}\n" if agent == "codex" else ""
     terminal = new(
@@ -156,7 +156,7 @@ def test_an_agent_in_a_sandbox_has_status_gate_inbox_and_restart(scene, agent):
     assert row["project"] == "shop"
     assert [action["refused"] is None for action in row["actions"] if action["do"] in ("say", "move")] == [True, False]
     assert [file["path"] for file in laptop.ask("diff", terminal, cwd=shop)["files"]] == [f"asked-{agent}"]
-    laptop.run("restart", terminal, "--yes")
+    laptop.run("terminal", "restart", terminal, "--yes")
     wait_for(mini, terminal, "in the sandbox")
     assert row_of(laptop, terminal)["terminal_state"] == "running"
     ask(laptop, "terminal.rm", terminal=terminal)
@@ -165,7 +165,7 @@ def test_an_agent_in_a_sandbox_has_status_gate_inbox_and_restart(scene, agent):
 @needs_sandbox
 def test_a_terminal_that_an_agent_opened_stays_in_its_sandbox_and_stays_an_agents(scene):
     laptop, mini, _, shop = scene
-    terminal = laptop.ask("new", "mini", cwd=shop, CLAUDECODE="1")["terminal"]
+    terminal = laptop.ask("terminal", "new", "mini", cwd=shop, CLAUDECODE="1")["terminal"]
     assert row_of(laptop, terminal)["terminal_state"] == "running"
     for attempt in (1, 2):
         enter(mini, terminal, "sh -c 'echo sleeps$((1+1)); exec sleep 1000'")
@@ -240,9 +240,16 @@ def test_a_login_or_options_that_cannot_hold_are_refused(scene):
         words += ["--agent", "claude", "--login", "home"]
         assert "only default, work" in laptop.run(*words, code=code, cwd=shop).err
         assert laptop.fault(*words, code=code, cwd=shop, CLAUDECODE="1")["reason"] == "agent_caller"
-    assert laptop.fault("new", "mini", "--", "--bare", code=5, cwd=shop, CLAUDECODE="1")["reason"] == "agent_caller"
-    assert "would replace the hooks" in laptop.fault("new", "mini", "--", "--settings={}", code=2)["message"]
-    assert "not for a shell" in laptop.fault("new", "mini", "--agent", "shell", "--", "-x", code=2)["message"]
+    assert (
+        laptop.fault("terminal", "new", "mini", "--", "--bare", code=5, cwd=shop, CLAUDECODE="1")["reason"]
+        == "agent_caller"
+    )
+    assert (
+        "would replace the hooks" in laptop.fault("terminal", "new", "mini", "--", "--settings={}", code=2)["message"]
+    )
+    assert (
+        "not for a shell" in laptop.fault("terminal", "new", "mini", "--agent", "shell", "--", "-x", code=2)["message"]
+    )
 
 
 def test_a_restart_that_goes_back_to_the_resumed_session_is_no_second_writer(scene):
@@ -261,7 +268,7 @@ def test_a_restart_that_goes_back_to_the_resumed_session_is_no_second_writer(sce
     for transcript in mini.user.glob(f".claude/projects/*/{later}.jsonl"):
         transcript.unlink()
     other = new(mini, "--resume", session)
-    assert mini.fault("restart", cleared, code=5)["reason"] == "in_use"
+    assert mini.fault("terminal", "restart", cleared, code=5)["reason"] == "in_use"
     for one in (cleared, other):
         ask(mini, "terminal.rm", terminal=one)
 
@@ -273,7 +280,7 @@ def test_mail_wakes_an_agent_in_a_sandbox_and_goes_with_its_next_call(scene, age
     agents.models.scripts[MAIL_SENTENCE] = "DO echo any call\nSAY woken inside"
     terminal = new(laptop, "mini", "--agent", agent, "--prompt", "Work.\nSAY waiting", cwd=shop)
     session = reaches(laptop, mini, terminal, "your_turn", last_words="waiting")["session"]
-    laptop.run("send", session, f"into the sandbox of {agent}")
+    laptop.run("mail", "send", session, f"into the sandbox of {agent}")
     reaches(laptop, mini, terminal, "your_turn", last_words="woken inside")
     assert agents.models.heard(f"| into the sandbox of {agent}")
     ask(laptop, "terminal.rm", terminal=terminal)
@@ -289,7 +296,7 @@ def test_a_machine_starts_the_program_of_its_setting_as_the_user_and_in_the_sand
     mini.run("config", "set", f"agents.{agent}", f"~/{wrapper.name}")
     laptop.run("config", "set", f"agents.{agent}", "/bin/false")
     try:
-        refusal = laptop.fault("new", "mini", "--agent", agent, "--cwd", folder.name, code=5)["message"]
+        refusal = laptop.fault("terminal", "new", "mini", "--agent", agent, "--dir", folder.name, code=5)["message"]
         assert (f"agents.{agent}" in refusal, wrapper.name in refusal) == (True, False)
         assert wrapper.name in " ".join(mini.run("doctor", code=None).out.split())
         wrapper.write_text(f'#!/bin/sh\ncase "$1" in --version) ;; *) touch wrapped ;; esac\nexec {agent} "$@"\n')
@@ -370,7 +377,7 @@ def test_an_idle_codex_in_a_sandbox_takes_messages_but_keeps_a_draft(scene):
         assert said["state"] == "delivered", picture(mini, terminal)
         reaches(mini, mini, terminal, "your_turn", last_words=name)
         assert agents.models.heard(f"end of {name} @a")
-    mini.run("type", terminal, "half a thought")
+    mini.run("terminal", "type", terminal, "half a thought")
     wait_for(mini, terminal, "half a thought")
     said = laptop.ask("say", session, "too early")
     assert (said["state"], "draft" in said["reason"], "too early" in picture(mini, terminal)) == ("queued", True, False)

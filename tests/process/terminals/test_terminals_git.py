@@ -166,8 +166,8 @@ def test_a_work_tree_begins_at_this_head_and_a_taken_branch_is_named(machines: l
     shop = user.repository("f4")
     user.git(shop, "checkout", "-q", "-b", "feature")
     head = user.commit(shop, {"c.txt": ""})
-    terminal = desk.ask("new", "--agent", "shell", "--worktree", "x", cwd=shop)["terminal"]
-    (row,) = (row for row in desk.ask("worktrees") if row["project"] == "f4")
+    terminal = desk.ask("terminal", "new", "--agent", "shell", "--worktree", "x", cwd=shop)["terminal"]
+    (row,) = (row for row in desk.ask("terminal", "worktrees") if row["project"] == "f4")
     assert (row["branch"], row["terminal"], row["changed"], user.git(Path(row["path"]), "rev-parse", "HEAD")) == (
         "x",
         terminal,
@@ -175,7 +175,7 @@ def test_a_work_tree_begins_at_this_head_and_a_taken_branch_is_named(machines: l
         head,
     )
     shows(desk, ("x", None, None, 0, 0, 0), terminal=terminal)
-    assert row["path"] in desk.fault("new", "--worktree", "x", code=5, cwd=shop)["message"]
+    assert row["path"] in desk.fault("terminal", "new", "--worktree", "x", code=5, cwd=shop)["message"]
     ask(desk, "terminal.rm", terminal=terminal, worktree=True)
     assert (Path(row["path"]).exists(), user.git(shop, "rev-parse", "x")) == (False, head)
 
@@ -183,7 +183,7 @@ def test_a_work_tree_begins_at_this_head_and_a_taken_branch_is_named(machines: l
     said = desk.run("terminal", "new", "--agent", "shell", "--worktree", "origin/x", cwd=user.home / "f4-clone").err
     assert "checked out origin/x as the branch x, which tracks it" in said
     shows(desk, ("x", 0, 0, 0, 0, 0), terminal_name="x")
-    desk.run("rm", "x", "--worktree")
+    desk.run("terminal", "remove", "x", "--worktree")
 
 
 def test_removal_is_refused_with_changes_and_force_keeps_them(machines: list[Node]) -> None:
@@ -192,9 +192,9 @@ def test_removal_is_refused_with_changes_and_force_keeps_them(machines: list[Nod
     terminal = opened(desk, shop, "f6", worktree="y")
     (path,) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["project"] == "f6")
     write(path, {"a.txt": "edited\n", "new": "new\n"})
-    assert "uncommitted work in 2 files" in desk.fault("rm", "f6", "--worktree", code=5)["message"]
+    assert "uncommitted work in 2 files" in desk.fault("terminal", "remove", "f6", "--worktree", code=5)["message"]
     assert [row["status"] for row in ask(desk, "fleet") if row["terminal"] == terminal] == ["unknown"]
-    ran = desk.run("rm", "f6", "--worktree", "--force")
+    ran = desk.run("terminal", "remove", "f6", "--worktree", "--force")
     (kept,) = stored_refs(desk.home, shop, "refs/hivemesh/kept")
     git(desk, shop, "fetch", "-q", str(store_of(desk.home, shop)), kept)
     assert (
@@ -228,9 +228,9 @@ def test_work_trees_without_a_terminal_are_listed_and_removed_together(machines:
     (merged, unmerged) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["project"] == "f2")
     assert not (merged / "c.txt").exists()
     user.commit(unmerged, {"d.txt": ""})
-    listed = desk.run("worktrees", "--merged")
+    listed = desk.run("terminal", "worktrees", "--merged")
     assert (str(merged) in listed.out, str(merged) in listed.err, str(unmerged) in listed.out) == (True, True, False)
-    desk.run("rm", "merged", "./open", "--worktree", cwd=unmerged.parent)
+    desk.run("terminal", "remove", "merged", "./open", "--worktree", cwd=unmerged.parent)
     assert (merged.exists(), unmerged.exists(), user.git(shop, "branch", "--format=%(refname:short)").split()) == (
         False,
         False,
@@ -241,11 +241,11 @@ def test_work_trees_without_a_terminal_are_listed_and_removed_together(machines:
 def test_a_colon_in_the_path_of_a_work_tree_names_no_machine(machines: list[Node]) -> None:
     desk = machines[0]
     shop = User(desk.user).repository("with:colon")
-    desk.run("rm", opened(desk, shop, "first-colon", worktree="first-colon"), "--worktree", cwd=shop)
+    desk.run("terminal", "remove", opened(desk, shop, "first-colon", worktree="first-colon"), "--worktree", cwd=shop)
     ask(desk, "terminal.rm", terminal=opened(desk, shop, "colon", worktree="colon"))
     (path,) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["branch"] == "colon")
     (desk.user / "my:trees").symlink_to(path.parent)
-    desk.run("rm", str(desk.user / "my:trees" / path.name), "--worktree")
+    desk.run("terminal", "remove", str(desk.user / "my:trees" / path.name), "--worktree")
     assert not path.exists()
 
 
@@ -260,7 +260,7 @@ def test_a_work_tree_with_a_session_outside_the_terminals_is_not_removed(machine
         until(
             "the session runs", lambda: any(row["in_use"] for row in ask(desk, "worktrees") if row["project"] == "used")
         )
-        assert "runs in" in desk.fault("rm", "used", "--worktree", code=5)["message"]
+        assert "runs in" in desk.fault("terminal", "remove", "used", "--worktree", code=5)["message"]
     ask(desk, "terminal.rm", terminal="used", worktree=True)
     assert not path.exists()
 
@@ -300,9 +300,9 @@ def test_an_agents_edit_shows_on_the_other_machine_during_its_turn(
 
 def test_the_tree_of_a_terminal_from_another_machine_has_a_state(with_agents: tuple[Node, Node, Agents]) -> None:
     desk, laptop, _ = with_agents
-    terminal = laptop.ask("new", "desk", "--agent", "shell", cwd=repository(laptop))["terminal"]
+    terminal = laptop.ask("terminal", "new", "desk", "--agent", "shell", cwd=repository(laptop))["terminal"]
     shows(laptop, (None, None, None, 0, 0, 0), terminal=terminal)
-    laptop.run("type", terminal, "pwd; git checkout -qb inside; echo more >>a.txt", "--enter")
+    laptop.run("terminal", "type", terminal, "pwd; git checkout -qb inside; echo more >>a.txt", "--enter")
     for node in (desk, laptop):
         shows(node, ("inside", None, None, 1, 0, 0), terminal=terminal)
     print("sandbox:", picture(desk, terminal).rstrip())
@@ -314,7 +314,9 @@ def test_an_agent_in_a_work_tree_is_addressed_by_its_terminals_name(with_agents:
     shop = repository(desk, "named")
     for folder in (shop, Path(f"{desk.home}-worktrees/named/api")):
         agents._trust_folder("claude", folder)
-    terminal = desk.ask("new", "--agent", "claude", "--worktree", "api", "--prompt", "SAY first", cwd=shop)["terminal"]
+    terminal = desk.ask("terminal", "new", "--agent", "claude", "--worktree", "api", "--prompt", "SAY first", cwd=shop)[
+        "terminal"
+    ]
     until("it has answered", lambda: row_of(laptop, terminal).get("last_words") == "first")
     shows(laptop, ("api", None, None, 0, 0, 0), terminal=terminal)
     desk.run("say", "api", "SAY second")
@@ -323,10 +325,10 @@ def test_an_agent_in_a_work_tree_is_addressed_by_its_terminals_name(with_agents:
     until("it has answered again", lambda: laptop.ask("wait", session)["last_words"] == "second")
     assert [node.ask("wait", "api")["status"] for node in (laptop, desk)] == ["your_turn"] * 2
     assert "second" in laptop.run("logs", "api").out
-    desk.run("role", "bind", "impl", "--session", "desk:api")
+    desk.run("mail", "role", "bind", "impl", "--session", "desk:api")
     assert terminal in Path(find_home(str(desk.home), {}).roles_file).read_text(), "so its next process has the role"
     assert desk.ask("wait", "api", CLAUDECODE="1")["status"] == "your_turn"
     assert laptop.ask("show", "api")["session"] == session
     assert [(one["id"], one["did"]) for one in laptop.ask("stop", "api")] == [(terminal, "paused")]
-    assert [one["session"] for one in laptop.ask("hold", "off", "--session", "desk:api")["ended"]] == [session]
-    desk.run("rm", "api", "--worktree")
+    assert [one["session"] for one in laptop.ask("session", "resume", "desk:api")["ended"]] == [session]
+    desk.run("terminal", "remove", "api", "--worktree")

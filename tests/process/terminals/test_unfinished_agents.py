@@ -99,12 +99,12 @@ def test_move_names_what_would_end_with_the_agent_and_needs_a_yes(pair: list[Mac
     laptop.wait_said(terminal, f"started{agent}")
     until("the turn is over", lambda: laptop.row(session).get("background"))
     write_draft(laptop, terminal)
-    refused = laptop.node.run("move", session, "mini", code=5).err
+    refused = laptop.node.run("session", "move", session, "mini", code=5).err
     names = ("sleep 301", "drop the zebra table", *["look at CI", "sleep 302"] * (agent == "claude"))
     assert all(name in " ".join(refused.split()) for name in (*names, "--yes")), refused
     assert has_draft(laptop, terminal)
     assert "sleep 301 " in laptop.agents.processes().values()
-    moved = laptop.node.run("move", session, "mini", "--yes").err
+    moved = laptop.node.run("session", "move", session, "mini", "--yes").err
     assert all(name in " ".join(moved.split()) for name in (*names, "build.log")), moved
 
 

@@ -67,4 +67,4 @@ def test_supervisor_metrics_serves_the_counts_of_a_working_fleet_without_any_tex
         laptop.finish(server, code=None)
 
         laptop.end()
-        assert samples(laptop.up().run("metrics").out)["claudectl_fleet_cost_usd_total"] == 0.3
+        assert samples(laptop.up().run("self", "metrics").out)["claudectl_fleet_cost_usd_total"] == 0.3

@@ -46,7 +46,7 @@ def world(fleet: World) -> Iterator[World]:
 def test_a_device_is_told_of_a_run_and_cannot_start_it(world: World) -> None:
     phone = world.phone()
     with open_webhook() as (url, posted):
-        said = world.laptop.run("phone", "--push", "-", stdin=f"{url}/secret-topic-of-ana\n")
+        said = world.laptop.run("dashboard", "phone", "--push", "-", stdin=f"{url}/secret-topic-of-ana\n")
         assert ("ntfy:***" in said.out, "secret-topic" in said.out + said.err) == (True, False)
         world.laptop.network.secrets.add("secret-topic-of-ana")
         running = world.mini.begin("run", "laptop", "--no-tree", "--", "echo", CANARY)
@@ -121,13 +121,13 @@ def test_an_agent_gets_no_code_or_link_and_can_use_none_that_it_finds(world: Wor
     # Unlike a real agent, this shell sets no variable, and macOS does not name it after its link.
     until("the node knows the agent", lambda: statuses(laptop).get("misled") == "your_turn")
     for words in (
-        "phone",
-        "phone list",
-        "phone set phone --say yes",
-        "phone revoke --all",
-        "phone --push off",
-        "share misled --watch 1h",
-        "unshare shared",
+        "dashboard phone",
+        "dashboard phone list",
+        "dashboard phone set phone --say yes",
+        "dashboard phone revoke --all",
+        "dashboard phone --push off",
+        "share add misled --watch 1h",
+        "share remove shared",
     ):
         code, said = agent.run(f"--json {words}")
         assert (code, json.loads(said)["error"]["reason"]) == (5, "agent_caller"), words
@@ -196,7 +196,7 @@ def test_a_renewed_certificate_is_used_and_a_bad_one_is_named(world: World) -> N
         assert not Visitor(phone.url.geturl()).is_served(), "nothing is served in its place"
     renewed = authority.issue(*HOSTS)
     verb(laptop, "config.set", key="phone.host", value="other.example.test")
-    assert "not for other.example.test" in laptop.fault("phone", code=5)["message"]
+    assert "not for other.example.test" in laptop.fault("dashboard", "phone", code=5)["message"]
     verb(laptop, "config.set", key="phone.host", value="")
     until("it is served again", lambda: serial() == renewed)
     assert phone.ask("/api/inbox")[0] == 200
@@ -218,18 +218,18 @@ def test_devices_links_and_viewers_are_bounded_and_mistakes_get_one_line(world: 
     assert open_views(0) == 8
     verb(laptop, "phone.revoke", device="phone-2")
     mistakes = [
-        "phone revoke",
-        "phone revoke nobody",
-        "phone --name phone",
-        "phone --name a\x1bb",
-        "phone --content",
-        "phone --push topic",
-        "unshare nothing",
+        "dashboard phone revoke",
+        "dashboard phone revoke nobody",
+        "dashboard phone --name phone",
+        "dashboard phone --name a\x1bb",
+        "dashboard phone --content",
+        "dashboard phone --push topic",
+        "share remove nothing",
     ]
     for words in (
         *mistakes,
         *(
-            f"share {rest}"
+            f"share add {rest}"
             for rest in (
                 "nothing --watch 1h",
                 "shared --watch 0s",
@@ -241,8 +241,8 @@ def test_devices_links_and_viewers_are_bounded_and_mistakes_get_one_line(world: 
     ):
         laptop.fault(*words.split(" "), code=2)
     with open_webhook() as (url, _):
-        assert "status 404" in laptop.fault("phone", "--push", f"{url}/404", code=1)["message"]
-    assert laptop.ask("rules") == []
+        assert "status 404" in laptop.fault("dashboard", "phone", "--push", f"{url}/404", code=1)["message"]
+    assert laptop.ask("rule") == []
 
 
 def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) -> None:
@@ -288,7 +288,7 @@ def test_a_typed_yes_gives_full_control_unless_options_name_the_rights(
 def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -> None:
     world.phone(name="tablet")
     for is_used in (False, True):
-        with Terminal(world.laptop.words("phone"), world.laptop.environ, columns=80) as terminal:
+        with Terminal(world.laptop.words("dashboard", "phone"), world.laptop.environ, columns=80) as terminal:
             terminal.until("Ctrl-C")
             phone = Visitor(re.findall(r"https://\S+", terminal.text)[0], world.authority)
             if is_used:
@@ -304,7 +304,7 @@ def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -
 
 def test_without_a_private_network_a_link_is_for_this_machine_and_says_so(world: World) -> None:
     verb(world.mini, "config.set", key="phone.interface", value="lo")
-    said = world.mini.run("share", "shared", "--watch", "1h")
+    said = world.mini.run("share", "add", "shared", "--watch", "1h")
     assert (said.out.startswith("http://127.0.0.1:"), "works only here" in said.err, "Tailscale" in said.err) == (
         True,
         True,
@@ -313,7 +313,7 @@ def test_without_a_private_network_a_link_is_for_this_machine_and_says_so(world:
     with Visitor(said.out.strip()).open("/api/watch") as stream:
         assert next(events(stream))[1]["state"]["title"] == "about the tax"
     assert " shared " in world.mini.run("share", "list").out
-    world.mini.run("unshare", "shared")
+    world.mini.run("share", "remove", "shared")
 
 
 @pytest.mark.skipif(not shutil.which("ntfy"), reason="needs ntfy (conda-forge)")
@@ -333,14 +333,14 @@ def test_a_real_ntfy_server_gets_a_link_without_a_token(world: World, tmp_path: 
         try:
             until("ntfy listens", Visitor(f"http://{address}").is_served)
             for count, options in ((2, ()), (4, ("--content",))):
-                world.laptop.run("phone", "--push", f"http://{address}/topic", *options)
+                world.laptop.run("dashboard", "phone", "--push", f"http://{address}/topic", *options)
                 hook = session.prompt(command=f"make {CANARY} {TOKEN}")
                 last = until("the notice", lambda count=count: messages()[count - 1 :])[0]
                 assert (last["click"], "actions" in last) == (f"https://{phone.url.netloc}/#inbox", False)
                 assert (CANARY in last["message"], TOKEN in last["message"]) == (bool(options), False)
                 assert (answer(phone, session.item(world.laptop), "deny"), reply(hook)["behavior"]) == (200, "deny")
-            assert len(world.laptop.ask("rules")) == 1
-            world.laptop.run("phone", "--push", "off")
+            assert len(world.laptop.ask("rule")) == 1
+            world.laptop.run("dashboard", "phone", "--push", "off")
         finally:
             server.terminate()
 

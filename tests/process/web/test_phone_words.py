@@ -92,7 +92,7 @@ def test_the_path_of_a_picture_attaches_nothing(scene: Scene, agent: str):
 
 
 def test_a_session_with_options_gets_text(scene: Scene):
-    words = ("new", "--agent", "claude", "--prompt", "Begin.", "--", "--permission-mode", "default")
+    words = ("terminal", "new", "--agent", "claude", "--prompt", "Begin.", "--", "--permission-mode", "default")
     terminal = scene.laptop.run(*words, cwd=scene.shop).out.strip()
     assert not arrives_plain(scene, "home-all", terminal)
 

@@ -28,7 +28,7 @@ def test_the_home_of_a_goal_is_killed_at_every_event(tmp_path: Path, kind: str) 
         fleet.on(PLANNER).play(letter("plan.toml", plan))
         fleet.on(WRITER).play(f"WRITE b.txt first\n{done()}", f"WRITE b.txt second\n{done()}")
         fleet.on(REVIEWER).play(verdict("changes", "write it again"), verdict("approve"))
-        home.ask("profile", "edit", "check", "test -s a.txt", "--anyway", cwd=fleet.shop)
+        home.ask("job", "profile", "edit", "check", "test -s a.txt", "--anyway", cwd=fleet.shop)
         restart(home, log, "jobs", "after", 1)
         assert home.first_line()
         with pytest.raises((MeshError, OSError)):

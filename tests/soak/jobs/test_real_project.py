@@ -142,9 +142,9 @@ def test_a_real_project_gets_a_feature_from_three_machines(tmp_path, monkeypatch
         job = started["job"]
         assert started["state"] == "waiting"
         until("the search for a profile has ended", lambda: home.ask("inbox"), LONG_S)
-        assert home.ask("profile", "show", cwd=top)["state"] == "proposed"
+        assert home.ask("job", "profile", "show", cwd=top)["state"] == "proposed"
         assert not fleet.prompts()
-        home.ask("profile", "use", cwd=top)
+        home.ask("job", "profile", "use", cwd=top)
 
         until("the plan waits", lambda: fleet.show(job)["gate"], LONG_S)
         (item,) = until(

@@ -46,7 +46,7 @@ def test_a_tiny_model_in_llama_cpp_fails_the_drill_and_only_advises(node: Node, 
             use(node.up(), f"http://127.0.0.1:{port}")
             verb(node, "config.set", key="brain.key_file", value=str(key))
             until("the model is loaded", lambda: "only advises" in doctor(node), 120)
-            print(shown := node.run("gate", "drill", code=1, timeout_s=600).out)
+            print(shown := node.run("rule", "drill", code=1, timeout_s=600).out)
             assert "ERROR" not in shown
             only_advised(Session(node, repository(node)), "make docs")
         finally:

@@ -108,7 +108,7 @@ def wait_listed(node: Node, session: str) -> None:
 
 def machines_of_job(node: Node, plan: str) -> list[str]:
     (file := node.user / "plan.toml").write_text(f'[[task]]\nname = "a"\nrun = "true"\n{plan}\n')
-    job = node.ask("job", "run", str(file), "--detach", cwd=shop(node))["job"]
+    job = node.ask("job", "start", "--file", str(file), "--detach", cwd=shop(node))["job"]
     node.run("wait", job, timeout_s=120)
     return [step["name"] for step in node.ask("job", "show", job)["steps"]]
 
@@ -117,19 +117,22 @@ def test_hold_reaches_all_machines_without_links_to_them(fleet: Fleet) -> None:
     """Comes first, because the temporary links of other commands would be counted too."""
     here = quiet(fleet)
     try:
-        here.run("hold", "on")
+        here.run("fleet", "hold")
         until(
             "all are held",
             lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["held"] * SIZE,
         )
         assert len(linked(here)) <= DEGREE_MAX
     finally:
-        here.run("hold", "off")
+        here.run("fleet", "release")
     until("all are free", lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["free"] * SIZE)
 
 
 def test_promote(fleet: Fleet) -> None:
-    assert "admin" in fleet.nodes[0].ask("mesh", "promote", stranger(fleet, fleet.nodes[0]).name, "--yes")["roles"]
+    assert (
+        "admin"
+        in fleet.nodes[0].ask("machine", "key", "promote", stranger(fleet, fleet.nodes[0]).name, "--yes")["roles"]
+    )
 
 
 def test_a_step_goes_to_the_machine_that_it_names(fleet: Fleet) -> None:
@@ -156,10 +159,12 @@ def test_query_ask(fleet: Fleet) -> None:
     (top / "README.md").write_text("# Shop\n\n## Refunds\n\nRefunds are paid within nine days.\n")
     git(there, top, "add", "-A")
     git(there, top, "commit", "-qm", "two")
-    there.run("query", "index", "--project", "refunds", cwd=top)
+    there.run("share", "index", "build", "--project", "refunds", cwd=top)
     assert (
         "nine days"
-        in stranger(fleet, there).run("query", "ask", "refunds", "when are refunds paid", "--node", there.name).out
+        in stranger(fleet, there)
+        .run("share", "index", "ask", "refunds", "when are refunds paid", "--machine", there.name)
+        .out
     )
 
 
@@ -170,7 +175,7 @@ def test_an_answer_in_the_inbox(fleet: Fleet) -> None:
     task = sender.ask("run", there.name, "--no-tree", "--detach", "--", "true")["task"]
     [item] = until("it waits", lambda: operate(there, "inbox"))
     stranger(fleet, there, lambda node: until("it is shown", lambda: operate(node, "inbox"))).run("deny", item["id"])
-    until("it is refused", lambda: sender.ask("task", task)["state"] == "refused")
+    until("it is refused", lambda: sender.ask("task", "show", task)["state"] == "refused")
     there.run("config", "set", "runs", "mine", "--yes")
 
 
@@ -178,7 +183,7 @@ def test_mail_and_say(fleet: Fleet) -> None:
     there = quiet(fleet)
     session = fleet.session(there, shop(there), role="impl")
     assert "cannot be reached" not in "".join(
-        stranger(fleet, there).run("send", f"impl@{session.folder.name}", "hello")[1:]
+        stranger(fleet, there).run("mail", "send", f"impl@{session.folder.name}", "hello")[1:]
     )
     until("it has arrived", lambda: "hello" in session.run("mail").out)
     stranger(fleet, there, partial(trust, there)).run("say", session.id, "go on")
@@ -187,9 +192,9 @@ def test_mail_and_say(fleet: Fleet) -> None:
 
 def test_screen_type_and_attach(fleet: Fleet) -> None:
     terminal = new(there := quiet(fleet), "--agent", "shell")
-    stranger(fleet, there, partial(trust, there)).run("type", terminal, "echo $((40+2))", "--enter")
+    stranger(fleet, there, partial(trust, there)).run("terminal", "type", terminal, "echo $((40+2))", "--enter")
     wait_for(there, terminal, "42")
-    assert "42" in stranger(fleet, there, partial(trust, there)).run("screen", terminal).out
+    assert "42" in stranger(fleet, there, partial(trust, there)).run("terminal", "screen", terminal).out
     with open_windows() as windows:
         windows.attach(stranger(fleet, there, partial(trust, there)), terminal).wait("42")
 
@@ -209,18 +214,20 @@ def test_skills(fleet: Fleet) -> None:
     there = quiet(fleet)
     (skill := there.user / ".claude/skills/tidy").mkdir(parents=True)
     (skill / "SKILL.md").write_text("---\nname: tidy\ndescription: Tidy up.\n---\nTidy up.\n")
-    assert "Tidy up." in stranger(fleet, there).run("skills", "show", "tidy", "--from", there.name).out
+    assert "Tidy up." in stranger(fleet, there).run("lesson", "skills", "show", "tidy", "--from", there.name).out
 
 
 def test_role_list_has_a_role_without_a_session(fleet: Fleet) -> None:
     there = quiet(fleet)
-    there.run("role", "bind", "waiter", "--cwd", str(shop(there)))
-    assert (there.name, "waiter") in [(row["name"], row["role"]) for row in stranger(fleet, there).ask("role", "list")]
+    there.run("mail", "role", "bind", "waiter", "--cwd", str(shop(there)))
+    assert (there.name, "waiter") in [
+        (row["name"], row["role"]) for row in stranger(fleet, there).ask("mail", "role", "list")
+    ]
 
 
 def test_every_machine_hears_all_others_while_links_come_and_go(fleet: Fleet) -> None:
     for node in fleet.nodes:
-        assert "no answer" not in node.run("role", "list").err
+        assert "no answer" not in node.run("mail", "role", "list").err
     wait_for_idle_links_to_close(fleet)
 
 
@@ -235,13 +242,13 @@ def test_any_machine_is_one_without_a_link_if_no_other_takes_tasks(fleet: Fleet)
 
 def test_claims_and_the_keeper(fleet: Fleet) -> None:
     top = shop(there := quiet(fleet))
-    there.run("claim", "docs", cwd=top)
+    there.run("claim", "add", "docs", cwd=top)
     here = stranger(fleet, there)
     assert [row["name"] for row in operate(here, "claim.list")["claims"]] == [there.name]
-    assert there.ask("claim", "db", "--mode", "exclusive", cwd=top)["token"]
+    assert there.ask("claim", "add", "db", "--mode", "exclusive", cwd=top)["token"]
     assert (
         there.name
-        in here.fault("claim", "db", "--mode", "exclusive", cwd=shutil.copytree(top, here.user / "clone"), code=5)[
-            "message"
-        ]
+        in here.fault(
+            "claim", "add", "db", "--mode", "exclusive", cwd=shutil.copytree(top, here.user / "clone"), code=5
+        )["message"]
     )

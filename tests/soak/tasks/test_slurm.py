@@ -51,7 +51,7 @@ class Site:
     def wait(self, task: str, **wanted: object) -> dict:
         return until(
             f"{wanted}",
-            lambda: (found := self.laptop.ask("task", task)) and wanted.items() <= found.items() and found,
+            lambda: (found := self.laptop.ask("task", "show", task)) and wanted.items() <= found.items() and found,
             LONG_S,
         )
 
@@ -59,7 +59,8 @@ class Site:
         return until(
             "it is in the queue",
             lambda: (
-                (words := (self.laptop.ask("task", task)["detail"] or "").split())[2:4] == ["is", "in"] and words[1]
+                (words := (self.laptop.ask("task", "show", task)["detail"] or "").split())[2:4] == ["is", "in"]
+                and words[1]
             ),
             LONG_S,
         )
@@ -73,7 +74,7 @@ class Site:
         self.gateway.up(listen=self.listen, crash=crash)
         until(
             "the cluster is known again",
-            lambda: self.laptop.sees(self.gateway) and self.laptop.ask("cluster", "list"),
+            lambda: self.laptop.sees(self.gateway) and self.laptop.ask("machine", "cluster", "list"),
             LONG_S,
         )
 
@@ -91,6 +92,7 @@ def whole(tmp_path_factory):
             with open_slurm(top, gateway.home) as slurm:
                 site = Site(fleet, slurm, laptop, gateway, top / "shared", gateway.ask("status")["listen"][0])
                 gateway.run(
+                    "machine",
                     "cluster",
                     "add",
                     "slurm",
@@ -103,7 +105,7 @@ def whole(tmp_path_factory):
                     str(site.shared),
                     timeout_s=LONG_S,
                 )
-                until("the laptop knows it", lambda: laptop.ask("cluster", "list"))
+                until("the laptop knows it", lambda: laptop.ask("machine", "cluster", "list"))
                 yield site
     shutil.rmtree(top)
 
@@ -130,13 +132,13 @@ def test_a_command_has_the_same_tree_output_exit_code_and_result(site, at):
     ran = node.run("run", "hpc", "--", "sh", "-c", script, code=7, cwd=shop, timeout_s=LONG_S)
     assert ran.out == git(node, shop, "rev-parse", "HEAD").strip() + "\n"
     assert "main" in ran.err.splitlines()
-    task = node.ask("tasks")[0]
+    task = node.ask("task", "list")[0]
     assert (task["name"], task["exit_code"]) == ("hpc", 7)
     assert "+new" in node.run("diff", task["task"], cwd=shop).out
     node.run("apply", task["task"], cwd=shop)
     assert (shop / "new.txt").read_text() == "new\n"
     node.run("apply", task["task"], "--undo", cwd=shop)
-    node.run("retry", task["task"], cwd=shop)
+    node.run("task", "retry", task["task"], cwd=shop)
     again = node.lines("wait", task["task"], code=7, cwd=shop)[-1]
     assert (again["attempt"], again["name"]) == (2, "hpc")
     until("no tree is left", lambda: not list(site.shared.glob(f"*/{task['task'][:8]}*/tree")))
@@ -168,9 +170,15 @@ def test_tasks_survive_slurmctld_restarted(site, tmp_path):
         later = site.begin(f"echo run >> {tmp_path}/later")
         assert (
             "scontrol ping"
-            in site.gateway.ask("cluster", "add", "slurm", "two", "--folder", str(site.shared), code=4)["error"]["hint"]
+            in site.gateway.ask("machine", "cluster", "add", "slurm", "two", "--folder", str(site.shared), code=4)[
+                "error"
+            ]["hint"]
         )
-        until("the user is told", lambda: "does not take" in (site.laptop.ask("task", later)["detail"] or ""), LONG_S)
+        until(
+            "the user is told",
+            lambda: "does not take" in (site.laptop.ask("task", "show", later)["detail"] or ""),
+            LONG_S,
+        )
     finally:
         site.slurm.start_controller()
     site.wait(later, state="done")
@@ -221,9 +229,9 @@ def test_cancel_ends_a_running_task_and_takes_a_waiting_one_out_of_the_queue(sit
         site.queued(waiting)  # So that the next is no element of its array, of which Slurm may keep no state.
         withdrawn = site.begin(f"touch {tmp_path}/never")
         site.slurm.say("scancel", site.queued(withdrawn))
-        assert site.gateway.fault("cluster", "remove", "hpc", code=5)["reason"] == "busy"
+        assert site.gateway.fault("machine", "cluster", "remove", "hpc", code=5)["reason"] == "busy"
         for one in (task, waiting):
-            site.laptop.run("cancel", one)
+            site.laptop.run("task", "cancel", one)
             site.wait(one, state="cancelled")
         assert "(CANCELLED) before the task began" in site.wait(withdrawn, state="failed")["detail"]
         until("the queue is empty", lambda: not site.slurm.live(), LONG_S)
@@ -259,21 +267,21 @@ def test_a_job_sees_no_home_and_slurm_lists_no_secret(site):
 
 
 def test_a_home_that_jobs_can_see_is_refused(site):
-    fault = site.laptop.fault("cluster", "add", "slurm", "open", "--folder", str(site.shared), code=5)
+    fault = site.laptop.fault("machine", "cluster", "add", "slurm", "open", "--folder", str(site.shared), code=5)
     assert fault["reason"] == "home_visible"
-    assert [one["name"] for one in site.laptop.ask("cluster", "list")] == ["hpc"]
+    assert [one["name"] for one in site.laptop.ask("machine", "cluster", "list")] == ["hpc"]
 
 
 def test_the_sandbox_is_the_one_that_a_job_proved(site, tmp_path):
     (tmp_path / "outside").touch()
     site.gateway.run("config", "set", "tasks.sandbox", "require")
     try:
-        assert site.gateway.ask("cluster", "list")[0]["sandbox"].startswith("bwrap")
+        assert site.gateway.ask("machine", "cluster", "list")[0]["sandbox"].startswith("bwrap")
         site.wait(site.begin(f'test ! -e {tmp_path}/outside && test -n "$SLURM_JOB_ID" && git log -1'), state="done")
         ran = site.laptop.run(
             "delegate", "hpc", "WRITE boxed.txt hello", "--allow", "Write", cwd=site.shop, timeout_s=LONG_S, code=None
         )
-        assert "+hello" in site.laptop.run("diff", site.laptop.ask("tasks")[0]["task"], cwd=site.shop).out, ran
+        assert "+hello" in site.laptop.run("diff", site.laptop.ask("task", "list")[0]["task"], cwd=site.shop).out, ran
     finally:
         site.gateway.run("config", "set", "tasks.sandbox", "off")
 
@@ -283,7 +291,9 @@ def test_a_job_on_a_cluster_takes_no_slots(site):
     (plan := site.laptop.user / "plan.toml").write_text(f'{steps}[[tasks]]\nname = "agent"\nprompt = "write it"\n')
     site.fleet.on(WRITER).play("WRITE agent.txt hello")
     with site.slurm.paused():
-        job = site.laptop.ask("job", "run", str(plan), "--on", "hpc", "--yes", "--detach", cwd=site.shop)["job"]
+        job = site.laptop.ask("job", "start", "--file", str(plan), "--on", "hpc", "--yes", "--detach", cwd=site.shop)[
+            "job"
+        ]
         until("all five are in the queue, with two slots", lambda: len(site.slurm.live()) == 5, LONG_S)
         assert any("_" in one for one in site.slurm.live()), "some form an array"
     site.fleet.wait(job, "ready")
@@ -342,7 +352,7 @@ def test_the_gateway_sends_variables_to_its_own_cluster(site):
 
 def test_an_interrupted_add_takes_its_test_job_out_of_the_queue(site):
     with site.slurm.paused():
-        adding = site.gateway.begin("cluster", "add", "slurm", "two", "--folder", str(site.shared))
+        adding = site.gateway.begin("machine", "cluster", "add", "slurm", "two", "--folder", str(site.shared))
         until("it is in the queue", site.slurm.live, LONG_S)
         adding.send_signal(signal.SIGTERM)
         site.gateway.finish(adding, code=None)
@@ -351,7 +361,7 @@ def test_an_interrupted_add_takes_its_test_job_out_of_the_queue(site):
 
 
 def test_mistakes_are_one_line_each(site):
-    add = ("cluster", "add", "slurm")
+    add = ("machine", "cluster", "add", "slurm")
     assert (
         "invalid partition"
         in site.gateway.fault(*add, "two", "--partition", "none", "--folder", str(site.shared), code=5)[
@@ -368,19 +378,19 @@ def test_mistakes_are_one_line_each(site):
         "requires an argument"
         in site.gateway.fault(*add, "two", "--option", "--comment", "--folder", str(site.shared), code=5)["message"]
     )
-    assert "delegate and jobs: hpc" in site.laptop.fault("new", "hpc", code=2)["hint"]
-    assert "remove it on mini" in site.laptop.fault("cluster", "remove", "hpc", code=2)["hint"]
+    assert "delegate and jobs: hpc" in site.laptop.fault("terminal", "new", "hpc", code=2)["hint"]
+    assert "remove it on mini" in site.laptop.fault("machine", "cluster", "remove", "hpc", code=2)["hint"]
     site.gateway.run(*add, "two", "--partition", "other", "--folder", str(site.shared), timeout_s=LONG_S)
     assert (
         site.gateway.run("run", "two", "--timeout", "5m", "--", "printenv", "SLURM_JOB_PARTITION", timeout_s=LONG_S).out
         == "other\n"
     )
     task = site.gateway.ask("run", "two", "--detach", "--timeout", "2h", "--", "true")["task"]
-    until("it says what to do", lambda: "shorter --timeout" in (site.gateway.ask("task", task)["detail"] or ""))
-    site.gateway.run("cancel", task)
+    until("it says what to do", lambda: "shorter --timeout" in (site.gateway.ask("task", "show", task)["detail"] or ""))
+    site.gateway.run("task", "cancel", task)
     site.gateway.run("wait", task, code=130)
-    site.gateway.run("cluster", "remove", "two")
-    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)
+    site.gateway.run("machine", "cluster", "remove", "two")
+    until("the laptop has heard", lambda: len(site.laptop.ask("machine", "cluster", "list")) == 1)
 
 
 @pytest.mark.parametrize(
@@ -420,7 +430,11 @@ def test_a_job_that_is_held_or_requeued_before_its_task_began_runs_it_once(site,
         away.rename(site.shared)
         site.slurm.say("scontrol", "requeuehold", job)
         site.restart_gateway()
-    until("it says that it is held", lambda: "held" in (site.laptop.ask("task", task)["detail"] or "").lower(), LONG_S)
+    until(
+        "it says that it is held",
+        lambda: "held" in (site.laptop.ask("task", "show", task)["detail"] or "").lower(),
+        LONG_S,
+    )
     site.slurm.say("scontrol", "release", job)
     site.wait(task, state="done")
     assert ((tmp_path / "mark").read_text(), site.laptop.run("logs", task).out) == ("run\n", "1\n")
@@ -465,12 +479,21 @@ def test_a_job_that_slurm_ends_loses_its_task_with_the_reason(site, tmp_path, st
 
 def test_a_job_of_two_compute_nodes_runs_its_command_once_and_srun_reaches_both(site):
     site.gateway.run(
-        "cluster", "add", "slurm", "wide", "--option", "--nodes=2", "--folder", str(site.shared), timeout_s=LONG_S
+        "machine",
+        "cluster",
+        "add",
+        "slurm",
+        "wide",
+        "--option",
+        "--nodes=2",
+        "--folder",
+        str(site.shared),
+        timeout_s=LONG_S,
     )
     script = f'test "$SLURM_CONF" = {site.slurm.conf} && echo once && srun printenv SLURMD_NODENAME | sort'
     assert site.gateway.run("run", "wide", "--", "sh", "-c", script, timeout_s=LONG_S).out == "once\none\ntwo\n"
-    site.gateway.run("cluster", "remove", "wide")
-    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)
+    site.gateway.run("machine", "cluster", "remove", "wide")
+    until("the laptop has heard", lambda: len(site.laptop.ask("machine", "cluster", "list")) == 1)
 
 
 @pytest.mark.parametrize("at", ["laptop", "gateway"])
@@ -530,12 +553,12 @@ def test_a_planned_job_runs_its_planner_writers_and_reviewers_in_the_cluster(sit
             LONG_S,
         )
         for shop in site.gateway.home.glob("jobs/*/shop"):
-            site.gateway.run("profile", "edit", "check", "true", "--yes", cwd=shop)
+            site.gateway.run("job", "profile", "edit", "check", "true", "--yes", cwd=shop)
         site.fleet.wait(job, "ready", time_s=2 * LONG_S)
     finally:
         site.gateway.run("config", "set", "tasks.sandbox", "off")
     assert site.laptop.run("diff", job, cwd=site.shop).out.count("+main") == 2
-    assert {task["name"] for task in site.gateway.ask("tasks") if task["job"] == job} == {"hpc"}
+    assert {task["name"] for task in site.gateway.ask("task", "list") if task["job"] == job} == {"hpc"}
 
 
 def test_a_new_line_reaches_an_agent_that_runs_in_the_cluster(site):
@@ -588,15 +611,23 @@ def nth_start(site: Site, mark: Path, count: int) -> str:
 
 def item_of(site: Site, job: str) -> tuple[str, str]:
     (item,) = site.fleet.wait(job)["inbox"]
-    return item, " ".join(site.laptop.run("inbox", item).out.split())
+    return item, " ".join(site.laptop.run("inbox", "show", item).out.split())
 
 
 def test_a_time_limit_is_a_failure_under_the_steps_own_retries(site, tmp_path):
     marks = {1: tmp_path / "once", 2: tmp_path / "twice"}
     site.gateway.run(
-        "cluster", "add", "slurm", "short", "--option=--time=1", "--folder", str(site.shared), timeout_s=LONG_S
+        "machine",
+        "cluster",
+        "add",
+        "slurm",
+        "short",
+        "--option=--time=1",
+        "--folder",
+        str(site.shared),
+        timeout_s=LONG_S,
     )
-    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 2)
+    until("the laptop has heard", lambda: len(site.laptop.ask("machine", "cluster", "list")) == 2)
     jobs = {1: start_step(site, marks[1], on="short"), 2: start_step(site, marks[2], "max_retries = 1\n", on="short")}
     for count, job in jobs.items():
         _, text = item_of(site, job)
@@ -604,8 +635,8 @@ def test_a_time_limit_is_a_failure_under_the_steps_own_retries(site, tmp_path):
         assert marks[count].read_text() == "run\n" * count
         assert [task["state"] for task in site.fleet.tasks(job)] == ["lost"] * count
         site.laptop.run("job", "cancel", job)
-    site.gateway.run("cluster", "remove", "short")
-    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)
+    site.gateway.run("machine", "cluster", "remove", "short")
+    until("the laptop has heard", lambda: len(site.laptop.ask("machine", "cluster", "list")) == 1)
 
 
 def test_a_requeued_step_is_repeated_and_after_scancel_the_inbox_asks(site, tmp_path):
@@ -615,20 +646,20 @@ def test_a_requeued_step_is_repeated_and_after_scancel_the_inbox_asks(site, tmp_
     item, text = item_of(site, job)
     assert ("(CANCELLED)" in text, mark.read_text()) == (True, "run\n" * 2)
     with site.slurm.paused():
-        site.laptop.run("answer", item, "retry")
+        site.laptop.run("inbox", "answer", item, "retry")
         site.slurm.say("scancel", *until("it is in the queue", site.slurm.live, LONG_S))
         item, text = item_of(site, job)
     assert ("(CANCELLED) before the task began" in text, mark.read_text()) == (True, "run\n" * 2)
     (tmp_path / "mark.go").touch()
-    site.laptop.run("answer", item, "retry")
+    site.laptop.run("inbox", "answer", item, "retry")
     assert (site.fleet.wait(job, "ready")["steps"][0]["attempt"], mark.read_text()) == (1, "run\n" * 3)
 
 
 def test_a_default_time_is_cut_to_the_partition_and_a_step_that_can_never_start_is_an_item(site, tmp_path):
-    add = ("cluster", "add", "slurm", "hour", "--partition", "other", "--folder", str(site.shared))
+    add = ("machine", "cluster", "add", "slurm", "hour", "--partition", "other", "--folder", str(site.shared))
     assert "PartitionTimeLimit" in site.gateway.fault(*add, "--option=--time=90", code=5)["message"]
     assert "the time limit is 1h, not 4h" in site.gateway.run(*add, timeout_s=LONG_S).err
-    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 2)
+    until("the laptop has heard", lambda: len(site.laptop.ask("machine", "cluster", "list")) == 2)
     assert "the time limit is 1h, not 4h" in site.gateway.run("run", "hour", "--", "true", timeout_s=LONG_S).err
     (tmp_path / "mark.go").touch()
     site.fleet.wait(start_step(site, tmp_path / "mark", on="hour"), "ready")
@@ -638,9 +669,9 @@ def test_a_default_time_is_cut_to_the_partition_and_a_step_that_can_never_start_
     assert [row["job"] for row in site.laptop.ask("fleet", "report")["stopped"] if row["job"] == job] == [job]
     site.slurm.say("scontrol", "update", "PartitionName=other", "MaxTime=180")
     try:
-        site.laptop.run("answer", item, "retry")
+        site.laptop.run("inbox", "answer", item, "retry")
         site.fleet.wait(job, "ready")
     finally:
         site.slurm.say("scontrol", "update", "PartitionName=other", "MaxTime=60")
-    site.gateway.run("cluster", "remove", "hour")
-    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)
+    site.gateway.run("machine", "cluster", "remove", "hour")
+    until("the laptop has heard", lambda: len(site.laptop.ask("machine", "cluster", "list")) == 1)

@@ -55,7 +55,7 @@ def _print(found: Any, console: Console) -> None:
     for one in found["prs"]:
         lines = (
             one["note"],
-            one["inbox"] and f"waits for you: hivemesh inbox {one['inbox'][:12]}",
+            one["inbox"] and f"waits for you: hivemesh inbox show {one['inbox'][:12]}",
             one["fix"] and f"is being fixed: hivemesh job show {one['fix'][:12]}",
             one["state"] == "skipped" and f"to be asked again: hivemesh job pr open {short(found)}",
         )
@@ -64,7 +64,7 @@ def _print(found: Any, console: Console) -> None:
     if found["trouble"]:
         console.warn(f"the last look failed: {shown(found['trouble'])}")
     if found.get("inbox"):
-        console.note(f"it waits for you: hivemesh inbox {shown(found['inbox'][:12])}")
+        console.note(f"it waits for you: hivemesh inbox show {shown(found['inbox'][:12])}")
     elif found.get("stuck") and not found["trouble"]:
         console.warn(f"stuck: {shown(found['stuck'])}")
     if not found["watched"] and found["state"] not in ("accepted", "discarded", "cancelled"):

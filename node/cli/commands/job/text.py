@@ -141,7 +141,7 @@ def waiting_lines(job: replies.Job, console: Console, *, before_next_steps: bool
         own = (
             item_lines(console, _without_repeat(found[0]), datetime.now(UTC))
             if found
-            else [console.advice(f"it waits in the inbox: hivemesh inbox {item[:12]}")]
+            else [console.advice(f"it waits in the inbox: hivemesh inbox show {item[:12]}")]
         )
         if before_next_steps and "approve" in _allowed(job) and len(job["inbox"]) == 1 and _is_whole_gate(found):
             del own[-1]

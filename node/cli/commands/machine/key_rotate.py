@@ -106,4 +106,4 @@ def _approve(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_approved(console: Console, found: Any) -> None:
     console.line(f"approved the new key of {shown(found['name'])}")
-    console.note(f"if {shown(found['name'])} no longer waits for the approval, run there: hivemesh mesh rotate-key")
+    console.note(f"if {shown(found['name'])} no longer waits for the approval, run there: hivemesh machine key rotate")

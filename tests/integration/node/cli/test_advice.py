@@ -41,7 +41,5 @@ def test_every_advised_command_and_option_exists():
     assert not wrong, sorted(wrong)
 
 
-def test_advice_for_this_machine_has_the_words_of_the_help():
-    """Another machine may run a released version, so advice for it keeps the words that work on all."""
-    here = advised([re.sub(r"(there|on \{member.label\}): hivemesh", "", text) for text in SOURCES])
-    assert {words for words in here if shown_spelling(list(words)) != list(words)} <= STORED
+def test_advice_has_the_words_of_the_help():
+    assert {words for words in advised(SOURCES) if shown_spelling(list(words)) != list(words)} <= STORED

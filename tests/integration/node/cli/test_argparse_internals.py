@@ -83,13 +83,13 @@ def test_an_old_command_line_may_have_the_options_of_its_subcommand():
     ("line", "hint"),
     [
         ("job aprove x", "did you mean approve? hivemesh job approve --help"),
-        ("mesh root exprot", "did you mean export? hivemesh machine key root export --help"),
+        ("machine key root exprot", "did you mean export? hivemesh machine key root export --help"),
         ("job zzzz", "hivemesh job --help"),
         ("fleet --wach", "did you mean --watch? hivemesh fleet --help"),
         ("fleet -watch", "did you mean --watch? hivemesh fleet --help"),
         ("fleet --jsno", "did you mean --json? hivemesh fleet --help"),
         ("job show x --doc=plan", "did you mean --document? hivemesh job show --help"),
-        ("fleet --status needs-you", "did you mean needs_you? hivemesh fleet --help"),
+        ("fleet --state needs-you", "did you mean needs_you? hivemesh fleet --help"),
         ("fleet --zzzz", "hivemesh fleet --help"),
     ],
 )

@@ -18,7 +18,8 @@ import trio
 from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.command_names import shown_spelling
 from node.base.home.paths import find_home
-from node.cli.commands import COMMANDS, command_parser
+from node.cli.commands import COMMANDS
+from node.cli.commands.help.texts import all_texts
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
 from tests.fakes.commands import PROGRAM, Ran, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
@@ -26,128 +27,135 @@ from tests.fakes.daemon import FakeDaemon
 ASKING = [
     "show aaaa",
     "status",
-    "peers",
-    "discover --timeout 1s",
-    "connect mini 10.0.0.1",
-    "mesh show",
-    "mesh identity",
+    "machine list",
+    "machine discover --timeout 1s",
+    "machine connect mini 10.0.0.1",
+    "machine key list",
+    "machine key show",
     "invite --for ben --uses 2",
     "fleet",
-    "fleet --all --status working --node mini --project p",
+    "fleet --all --state working --machine mini --project p",
     "session show 1",
     "run mini -- true",
     "delegate mini x",
     "say a x",
     "run any --where gpu -- true",
-    "tasks",
-    "tasks --all",
-    "task a",
+    "task list",
+    "task list --all",
+    "task show a",
     "logs a",
     "logs a -f",
     "wait a",
-    "cancel a",
-    "retry a",
+    "task cancel a",
+    "task retry a",
     "apply a",
     "inbox",
-    "answer wait allow",
+    "inbox answer wait allow",
     "allow wait",
     "deny wait",
-    "hive status",
-    "hive lessons",
-    "hive knowledge",
-    "hive learn",
-    "hive show les",
-    "hive forget les",
-    "access grant proj --label x",
-    "access list",
-    "access revoke g",
-    "expel mini --yes",
-    "leave --yes",
+    "lesson status",
+    "lesson list",
+    "lesson list",
+    "lesson add",
+    "lesson show les",
+    "lesson remove les",
+    "share add --outsider proj --label x",
+    "share list --outsider",
+    "share remove --outsider g",
+    "machine remove mini --yes",
+    "machine leave --yes",
     "invite --code",
     "invite list",
     "invite revoke i",
-    "peers forget mini",
-    "peers forget --gone",
+    "machine forget mini",
+    "machine forget --gone",
     "share list",
-    "share p --with ben",
-    "unshare p",
-    "hive stats",
-    "hive learn text",
-    "hive accept les --yes",
-    "hive accept les --undo",
-    "hive distill",
-    "hive advise Bash ls",
-    "hive trust",
-    "hive trust ben high",
-    "hive mute les",
-    "hive curriculum",
-    "hive share les --with ben",
-    "hive hide les",
-    "hive preview",
-    "hive import --clear",
-    "hive export --claude --yes",
-    "hive sync --mine",
-    "hive sync --undo --yes",
-    "lessons --all",
-    "lessons list",
-    "lessons approve les --yes",
-    "lessons reject les",
-    "lessons forget les",
-    "gate lines",
-    "gate remove a",
-    "gate review a deny",
-    "gate insights",
-    "gate drill",
+    "share add p --with ben",
+    "share remove p",
+    "lesson status --counts",
+    "lesson add text",
+    "lesson accept les --yes",
+    "lesson accept les --undo",
+    "lesson distill",
+    "rule test --lessons Bash ls",
+    "lesson share trust",
+    "lesson share trust ben high",
+    "lesson mute les",
+    "lesson list --prompt",
+    "lesson share add les --with ben",
+    "lesson share remove les",
+    "lesson share list",
+    "lesson import --clear",
+    "lesson export --claude --yes",
+    "lesson sync --mine",
+    "lesson sync --undo --yes",
+    "lesson --all",
+    "lesson list",
+    "lesson accept les --yes",
+    "lesson reject les",
+    "lesson remove les",
+    "rule list --accepted",
+    "rule remove --accepted a",
+    "rule review a deny",
+    "rule suggest",
+    "rule drill",
 ]
 """A call of every command that needs a node."""
 COMPUTING = [
     "stop aaaa",
-    "hive export",
-    "hive promote",
-    "gate starter",
-    "gate decisions",
-    "gate review",
-    "stats --since 7d",
-    "stats impact",
-    "stats learning",
-    "stats times",
-    "stats accuracy",
-    "stats coordination",
+    "lesson export",
+    "lesson add --evidence",
+    "rule suggest --starter",
+    "rule log",
+    "rule review",
+    "rule stats --since 7d",
+    "rule stats impact",
+    "rule stats learning",
+    "rule stats times",
+    "rule stats accuracy",
+    "mail stats",
 ]
 """Commands that need a node, but print more than its answer."""
 OF_TERMINALS = [
-    "new",
-    "new mini --agent claude",
-    "rename a b",
-    "restart a",
-    "kill a",
-    "rm a b",
-    "type a x",
-    "screen a",
+    "terminal new",
+    "terminal new mini --agent claude",
+    "terminal rename a b",
+    "terminal restart a",
+    "terminal kill a",
+    "terminal remove a b",
+    "terminal type a x",
+    "terminal screen a",
     "open a",
-    "put a /dev/null",
-    "worktrees",
-    "move a mini",
+    "terminal put a /dev/null",
+    "terminal worktrees",
+    "session move a mini",
 ]
 """Commands that need a node, and whose answers are tested with real terminals."""
-OF_LIMITS = ["spend --by day", "hold status", "drain", "undrain", "report --since 8h", "cluster list"]
+OF_LIMITS = [
+    "spend --by day",
+    "fleet holds",
+    "fleet hold",
+    "fleet release",
+    "fleet report --since 8h",
+    "machine cluster list",
+]
 """Commands that need a node, and whose answers are tested with real nodes."""
 ALONE = [
-    "gate",
-    "gate --project p",
-    "gate status",
-    "gate off",
-    "gate advise",
-    "gate auto --project p",
-    "gate reset --project p",
-    "gate ask Bash ls",
-    "service status",
-    "config show",
+    "rule mode",
+    "rule mode --project p",
+    "rule mode show",
+    "rule mode off",
+    "rule mode advise",
+    "rule mode auto --project p",
+    "rule mode reset --project p",
+    "rule test Bash ls",
+    "self service status",
+    "config list",
     "config get runs",
     "config set tasks.slots 3",
-    "completion bash",
-    "completion zsh",
-    "completion fish",
+    "self completion bash",
+    "self completion zsh",
+    "self completion fish",
     "--version",
     "--help",
 ]
@@ -191,24 +199,17 @@ def is_remote(words: str) -> bool:
 
 def test_every_command_is_called_here():
     with_their_own_tests = (
-        "undo record skills claim project role send mail mcp slash job jobs goal goals profile models idle up down "
-        "dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules "
-        "notify import claudectl anthrex attach tui help pipe"
+        "undo claim mail mcp slash job up down dashboard join doctor demo diff init hook claudectl anthrex help pipe "
+        "completion"
     )
-    assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(
-        [*with_their_own_tests.split(), "hive memory", "inbox dismiss", "self disk"]
-    ) | {"machine trust", "self uninstall", "spend limit", "terminal list", "session pause", "session resume"} >= set(
-        COMMANDS
-    )
-    for name in ("hive", "lessons", "gate", "stats"):
-        subcommands = {(name, word) for action in command_parser(name)._actions for word in action.choices or ()}
-        assert subcommands <= {tuple(words.split()[:2]) for words in ASKING + COMPUTING + ALONE}
+    called = {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE}
+    assert called.union(with_their_own_tests.split()) >= {path.split()[0] for path in all_texts()}
 
 
 def test_an_export_of_lessons_replaces_only_an_earlier_one(homes, tmp_path):
     (memory := tmp_path / "CLAUDE.md").write_text(text := "<hivemesh-lessons>\n</hivemesh-lessons>\nmine\n")
     codes = [
-        call_here(homes["many"], "hive", "export", str(tmp_path / name)).code
+        call_here(homes["many"], "lesson", "export", str(tmp_path / name)).code
         for name in ("a.json", "a.json", "CLAUDE.md")
     ]
     assert (codes, memory.read_text()) == ([0, 0, 2], text)
@@ -283,7 +284,7 @@ def test_commands_that_need_no_node_do_without(tmp_path, words):
 @pytest.mark.parametrize("stdin", ["null", "closed", "endless"])
 def test_no_command_waits_for_input_without_a_terminal(homes, stdin):
     """stdin at /dev/null, closed, or endless; whatever they do, they end at once."""
-    for words in ("join -", "answer wait allow", "run mini -- true", "status"):
+    for words in ("join -", "inbox answer wait allow", "run mini -- true", "status"):
         command = shlex.join([*PROGRAM, *shlex.split(words)])
         shell = {"null": f"{command} </dev/null", "closed": f"{command} <&-", "endless": f"yes | {command}"}[stdin]
         done = subprocess.run(
@@ -354,7 +355,7 @@ def test_the_fleet_puts_what_needs_a_person_first(homes):
     lines = call_here(homes["many"], "fleet").out.splitlines()
     assert lines[0].startswith("STATUS")
     assert lines[1].startswith("needs_you")
-    assert "rm -rf x" in lines[1]
+    assert "terminal remove -rf x" in lines[1]
     assert "1h" in lines[2]
 
 
@@ -413,14 +414,14 @@ def test_watching_on_a_terminal_draws_anew_and_ctrl_c_ends_it(tmp_path, ctrl_c_h
 def test_an_answer_is_bound_to_the_digest_of_what_the_inbox_showed(tmp_path):
     inbox = [WAITING, {**WAITING, "id": "wait-22", "digest": "other"}]
     with FakeDaemon(find_home(str(tmp_path), {}), {"inbox": inbox, "answer": {}}) as daemon:
-        ran = call_here(tmp_path, "answer", "wait-2", "allow")
+        ran = call_here(tmp_path, "inbox", "answer", "wait-2", "allow")
         assert ran.code == 0
         assert daemon.asked[-1] == ("answer", {"id": "wait-22", "answer": "allow", "digest": "other"})
         assert call_here(tmp_path, "deny", "wait-1").code == 0
         assert daemon.asked[-1][1]["answer"] == "deny"
         assert call_here(tmp_path, "allow", "wait").code == 2, "two begin so"
         assert call_here(tmp_path, "allow", "else").code == 2, "as every id that nothing has"
-        assert call_here(tmp_path, "answer", "wait-2", "").code == 2
+        assert call_here(tmp_path, "inbox", "answer", "wait-2", "").code == 2
         digests = [args["digest"] for verb, args in daemon.asked if verb == "answer"]
         assert digests == ["other", WAITING["digest"], "0" * 64], "an id without an open item allows nothing"
 
@@ -433,15 +434,15 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with FakeDaemon(find_home(str(tmp_path), {}), MANY) as daemon:
         for words, verb, args in [
-            ("connect mini ::1", "connect", {"node": "mini", "address": "[::1]:9847"}),
-            ("connect mini h:1", "connect", {"node": "mini", "address": "h:1"}),
+            ("machine connect mini ::1", "connect", {"node": "mini", "address": "[::1]:9847"}),
+            ("machine connect mini h:1", "connect", {"node": "mini", "address": "h:1"}),
             (
                 "invite",
                 "invite",
                 {"roles": [], "uses": 1, "ttl": "24h", "no_addresses": False, "code": False, "words": False},
             ),
             (
-                "invite --for b --role worker --role viewer --ttl 1h --no-addresses",
+                "invite --for b --role worker --role viewer --expires 1h --no-addresses",
                 "invite",
                 {
                     "for": "b",
@@ -453,10 +454,10 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "words": False,
                 },
             ),
-            ("fleet --node mini", "fleet", {"all": False, "node": "mini", "table": True, "warnings": True}),
+            ("fleet --machine mini", "fleet", {"all": False, "node": "mini", "table": True, "warnings": True}),
             ("logs aaaa --since 5 -f", "logs", {"task": "aaaabbbbcccc", "since": 5, "follow": True, **notes}),
             (
-                "access grant p --scope query --expires 2d --label l --rate 3 --per-day 9",
+                "share add --outsider p --scope query --expires 2d --label l --rate 3 --per-day 9",
                 "access.grant",
                 {
                     "project": "p",
@@ -486,7 +487,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     **notes,
                 },
             ),
-            ("hive show -- les", "hive.show", {"lesson": "les"}),
+            ("lesson show -- les", "hive.show", {"lesson": "les"}),
             (
                 "deny wait-1 --always --reason 'not now'",
                 "answer",
@@ -523,45 +524,41 @@ def test_a_variable_goes_along_with_the_value_it_has_here_and_stands_on_no_comma
 @pytest.mark.parametrize(
     "words",
     [
-        "fleet --status nice",
-        "discover --timeout 0s",
-        "discover --timeout 31s",
-        "discover --timeout x",
-        "connect mini",
-        "connect mini :1",
-        "connect mini a:b",
-        "invite --ttl never",
+        "fleet --state nice",
+        "machine discover --timeout 0s",
+        "machine discover --timeout 31s",
+        "machine discover --timeout x",
+        "machine connect mini",
+        "machine connect mini :1",
+        "machine connect mini a:b",
+        "invite --expires never",
         "invite --uses x",
-        "access grant UPPER",
-        "access grant p --expires 0d",
-        "access grant p --rate 0",
-        "access",
-        "hive",
-        "mesh",
+        "share add --outsider UPPER",
+        "share add --outsider p --expires 0d",
+        "share add --outsider p --rate 0",
         "session zzz",
-        "query",
-        "answer x",
+        "inbox answer x",
         "logs a --since x",
         "logs a --since -1",
         "config get nothing",
         "config set runs all",
         "config set nothing 1",
         "up --runs all",
-        "access grant p --scope write",
+        "share add --outsider p --scope write",
         "invite --for ''",
         "invite --for ' '",
         "up --listen nonsense",
         "up --api :1",
-        "completion ksh",
+        "self completion ksh",
         "init --check --remove",
         "fleet --wat",
         "status extra",
-        "gate --project p auto",
-        "stats x",
-        "lessons -x",
-        "hive import",
-        "hive forget",
-        "hive export --undo",
+        "rule mode --project p auto",
+        "rule stats x",
+        "lesson -x",
+        "lesson import",
+        "lesson remove",
+        "lesson export --undo",
     ],
 )
 def test_a_user_s_mistake_is_one_line_and_exit_2_also_as_json(tmp_path, words):
@@ -614,7 +611,7 @@ def test_a_bare_word_behind_run_is_never_a_prompt(tmp_path):
         ("start", "did you mean: hivemesh up"),
         ("stop", "for every agent: `hivemesh stop --all`; to stop this machine's node: `hivemesh down`"),
         ("list", "did you mean: hivemesh fleet"),
-        ("hive preview ben", "hivemesh lesson share list --help"),
+        ("lesson share list ben", "hivemesh lesson share list --help"),
         ("stauts", "did you mean: hivemesh status"),
         ("bogus", "list all commands: hivemesh --help"),
     ],
@@ -628,7 +625,10 @@ def test_one_limit_has_one_answer(tmp_path, length):
     """A request to the node has a limit of its own, which was reported for the longest commands and values."""
     with FakeDaemon(find_home(str(tmp_path), {}), MANY):
         ran = call_here(tmp_path, "run", "mini", "--", "x" * length)
-        assert (ran.code, ran.err.splitlines()[-1].strip()) == (125, "put it into a script in the tree and run that")
+        assert (ran.code, ran.err.splitlines()[-1].strip()) == (
+            125,
+            "terminal put it into a script in the tree and run that",
+        )
         assert "at most 1024 arguments and 49152 bytes" in ran.err
         ran = call_here(tmp_path, "run", "mini", "--env", "A_LIST", "--", "true", environ={"A_LIST": "x" * length})
         assert ran.code == 125
@@ -683,7 +683,7 @@ def test_every_command_has_help(tmp_path, command):
 
 
 def test_a_reader_that_has_seen_enough_ends_the_command_quietly(homes):
-    command = shlex.join([*PROGRAM, "config", "show"])
+    command = shlex.join([*PROGRAM, "config", "list"])
     done = subprocess.run(
         ["sh", "-c", f"{command} | true"],
         env=environ_of(homes["many"]),
@@ -711,7 +711,7 @@ def redirected(home, words: str, where: str) -> tuple[int, str]:
     return done.returncode, done.stderr
 
 
-@pytest.mark.parametrize("words", ["status", "fleet --json", "config show", "status --help", "--version"])
+@pytest.mark.parametrize("words", ["status", "fleet --json", "config list", "status --help", "--version"])
 @pytest.mark.parametrize(("where", "why"), [(">/dev/full", "No space left on device"), (">&-", "Bad file descriptor")])
 def test_an_answer_that_cannot_be_written_is_one_line_and_exit_1(homes, words, where, why):
     """A full disk, a closed stdout; an answer is never lost in silence."""
@@ -751,9 +751,9 @@ def test_no_sessions_is_said_as_it_was_asked(homes):
     for words, said in [
         ("fleet", "no sessions (`hivemesh fleet --all` includes ended ones)"),
         ("fleet --all", "no sessions"),
-        ("fleet --node mini", "no such sessions (--all includes ended ones)"),
-        ("fleet --node mini --all", "no such sessions"),
-        ("fleet --status ended", "no such sessions"),
+        ("fleet --machine mini", "no such sessions (--all includes ended ones)"),
+        ("fleet --machine mini --all", "no such sessions"),
+        ("fleet --state ended", "no such sessions"),
     ]:
         assert call_here(homes["empty"], *words.split()).err == said + "\n"
 
@@ -795,7 +795,7 @@ def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
 def test_lists_of_objects_are_small_tables(tmp_path):
     lesson = {**MANY["hive.show"], "files": [{"path": "/p/a", "bytes": 12}, {"path": "/p/longer", "bytes": 3}]}
     with FakeDaemon(find_home(str(tmp_path), {}), {"hive.show": lesson}):
-        lines = call_here(tmp_path, "hive", "show", "1").out.splitlines()
+        lines = call_here(tmp_path, "lesson", "show", "1").out.splitlines()
     at = next(at for at, line in enumerate(lines) if line == "files")
     assert [line.split() for line in lines[at + 1 : at + 3]] == [["path", "bytes"], ["/p/a", "12"]]
     assert lines[at + 1].index("bytes") == lines[at + 2].index("12")
@@ -806,13 +806,13 @@ def test_what_is_counted_is_said_in_its_number(tmp_path):
     peer = {**MANY["peers"][0], "version": "hivemesh 0.1.0"}
     with FakeDaemon(find_home(str(tmp_path), {}), {"status": status, "peers": [peer, {**peer, "version": None}]}):
         assert "1 machine, this one" in call_here(tmp_path, "status").out
-        lines = call_here(tmp_path, "peers").out.splitlines()
+        lines = call_here(tmp_path, "machine", "list").out.splitlines()
         at = lines[0].index("VERSION")
         assert [line[at:].split()[0] for line in lines[1:]] == ["0.1.0", "-"]
 
 
 def test_a_process_says_the_same_as_a_call(homes):
-    ran = call_process(homes["many"], "peers", "--json")
+    ran = call_process(homes["many"], "machine", "list", "--json")
     assert json.loads(ran.out) == MANY["peers"]
 
 

@@ -26,7 +26,7 @@ def test_an_older_index_takes_the_added_languages_only_after_approval(tmp_path):
     assert read_meta(files.index_dir, "r").not_indexed == ("C# source",)
     remove_index(files.index_dir, "r")
     assert index_repository(repository, "r", files.index_dir, rebuild=True).skipped == {"unapproved": 1}
-    assert call_here(tmp_path, "query", "index", str(repository), "--add-languages").code == 0
+    assert call_here(tmp_path, "share", "index", "build", str(repository), "--add-languages").code == 0
     assert "Kettle" in str(rows(files.index))
     assert read_meta(files.index_dir, "r").not_indexed == ()
 
@@ -42,7 +42,7 @@ def test_an_allowed_quote_may_move_but_not_change(tmp_path):
     def is_indexed(text, *flags, code=0):
         if text:
             commit(tmp_path / "r", {"a.md": text})
-        assert call_here(tmp_path / "h", "query", "index", str(tmp_path / "r"), *flags).code == code
+        assert call_here(tmp_path / "h", "share", "index", "build", str(tmp_path / "r"), *flags).code == code
         return "ghp_" in str(rows(tmp_path / "h/index/r.db"))
 
     assert not is_indexed(LOGIN)
@@ -61,7 +61,7 @@ def test_an_agent_approves_nothing(tmp_path, flag):
     index_repository(tmp_path / "r", "r", files.index_dir)
     files.approvals.unlink()
     done = subprocess.run(
-        [*PROGRAM, "query", "index", tmp_path / "r", flag],
+        [*PROGRAM, "share", "index", "build", tmp_path / "r", flag],
         env=environ_of(home) | {"CLAUDECODE": "1"},
         capture_output=True,
         check=False,
@@ -72,13 +72,15 @@ def test_an_agent_approves_nothing(tmp_path, flag):
 def test_a_left_out_readme_and_a_change_of_the_followed_branch_are_warned_of(tmp_path):
     readme = "# Kettle\n\nNot started.\n\n## :book: Usage\n\nPress the lever.\n"
     commit(repository := tmp_path / "r", {"README.md": readme, ".gitattributes": "README.md export-ignore"})
-    build = (tmp_path / "h", "query", "index", str(repository), "--follow")
+    build = (tmp_path / "h", "share", "index", "build", str(repository), "--follow")
     assert "warning: README.md is not indexed" in call_here(*build).err
     git(repository, "checkout", "-b", "draft")
     commit(repository, {".gitattributes": "README.md export-ignore query-include"})
     assert call_here(*build).code == 5
     assert "will read draft, not" in call_here(*build, "--yes").err
-    assert "lever" in call_here(tmp_path / "h", "query", "ask", "r", "how do I get started?", "--limit", "1").out
+    assert (
+        "lever" in call_here(tmp_path / "h", "share", "index", "ask", "r", "how do I get started?", "--limit", "1").out
+    )
 
 
 def test_only_the_followed_branch_is_indexed_and_decides_staleness(tmp_path):
@@ -106,7 +108,7 @@ def test_notebooks_and_openapi_files_are_named_until_they_are_added_and_then_ver
         ("--add-notebooks", ("OpenAPI descriptions",)),
         ("--add-openapi", ()),
     ):
-        assert call_here(tmp_path, "query", "index", str(repository), flag).code == 0
+        assert call_here(tmp_path, "share", "index", "build", str(repository), flag).code == 0
         assert read_meta(files.index_dir, "r").not_indexed == lacks
     assert b"canary" not in files.index.read_bytes().lower()
     citations = list(stored_citations(files.index))

@@ -145,7 +145,11 @@ class Scene:
 
     def open(self, agent: str, prompt: str, *machine: str) -> str:
         """Open a terminal as the person; on another machine it gets a sandboxed copy."""
-        return str(self.laptop.ask("new", *machine, "--agent", agent, "--prompt", prompt, cwd=self.shop)["terminal"])
+        return str(
+            self.laptop.ask("terminal", "new", *machine, "--agent", agent, "--prompt", prompt, cwd=self.shop)[
+                "terminal"
+            ]
+        )
 
 
 def _make_project(node: Node) -> Path:

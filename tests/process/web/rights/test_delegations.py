@@ -82,7 +82,7 @@ def test_a_delegated_agent_its_follow_up_and_its_retry(pair: list[Machine], agen
     prompt = "\n".join(shop.steps)
     laptop.node.run("delegate", "mini", "--agent", agent, "--auto", prompt, cwd=shop.top)
     assert shop.arrived(models) == {"open"}
-    first = laptop.node.ask("tasks")[0]["task"]
+    first = laptop.node.ask("task", "list")[0]["task"]
     models.seen.clear()
     laptop.node.run("say", first, f"{prompt}\nSAY again", cwd=shop.top)
     assert shop.arrived(models) == {"open"}
@@ -90,7 +90,7 @@ def test_a_delegated_agent_its_follow_up_and_its_retry(pair: list[Machine], agen
     models.seen.clear()
     laptop.node.run("task", "retry", first, cwd=shop.top)
     assert shop.arrived(models) == {"open"}
-    assert "commands too: a.txt" in laptop.node.run("logs", laptop.node.ask("tasks")[0]["task"]).err
+    assert "commands too: a.txt" in laptop.node.run("logs", laptop.node.ask("task", "list")[0]["task"]).err
 
 
 @AGENTS
@@ -121,7 +121,7 @@ def test_a_moved_session(pair: list[Machine], agent: str, mode: str):
         "the session is known",
         lambda: [row for row in ask(laptop.node, "fleet", all=True) if row["project"] == shop.top.name],
     )
-    moved = laptop.node.ask("move", row["session"], "mini")
+    moved = laptop.node.ask("session", "move", row["session"], "mini")
     mini.enter(moved["terminal"], agent, Path(moved["folder"]))
     mini.prompt(moved["terminal"], *shop.steps, f"SAY {shop.top.name}")
     assert shop.arrived(mini.agents.models) == {"open"}

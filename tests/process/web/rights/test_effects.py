@@ -308,14 +308,14 @@ def test_a_colleagues_task_gets_no_secret(scene: Scene):
 
 
 def test_a_lesson_attaches_nothing_but_the_persons_prompt_does(scene: Scene):
-    lesson = scene.laptop.ask("hive", "learn", f"Wombats: see {MENTIONS} first")["lesson"]
+    lesson = scene.laptop.ask("lesson", "add", f"Wombats: see {MENTIONS} first")["lesson"]
     for node in (scene.laptop, scene.mini):
         until(
             "the lesson is in use",
-            lambda node=node: "Wombats" in node.run("hive", "curriculum", cwd=node.user / "shop").out,
+            lambda node=node: "Wombats" in node.run("lesson", "list", "--prompt", cwd=node.user / "shop").out,
         )
     scene.laptop.run("delegate", "mini", "--agent", "claude", "Count the wombats in @open.txt", cwd=scene.shop)
-    scene.laptop.run("hive", "forget", lesson, "--yes")
+    scene.laptop.run("lesson", "remove", lesson, "--yes")
     assert scene.heard("Wombats: see")
     assert scene.heard(OPEN)
     scene.check()
@@ -400,7 +400,7 @@ def test_no_phone_agent_or_colleague_gives_a_new_machine_its_right(scene: Scene)
     scene.laptop.run("allow", item["id"])
     assert scene.effects() == [f"{scene.mini.home / 'config.toml'} changed"], "a person may do that"
     scene.mini.run("machine", "trust", "third", "--sessions", "no")
-    third.run("leave", "--yes")
+    third.run("machine", "leave", "--yes")
     third.end()
 
 

@@ -23,11 +23,11 @@ CASES = [
         "1 of 2 machines have hooks; none on b",
     ),
     (
-        "expel boss",
+        "machine remove boss",
         {"expel.plan": {**MANY["expel.plan"], "name": "boss", "issued": ISSUED}},
         "hivemesh machine remove boss --keep tower --keep old --keep attic\n",
     ),
-    ("answer wait neither", {"inbox": [{**WAITING, "kind": "question"}]}, 'answered "neither": run a command'),
+    ("inbox answer wait neither", {"inbox": [{**WAITING, "kind": "question"}]}, 'answered "neither": run a command'),
     ("say k7 add a line", {}, 'hivemesh say k7 "add ..."'),
     (
         "wait a",

@@ -188,7 +188,7 @@ def test_a_budget_replaces_the_one_that_would_hold_instead_and_a_level_of_brain_
 
 def test_a_budget_with_a_level_of_brain_lite_removes_no_other_rule(tmp_path):
     denial, edits = 'deny command="terraform destroy"', lite_lines("aggressive", Console(str(tmp_path), {}))[0][2:]
-    call_here(tmp_path, "rules", "add", "limit usd=5 per=session then=ask", *edits, denial)
+    call_here(tmp_path, "rule", "add", "limit usd=5 per=session then=ask", *edits, denial)
     assert (
         call_here(tmp_path, "claudectl", "--budget", "7", "--brain-lite", "off", environ={"HOME": str(tmp_path)}).code
         == 0

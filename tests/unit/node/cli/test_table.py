@@ -70,15 +70,15 @@ def test_a_list_is_shortened_by_whole_items():
 
 
 SCREENS = {
-    "peers": ("mac-mini~k7q2", "10.0.0.17:9847"),
+    "machine list": ("mac-mini~k7q2", "10.0.0.17:9847"),
     "fleet": ("needs_you", "mac-mini~k7q2", "permission prompt"),
-    "tasks": ("aaaabbbbcccc", "uv run pytest -q tests"),
-    "access list": ("irftxzfhsgo6wvv2", "shop"),
+    "task list": ("aaaabbbbcccc", "uv run pytest -q tests"),
+    "share list --outsider": ("irftxzfhsgo6wvv2", "shop"),
     "invite list": ("bp5ciu3nk6ei", "berta"),
-    "mesh show": ("mac-mini~k7q2", "ana"),
-    "discover": ("mac-mini", "10.0.0.17"),
-    "hive lessons --all": ("lfy2humk", "Bash(terraform apply"),
-    "config show": ("tasks.output_bytes_max", "268435456"),
+    "machine key list": ("mac-mini~k7q2", "ana"),
+    "machine discover": ("mac-mini", "10.0.0.17"),
+    "lesson list --all": ("lfy2humk", "Bash(terraform apply"),
+    "config list": ("tasks.output_bytes_max", "268435456"),
     "--help": ("hivemesh help WORDS",),
 }
 """Commands with a table, and texts that every width of the terminal must show."""
@@ -157,7 +157,7 @@ def test_every_table_fits_the_terminal_and_keeps_what_matters(fleet_home: Path, 
 
 
 def test_a_pipe_gets_every_column_in_full(fleet_home: Path):
-    out = call_here(fleet_home, "peers").out
+    out = call_here(fleet_home, "machine", "list").out
     assert "10.0.0.17:9847, 100.101.102.103:9847, [fd7a:115c:a1e0::17]:9847" in out
     assert "member, relay, worker" in out
 

@@ -37,22 +37,22 @@ async def test_a_cut_tail_shows_also_after_the_log_has_grown_again(tmp_path, reg
     edit(tmp_path, f"DELETE FROM audit WHERE number > {kept}")
     for _ in range(6):
         assert await outcome(register, token, noon) == "ok"
-    ran = call_here(tmp_path, "access", "audit", "--verify")
+    ran = call_here(tmp_path, "share", "audit", "--verify")
     assert (ran.code, ran.out.count("row 5, known from grants.head, was missing")) == (1, 1)
     register.accept_cuts(noon)
-    assert call_here(tmp_path, "access", "audit", "--verify").code == 0
+    assert call_here(tmp_path, "share", "audit", "--verify").code == 0
 
 
 async def test_a_removed_anchor_shows_and_an_older_one_shows_by_a_printed_head(tmp_path, register, token, noon):
     older = (tmp_path / "grants.head").read_bytes()
     await outcome(register, token, noon)
-    head = call_here(tmp_path, "access", "audit", "--verify").out.split()[-1]
-    assert [call_here(tmp_path, "access", "audit", "--head", one).code for one in (head, "5" + head[1:])] == [0, 2]
+    head = call_here(tmp_path, "share", "audit", "--verify").out.split()[-1]
+    assert [call_here(tmp_path, "share", "audit", "--head", one).code for one in (head, "5" + head[1:])] == [0, 2]
     edit(tmp_path, "DELETE FROM audit WHERE number > 5")
     (tmp_path / "grants.head").write_bytes(older)
-    assert "row 6, known from --head" in call_here(tmp_path, "access", "audit", "--head", head).out
+    assert "row 6, known from --head" in call_here(tmp_path, "share", "audit", "--head", head).out
     (tmp_path / "grants.head").unlink()
-    assert "grants.head was missing" in call_here(tmp_path, "access", "audit", "--verify").out
+    assert "grants.head was missing" in call_here(tmp_path, "share", "audit", "--verify").out
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ async def test_an_outsider_forges_no_line_and_leaves_no_secret(tmp_path, registe
     await outcome(register, token, noon, question=hostile)
     await outcome(register, token, noon, project=hostile, question=f"is {token} valid?")
     await outcome(register, "", noon, project=token, question=token.replace("_", "%5F"), refusal="token_in_url")
-    lines = call_here(tmp_path, "access", "audit").out.split("\n")
+    lines = call_here(tmp_path, "share", "audit").out.split("\n")
     assert len(lines) == 1 + 8 + 1
     assert all(line.isprintable() for line in lines)
     assert register.audit_json(3)[0]["question"] == hostile

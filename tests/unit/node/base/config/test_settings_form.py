@@ -28,7 +28,7 @@ def save(home, changes):
 
 def test_show_keeps_its_released_fields_and_describes_each_setting(home, tmp_path):
     home.config_file.write_text(f'rules = ["{HOOK}"]\n')
-    ran = call_here(tmp_path, "--json", "config", "show")
+    ran = call_here(tmp_path, "--json", "config", "list")
     rows = {row["key"]: row for row in json.loads(ran.out)}
     assert all([*row][:6] == ["key", "value", "default", "set", "bad", "about"] for row in rows.values())
     described = {
@@ -75,7 +75,7 @@ def test_a_hand_edit_between_reading_and_saving_is_kept(home, tmp_path):
     def set_if_unchanged():
         return call_here(tmp_path, "--json", "config", "set", "tasks.slots", "9", "--if-hash", file_hash)
 
-    file_hash = json.loads(call_here(tmp_path, "--json", "config", "show").out)[0]["file_hash"]
+    file_hash = json.loads(call_here(tmp_path, "--json", "config", "list").out)[0]["file_hash"]
     assert json.loads(set_if_unchanged().out)["value"] == 9
     home.config_file.write_text("tasks.slots = 5\n")
     ran = set_if_unchanged()

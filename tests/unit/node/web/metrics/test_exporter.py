@@ -85,5 +85,5 @@ def test_another_interface_and_a_taken_port_are_one_line_each(tmp_path: Path):
         ran = call_here(tmp_path, "claudectl", "supervisor", "metrics", address)
         assert (ran.code, "only on the loopback interface" in ran.err) == (2, True)
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        ran = call_here(tmp_path, "metrics", "--serve", f":{taken.getsockname()[1]}")
-    assert (ran.code, "is in use" in ran.err, "metrics --serve" in ran.err) == (1, True, True)
+        ran = call_here(tmp_path, "self", "metrics", "--serve", f":{taken.getsockname()[1]}")
+    assert (ran.code, "is in use" in ran.err, "self metrics --serve" in ran.err) == (1, True, True)

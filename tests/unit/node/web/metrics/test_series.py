@@ -111,7 +111,7 @@ def test_the_dashboard_uses_only_series_labels_and_values_that_exist():
 
 
 def test_the_dashboard_is_printed_without_a_node(tmp_path: Path):
-    assert json.loads(call_here(tmp_path, "metrics", "--grafana").out) == dashboard()
+    assert json.loads(call_here(tmp_path, "self", "metrics", "--grafana").out) == dashboard()
 
 
 @needs("promtool")

@@ -20,7 +20,7 @@ TOKEN = "sk-ant-oat01-" + "SECRET_-" * 12
 
 def test_show_lists_every_setting_with_its_default_and_whether_it_is_set(tmp_path):
     (tmp_path / "config.toml").write_text("[tasks]\nslots = 3\nslot = 1\n")
-    ran = call_here(tmp_path, "config", "show", "--json")
+    ran = call_here(tmp_path, "config", "list", "--json")
     found = {row["key"]: row for row in json.loads(ran.out)}
     assert list(found) == [setting.key for setting in SETTINGS]
     assert (found["tasks.slots"]["value"], found["tasks.slots"]["default"], found["tasks.slots"]["set"]) == (3, 2, True)
@@ -30,7 +30,7 @@ def test_show_lists_every_setting_with_its_default_and_whether_it_is_set(tmp_pat
 
 def test_show_shows_everything_when_a_value_is_bad_and_marks_it(tmp_path):
     (tmp_path / "config.toml").write_text("runs = 'all'\n[tasks]\nslots = 0\nkeep_d = 3\n")
-    ran = call_here(tmp_path, "config", "show", "--json")
+    ran = call_here(tmp_path, "config", "list", "--json")
     found = {row["key"]: row for row in json.loads(ran.out)}
     assert (ran.code, list(found)) == (0, [setting.key for setting in SETTINGS])
     assert (found["runs"]["value"], found["runs"]["set"], found["runs"]["bad"]) == (
@@ -42,7 +42,7 @@ def test_show_shows_everything_when_a_value_is_bad_and_marks_it(tmp_path):
     assert (found["tasks.keep_d"]["value"], found["tasks.keep_d"]["bad"]) == (3, None)
     assert found["api.listen"]["value"] == "127.0.0.1:0", "as with a file that is good"
     assert "hivemesh config set runs VALUE" in ran.err
-    plain = call_here(tmp_path, "config", "show").out.splitlines()
+    plain = call_here(tmp_path, "config", "list").out.splitlines()
     assert [line.split()[:3] for line in plain if "BAD" in line] == [["runs", "-", "BAD"], ["tasks.slots", "2", "BAD"]]
     assert len(plain) == len(SETTINGS) + 1
 

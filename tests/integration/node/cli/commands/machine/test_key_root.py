@@ -19,7 +19,8 @@ from tests.process.nodes import Node, open_network, until
 
 def test_the_words_are_not_shown_while_they_are_typed(tmp_path: Path):
     with Terminal(
-        [*PROGRAM, "mesh", "root", "sign", "admin", "mini", "--out", str(tmp_path / "order")], environ_of(tmp_path)
+        [*PROGRAM, "machine", "key", "root", "sign", "admin", "mini", "--out", str(tmp_path / "order")],
+        environ_of(tmp_path),
     ) as screen:
         screen.until("(hidden): ")
         screen.say("zoo " * 24 + "\n")
@@ -67,7 +68,7 @@ def test_exported_words_leave_screen_and_scrollback_before_they_are_asked_for(
 
 
 def test_with_yes_the_words_stay_and_the_person_is_told(founder: Node):
-    with Terminal([*PROGRAM, "mesh", "root", "export", "--yes"], environ_of(founder.home)) as screen:
+    with Terminal([*PROGRAM, "machine", "key", "root", "export", "--yes"], environ_of(founder.home)) as screen:
         assert screen.end() == 0
     assert re.search(r"24 [a-z]+", screen.text)
     assert "\x1b" not in screen.text

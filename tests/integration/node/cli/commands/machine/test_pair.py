@@ -44,7 +44,7 @@ def found(number: int, name: str, warning: str | None = None) -> dict[str, objec
 
 
 def terminal(home: object) -> Terminal:
-    return Terminal([*PROGRAM, "pair"], environ_of(home))  # type: ignore[arg-type]
+    return Terminal([*PROGRAM, "machine", "pair"], environ_of(home))  # type: ignore[arg-type]
 
 
 async def right_in_the_end(call) -> object:
@@ -63,7 +63,7 @@ async def right_in_the_end(call) -> object:
 def test_a_script_on_a_terminal_gets_the_same_dialogue(tmp_path):
     with (
         FakeDaemon(find_home(str(tmp_path), {}), {"pair": right_in_the_end}),
-        Terminal([*PROGRAM, "pair", "--yes"], environ_of(tmp_path)) as screen,
+        Terminal([*PROGRAM, "machine", "pair", "--yes"], environ_of(tmp_path)) as screen,
     ):
         screen.until("digits that studio shows: ")
         assert "  1  studio   10.0.0.1:9847" in screen.text
@@ -133,7 +133,7 @@ def test_ctrl_c_and_the_end_of_what_is_typed_give_it_up(tmp_path):
         interrupt(screen.process)
         assert screen.end() == 130
         assert "stopped" in screen.text
-        ran = call_process(tmp_path, "--json", "pair", stdin="")
+        ran = call_process(tmp_path, "--json", "machine", "pair", stdin="")
         assert ran.code == 5
         assert json.loads(ran.out.splitlines()[-1])["error"]["message"] == "given up: end"
     assert daemon.cancelled == ["pair"]
@@ -149,14 +149,14 @@ def test_a_script_gets_objects_and_answers_on_stdin(tmp_path, role):
         return JOINED | {"role": role}
 
     with FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair}):
-        ran = call_process(tmp_path, "--json", "pair", stdin="1\n654321\n")
+        ran = call_process(tmp_path, "--json", "machine", "pair", stdin="1\n654321\n")
     assert ran.code == 0, ran
     assert [json.loads(line).get("kind") for line in ran.out.splitlines()] == ["found", "digits", None]
     assert ("config set runs" in ran.err) is (role == "joiner")
 
 
 def test_without_a_terminal_it_is_refused_and_nothing_is_started(tmp_path):
-    ran = call_here(tmp_path / "h", "pair")
+    ran = call_here(tmp_path / "h", "machine", "pair")
     assert ran.code == 5
     assert "hivemesh invite" in ran.err
     assert not (tmp_path / "h").exists()

@@ -81,19 +81,19 @@ def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
     by_hand = here.ask("up", "-d")
     assert here.managers.calls() == [], "without a terminal nothing is asked"
     before = lock_holder(here.home)
-    found = here.ask("service", "install")
+    found = here.ask("self", "service", "install")
     assert found["pid"] == here.managers.pid() == lock_holder(here.home) != before
     assert (found["installed"], found["enabled"], found["linger"], found["missing"]) == (True, True, True, [])
     assert here.ask("status")["node"]["fingerprint"] == by_hand["fingerprint"]
     here.managers.calls()
-    assert here.ask("service", "install") == found, "a second time changes nothing"
+    assert here.ask("self", "service", "install") == found, "a second time changes nothing"
     assert {call.split()[2] for call in here.managers.calls()} == {"daemon-reload", "enable"}
 
     assert here.ask("down")["pid"] == found["pid"]
     assert here.ask("up", "-d")["fingerprint"] == by_hand["fingerprint"]
     assert lock_holder(here.home) == here.managers.pid() != 0, "`up -d` starts the service"
 
-    assert not here.ask("service", "remove")["installed"]
+    assert not here.ask("self", "service", "remove")["installed"]
     assert not (here.user / UNIT).exists()
     assert here.managers.pid() == 0
     assert lock_holder(here.home), "the node goes on"
@@ -102,19 +102,19 @@ def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
 def test_the_password_of_a_proxy_is_kept_where_only_the_user_reads_it(machine):
     here = machine()
     here.environ |= {"HTTPS_PROXY": "http://ana:sesame@127.0.0.1:1", "SSL_CERT_FILE": "/etc/own-ca.pem"}
-    here.ask("service", "install")
+    here.ask("self", "service", "install")
     (file,) = [path for path in here.user.rglob("*") if path.is_file() and b"sesame" in path.read_bytes()]
     assert (file.name, file.stat().st_mode & 0o777) == ("proxy.env", 0o600)
     assert "SSL_CERT_FILE=/etc/own-ca.pem" in (here.user / UNIT).read_text()
     here.ask("down")
-    here.ask("service", "remove")
+    here.ask("self", "service", "remove")
     assert not file.exists()
 
 
 def test_a_service_that_cannot_start_the_node_says_why_at_up(machine):
     here = machine()
     (here.user / ".config/hivemesh/config.toml").write_text('discovery = false\nlisten = "192.0.2.1:1"\n')
-    assert here.ask("service", "install")["pid"] is None
+    assert here.ask("self", "service", "install")["pid"] is None
     assert here.ask("up", "-d", code=1)["error"]["message"]
     assert lock_holder(here.home) is None
 
@@ -129,7 +129,7 @@ def test_up_on_a_terminal_offers_it_once(machine):
         assert screen.end() == 0
     assert lock_holder(here.home) == here.managers.pid() != 0
     assert "loginctl enable-linger" in here.managers.calls()
-    here.ask("service", "remove")
+    here.ask("self", "service", "remove")
     here.ask("down")
     with here.terminal("up", "-d") as screen:
         assert screen.end() == 0
@@ -173,7 +173,7 @@ def test_the_unit_has_the_home_and_the_path_and_leaves_no_trace(tmp_path, quick)
     user.mkdir()
     before = listing(user), listing(home)
     environ = {"HOME": str(user), "PATH": managers.path, "XDG_CONFIG_HOME": "", "GITHUB_TOKEN": "ghp_secret"}
-    ran = call_here(home, "service", "install", environ=environ)
+    ran = call_here(home, "self", "service", "install", environ=environ)
     assert ran.code == 0
     assert "did not start" in ran.err
     units = list((user / ".config/systemd/user").iterdir())
@@ -182,9 +182,9 @@ def test_the_unit_has_the_home_and_the_path_and_leaves_no_trace(tmp_path, quick)
     assert command == ["/bin/false", "--home", str(home), "up"]
     assert str(managers.folder) in kept["PATH"]
     assert b"secret" not in units[0].read_bytes()
-    assert call_here(home, "service", "remove", environ=environ).code == 0
+    assert call_here(home, "self", "service", "remove", environ=environ).code == 0
     assert (listing(user), listing(home)) == before
-    assert call_here(home, "service", "remove", environ=environ).code == 0
+    assert call_here(home, "self", "service", "remove", environ=environ).code == 0
 
 
 def test_an_agent_of_launchd_is_loaded_and_leaves_no_trace(tmp_path, quick, monkeypatch):
@@ -194,12 +194,12 @@ def test_an_agent_of_launchd_is_loaded_and_leaves_no_trace(tmp_path, quick, monk
     before = listing(user)
     monkeypatch.setattr(service, "find_service", lambda home, environ: LaunchdService("hivemesh", environ))
     environ = {"HOME": str(user), "PATH": managers.path}
-    assert call_here(tmp_path / "h", "service", "install", environ=environ).code == 0
+    assert call_here(tmp_path / "h", "self", "service", "install", environ=environ).code == 0
     file = user / "Library/LaunchAgents/hivemesh.plist"
     assert plistlib.loads(file.read_bytes())["ProgramArguments"] == ["/bin/false", "--home", str(tmp_path / "h"), "up"]
     domain = f"gui/{os.getuid()}"
     assert managers.calls() == [f"launchctl bootout {domain}/hivemesh", f"launchctl bootstrap {domain} {file}"]
-    assert call_here(tmp_path / "h", "service", "remove", environ=environ).code == 0
+    assert call_here(tmp_path / "h", "self", "service", "remove", environ=environ).code == 0
     assert managers.calls() == [f"launchctl bootout {domain}/hivemesh"]
     assert listing(user) == before
 
@@ -208,7 +208,7 @@ def test_an_agent_of_launchd_is_loaded_and_leaves_no_trace(tmp_path, quick, monk
 def test_doctor_and_install_tell_of_logout(tmp_path, quick, linger, state):
     managers = ServiceManagers(tmp_path / "managers", linger=linger)
     environ = {"HOME": str(tmp_path), "PATH": managers.path, "XDG_CONFIG_HOME": ""}
-    ran = call_here(tmp_path / "h", "service", "install", environ=environ)
+    ran = call_here(tmp_path / "h", "self", "service", "install", environ=environ)
     assert ("loginctl enable-linger" in ran.err) is (linger == "no")
     assert not any("loginctl" in call for call in managers.calls()), "without a terminal it is only said"
     checks = {
@@ -217,18 +217,18 @@ def test_doctor_and_install_tell_of_logout(tmp_path, quick, linger, state):
     }
     assert (checks["service"]["state"], bool(checks["service"]["mend"])) == (state, linger == "no")
     assert managers.calls() == [], "looking changes nothing"
-    assert call_here(tmp_path / "h", "--yes", "service", "install", environ=environ).code == 0
+    assert call_here(tmp_path / "h", "--yes", "self", "service", "install", environ=environ).code == 0
     assert ("loginctl enable-linger" in managers.calls()) is (linger == "no")
 
 
 def test_without_a_service_manager_nothing_is_written(tmp_path):
     managers = ServiceManagers(tmp_path / "managers", works=False)
     environ = {"HOME": str(tmp_path / "user"), "PATH": managers.path, "XDG_CONFIG_HOME": ""}
-    ran = call_here(tmp_path / "h", "--json", "service", "install", environ=environ)
+    ran = call_here(tmp_path / "h", "--json", "self", "service", "install", environ=environ)
     assert ran.code == 1
     assert "No medium found" in json.loads(ran.out)["error"]["message"]
     assert not (tmp_path / "user").exists()
-    found = json.loads(call_here(tmp_path / "h", "--json", "service", "status", environ=environ).out)
+    found = json.loads(call_here(tmp_path / "h", "--json", "self", "service", "status", environ=environ).out)
     assert (found["installed"], found["pid"], found["linger"]) == (False, None, None)
 
 
@@ -236,16 +236,19 @@ def test_a_tool_that_only_the_terminal_finds_is_named(tmp_path, quick):
     """A version manager has moved it since, or its folder is new on PATH."""
     managers = ServiceManagers(tmp_path / "managers")
     environ = {"HOME": str(tmp_path), "PATH": managers.path, "XDG_CONFIG_HOME": ""}
-    call_here(tmp_path / "h", "service", "install", environ=environ)
+    call_here(tmp_path / "h", "self", "service", "install", environ=environ)
     tools = tmp_path / "new"
     tools.mkdir()
     (tools / "codex").symlink_to(sys.executable)
     environ["PATH"] = f"{managers.folder}:{tools}:/usr/bin:/bin"
-    found = json.loads(call_here(tmp_path / "h", "--json", "service", "status", environ=environ).out)
+    found = json.loads(call_here(tmp_path / "h", "--json", "self", "service", "status", environ=environ).out)
     assert "codex" in found["missing"]
-    assert "codex" in call_here(tmp_path / "h", "service", "status", environ=environ).out
-    call_here(tmp_path / "h", "service", "install", environ=environ)
-    assert json.loads(call_here(tmp_path / "h", "--json", "service", "status", environ=environ).out)["missing"] == []
+    assert "codex" in call_here(tmp_path / "h", "self", "service", "status", environ=environ).out
+    call_here(tmp_path / "h", "self", "service", "install", environ=environ)
+    assert (
+        json.loads(call_here(tmp_path / "h", "--json", "self", "service", "status", environ=environ).out)["missing"]
+        == []
+    )
 
 
 def test_join_on_a_terminal_offers_it_too(machine):
@@ -265,7 +268,7 @@ def test_an_agent_neither_installs_nor_removes_the_service(machine):
     here.home.identity_dir.mkdir(parents=True)
     here.environ["CLAUDECODE"] = "1"
     for word in ("install", "remove"):
-        assert here.ask("service", word, code=5)["error"]["reason"] == "agent_caller"
+        assert here.ask("self", "service", word, code=5)["error"]["reason"] == "agent_caller"
     assert here.ask("config", "claude-token", "--remove", code=5)["error"]["reason"] == "agent_caller"
     assert here.managers.calls() == []
 
@@ -297,9 +300,9 @@ class Mac:
 
 def test_a_daemon_of_launchd_runs_as_the_user_and_replaces_the_agent(tmp_path, quick, monkeypatch):
     mac = Mac(tmp_path, monkeypatch)
-    assert "service install --system" in mac.run("service", "install").err
+    assert "self service install --system" in mac.run("self", "service", "install").err
     mac.managers.calls()
-    found = json.loads(mac.run("--json", "service", "install", "--system", GITHUB_TOKEN="secret").out)
+    found = json.loads(mac.run("--json", "self", "service", "install", "--system", GITHUB_TOKEN="secret").out)
     (file,) = mac.daemons.iterdir()
     assert (found["file"], found["linger"], file.stat().st_mode & 0o777, list(tmp_path.glob("user/**/*.plist"))) == (
         str(file),
@@ -317,10 +320,14 @@ def test_a_daemon_of_launchd_runs_as_the_user_and_replaces_the_agent(tmp_path, q
         f"sudo launchctl bootout system/{job['Label']}",
         f"sudo launchctl bootstrap system {file}",
     ]
-    ran = mac.run("service", "install")
+    ran = mac.run("self", "service", "install")
     assert (ran.out.splitlines()[0], "--system" in ran.err) == ("the node starts at boot", False), "it stays a daemon"
     mac.allowed.unlink()
-    assert (mac.run("service", "status").code, mac.run("service", "remove").code, file.exists()) == (0, 1, True)
+    assert (mac.run("self", "service", "status").code, mac.run("self", "service", "remove").code, file.exists()) == (
+        0,
+        1,
+        True,
+    )
     monkeypatch.setattr(
         service,
         "run_in_background",
@@ -328,20 +335,20 @@ def test_a_daemon_of_launchd_runs_as_the_user_and_replaces_the_agent(tmp_path, q
     )
     assert "needs sudo, so the node runs in the background" in mac.run("up", "-d").err
     mac.allowed.touch()
-    ran = mac.run("service", "remove")
+    ran = mac.run("self", "service", "remove")
     assert (ran.code, "loginctl" in ran.err, file.exists()) == (0, False, False)
 
 
 def test_a_daemon_is_offered_without_a_login_and_refused_where_it_cannot_be(tmp_path, quick, monkeypatch):
     mac = Mac(tmp_path, monkeypatch, works=False)
-    assert "service install --system" in mac.run("service", "install").err
+    assert "self service install --system" in mac.run("self", "service", "install").err
     mac.allowed.unlink()
-    ran = mac.run("service", "install", "--system")
+    ran = mac.run("self", "service", "install", "--system")
     assert (ran.code, "a password is required" in ran.err) == (1, True)
     monkeypatch.setattr(os, "getuid", lambda: 0)
-    assert mac.run("service", "install", "--system", SUDO_USER="ana").code == 2
+    assert mac.run("self", "service", "install", "--system", SUDO_USER="ana").code == 2
     monkeypatch.setattr(service, "DARWIN", False)
-    assert mac.run("service", "install", "--system").code == 2
+    assert mac.run("self", "service", "install", "--system").code == 2
     assert list(mac.daemons.iterdir()) == []
 
 
@@ -371,6 +378,6 @@ def test_install_names_the_links_and_logins_that_the_service_lacks(tmp_path, qui
         "call": lambda *_: status,
     }.items():
         monkeypatch.setattr(service, name, value)
-    said = mac.run("service", "install").err
+    said = mac.run("self", "service", "install").err
     assert ("no direct link to tower" in said, "Local Network" in said) == (kind == "circuit", kind == "circuit")
     assert said.count("nobody is logged in") == bool(why_not)

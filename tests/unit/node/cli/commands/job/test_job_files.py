@@ -36,7 +36,7 @@ def test_init_writes_a_valid_file_and_overwrites_none(call, tmp_path):
     assert call("claudectl", "supervisor", "init").code == 0
     assert call("claudectl", "supervisor", "validate", "tasks.toml").out == "tasks.toml: ok, 2 steps\n"
     (tmp_path / "shop/tasks.toml").write_text("mine")
-    assert call("goal", "init").code == 5
+    assert call("job", "file", "init").code == 5
     assert (tmp_path / "shop/tasks.toml").read_text() == "mine"
 
 
@@ -57,14 +57,14 @@ def test_a_cwd_counts_from_the_current_folder_and_may_choose_the_repository(call
     def folders(*written):
         return [
             step.get("cwd", "")
-            for step in json.loads(call("job", "check", "-", "--json", stdin=steps_in(*written)).out)["steps"]
+            for step in json.loads(call("job", "file", "check", "-", "--json", stdin=steps_in(*written)).out)["steps"]
         ]
 
     assert folders("./backend/", "~/shop/docs", "new", None) == ["backend", "docs", "new", ""]
     assert folders("~/work/services") == [""]
     assert (
         f"the job's repository is {tmp_path}/work/services"
-        in call("job", "check", "-", stdin=steps_in("../work/services")).err
+        in call("job", "file", "check", "-", stdin=steps_in("../work/services")).err
     )
     monkeypatch.chdir("backend")
     assert folders(None, "api", "..", "docs") == ["backend", "backend/api", "", "docs"]
@@ -81,7 +81,7 @@ def test_a_cwd_counts_from_the_current_folder_and_may_choose_the_repository(call
 )
 def test_a_cwd_outside_of_the_repository_gets_a_sentence(call, tmp_path, folders, sentence):
     (tmp_path / "shop/link").symlink_to(tmp_path / "plain")
-    ran = call("job", "run", "-", stdin=steps_in(*folders))
+    ran = call("job", "start", "--file", "-", stdin=steps_in(*folders))
     assert ran.code == 2
     assert ran.err.startswith(sentence)
 
@@ -89,16 +89,16 @@ def test_a_cwd_outside_of_the_repository_gets_a_sentence(call, tmp_path, folders
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
-        ("job run missing.toml", "hivemesh job file init"),
+        ("job start --file missing.toml", "hivemesh job file init"),
         ("job start", "either a goal or --plan"),
         ("job start -", "the text is empty"),
         ("job start x --dry-run", "--plan-only"),
         ("job start x --parallel 0", "from 1 to 32"),
         ("job start x --budget-usd nan", "above 0"),
         ("job start x --lead opus", "claude:opus"),
-        ("job add", "one prompt"),
-        ("job add x --max-retries -1", "'max_retries' is a whole number"),
-        ("job changes abc", "needs your note"),
+        ("job start --single", "one prompt"),
+        ("job start --single x --max-retries -1", "'max_retries' is a whole number"),
+        ("job revise plan abc", "needs your note"),
         ("job cancel abc/", "one step"),
     ],
 )

@@ -45,30 +45,27 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     [
         ("ru", ["rule", "run"]),
         ("run m", ["mini", "maxi"]),
-        ("expel ", ["mini", "maxi"]),
-        ("fleet --node mi", ["mini"]),
+        ("machine remove ", ["mini", "maxi"]),
+        ("fleet --machine mi", ["mini"]),
         ("run an", ["any"]),
         ("run mini ", ["--"]),
         ("run mini --com", ["--committed-only"]),
         *((f"{verb} ", ["11111111-2222", "aaaabbbbcccc"]) for verb in ("show", "logs", "say", "stop", "wait", "open")),
         ("logs -f a", ["aaaabbbbcccc"]),
         ("allow ", ["wait-1"]),
-        ("answer wait-1 ", ["allow", "deny"]),
+        ("inbox answer wait-1 ", ["allow", "deny"]),
         ("session show ", ["11111111-2222"]),
         ("invite revoke ", ["open-1"]),
-        ("hive forget ", ["les-1"]),
-        ("query ask ", ["proj"]),
-        ("access revoke ", ["grantid"]),
+        ("lesson remove ", ["les-1"]),
+        ("share index ask ", ["proj"]),
+        ("share remove --outsider ", ["grantid"]),
         ("config set runs ", ["mine", "ask", "off"]),
         ("config get log.l", ["log.level"]),
         ("up --runs o", ["off"]),
-        ("-q --json tasks --a", ["--all"]),
-        ("tasks --j", ["--json"]),
-        ("mesh ro", ["rotate", "root"]),
+        ("-q --json task list --a", ["--all"]),
+        ("task list --j", ["--json"]),
         ("machine key ro", ["rotate", "root"]),
-        ("machine remove ", ["mini", "maxi"]),
         ("share remove --o", ["--outsider"]),
-        ("share remove --outsider ", ["grantid"]),
         ("task ", ["list", "show", "cancel", "retry"]),
         ("task show ", ["aaaabbbbcccc"]),
         ("inbox show ", ["wait-1"]),
@@ -88,13 +85,15 @@ def test_a_tab_offers_what_fits_there(home: Path, line: str, wanted: list[str]):
     assert sorted(value for value, _ in found) == sorted(wanted)
 
 
-@pytest.mark.parametrize("line", ["run mini -- ", "run mini -- pytest tests/", "query index ", "--home ", "logs a > "])
+@pytest.mark.parametrize(
+    "line", ["run mini -- ", "run mini -- pytest tests/", "share index build ", "--home ", "logs a > "]
+)
 def test_file_names_are_left_to_the_shell(home: Path, line: str):
     assert suggest(["hivemesh", *line.split(" ")], {"HIVEMESH_HOME": str(home)}) is None
 
 
 def test_nothing_is_printed_while_the_node_is_down(tmp_path: Path):
-    assert call_here(tmp_path, "completion", "bash", "--", "hivemesh", "logs", "") == (0, "", "")
+    assert call_here(tmp_path, "self", "completion", "bash", "--", "hivemesh", "logs", "") == (0, "", "")
 
 
 @pytest.mark.parametrize("shell", ["bash", "fish"])

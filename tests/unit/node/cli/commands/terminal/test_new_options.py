@@ -14,5 +14,5 @@ def test_an_agent_that_ends_at_once_is_named(tmp_path: Path, status: str, code: 
     opened = {"terminal": "uxosq2n4zysjtbheoro4gnhwm6", "title": "api", "name": "mini"}
     answers = {"terminal.new": opened, "fleet": [{"terminal": opened["terminal"], "status": status, "session": None}]}
     with FakeDaemon(find_home(str(tmp_path), {}), answers):
-        ran = call_here(tmp_path, "new", "--", "--no-such-option")
+        ran = call_here(tmp_path, "terminal", "new", "--", "--no-such-option")
     assert (ran.code, "terminal screen uxosq2n4" in ran.err) == (code, bool(code))

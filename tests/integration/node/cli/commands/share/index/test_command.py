@@ -25,21 +25,23 @@ def repository(tmp_path):
 
 
 def test_index_and_ask(tmp_path, repository):
-    ran = call_here(tmp_path / "h", "query", "index", str(repository), "--json")
+    ran = call_here(tmp_path / "h", "share", "index", "build", str(repository), "--json")
     assert ran.code == 0, ran
     assert json.loads(ran.out)["project"] == "proj"
-    found = json.loads(call_here(tmp_path / "h", "query", "ask", "proj", "how are tokens checked?", "--json").out)
+    found = json.loads(
+        call_here(tmp_path / "h", "share", "index", "ask", "proj", "how are tokens checked?", "--json").out
+    )
     assert found["status"] == "ok"
     assert found["answers"][0]["citation"]["path"] == "README.md"
-    plain = call_here(tmp_path / "h", "query", "ask", "proj", "how are tokens checked?").out
+    plain = call_here(tmp_path / "h", "share", "index", "ask", "proj", "how are tokens checked?").out
     assert "README.md:" in plain
     assert "constant time" in plain
 
 
 def test_progress_is_shown_on_a_terminal_only(tmp_path, repository):
-    assert "indexing:" not in call_here(tmp_path / "h", "query", "index", str(repository)).err
+    assert "indexing:" not in call_here(tmp_path / "h", "share", "index", "build", str(repository)).err
     ours, theirs = pty.openpty()
-    words = [*PROGRAM, "--home", str(tmp_path / "h"), "query", "index", str(repository), "--rebuild"]
+    words = [*PROGRAM, "--home", str(tmp_path / "h"), "share", "index", "build", str(repository), "--rebuild"]
     done = subprocess.run(words, cwd=ROOT, stdout=subprocess.PIPE, stderr=theirs, text=True, check=True)
     os.close(theirs)
     assert "indexing: 1 of 1 files" in os.read(ours, 10_000).decode()
@@ -49,13 +51,13 @@ def test_progress_is_shown_on_a_terminal_only(tmp_path, repository):
 
 def test_mistakes_are_one_line(tmp_path, repository):
     for words in (
-        ["index", str(tmp_path)],
+        ["build", str(tmp_path)],
         ["ask", "nothing", "what?"],
         ["ask", "proj", ""],
-        ["index", str(repository), "--project", "NO"],
+        ["build", str(repository), "--project", "NO"],
     ):
-        ran = call_here(tmp_path / "h", "query", *words)
+        ran = call_here(tmp_path / "h", "share", "index", *words)
         assert ran.code in (1, 2, 5), words
         assert "Traceback" not in ran.err
         assert ran.out == ""
-        assert "error" in json.loads(call_here(tmp_path / "h", "query", *words, "--json").out)
+        assert "error" in json.loads(call_here(tmp_path / "h", "share", "index", *words, "--json").out)

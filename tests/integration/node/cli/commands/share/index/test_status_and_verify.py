@@ -23,7 +23,7 @@ def home(tmp_path_factory):
             "\x1b[2J.md": "",
         },
     )
-    assert call_here(folder / "h", "query", "index", str(folder / "shop")).code == 0
+    assert call_here(folder / "h", "share", "index", "build", str(folder / "shop")).code == 0
     return folder / "h"
 
 
@@ -34,23 +34,23 @@ def test_status_names_each_file_that_was_left_out_but_no_secret(home):
         {"path": "[secret].md", "reason": "secret"},
         {"path": "a.md", "reason": "secret", "spans": 1, "lines": [5]},
     ]
-    text = call_here(home, "query", "status", "shop").out
+    text = call_here(home, "share", "index", "status", "shop").out
     assert f"{REASONS['denied']}\n    .env\n" in text
     assert "a.md:5" in text
     assert "\x1b" not in text
     (home / "index/broken.db").write_text("no database")
-    broken, shop = json.loads(call_here(home, "query", "status", "--json").out)
+    broken, shop = json.loads(call_here(home, "share", "index", "status", "--json").out)
     assert "damaged" in broken["problem"]
     assert (shop["stale"], shop["outdated"], shop["follows"], shop["files_total"]) == (False, False, None, 4)
-    assert call_here(home, "query", "index", "--remove", "broken").code == 0
+    assert call_here(home, "share", "index", "build", "--remove", "broken").code == 0
     assert indexed_projects(home / "index") == ["shop"]
 
 
 def test_verify_notices_a_change_of_any_field(home, tmp_path):
-    answer = call_here(home, "query", "ask", "shop", "vinegar", "--json").out
+    answer = call_here(home, "share", "index", "ask", "shop", "vinegar", "--json").out
     (tmp_path / "answer.json").write_text(answer, encoding="utf-16")
     for source in ("shop", answer, str(tmp_path / "answer.json")):
-        assert call_here(home, "query", "verify", source)[:2] == (0, "1 citation verified\n")
+        assert call_here(home, "share", "index", "verify", source)[:2] == (0, "1 citation verified\n")
     quote = json.loads(answer)["answers"][0]
     wrong = {"commit": "1" * 40, "path": "b.md", "blob": "1" * 40, "sha256": "0", "lines": [2, 3], "bytes": [1, 10**30]}
     forged = [
@@ -59,7 +59,14 @@ def test_verify_notices_a_change_of_any_field(home, tmp_path):
         quote,
     ]
     ran = call_here(
-        tmp_path / "outsider", "query", "verify", json.dumps(forged), "--repo", str(home.parent / "shop"), "--json"
+        tmp_path / "outsider",
+        "share",
+        "index",
+        "verify",
+        json.dumps(forged),
+        "--repo",
+        str(home.parent / "shop"),
+        "--json",
     )
     assert ran.code == 1
     assert [one["problem"] for one in json.loads(ran.out)["failed"]] == [
@@ -82,9 +89,9 @@ def test_verify_notices_a_change_of_any_field(home, tmp_path):
         "verify {",
         "verify []",
         'verify {"sha256":1}',
-        "index --remove none",
-        "index --remove --watch",
+        "build --remove none",
+        "build --remove --watch",
     ],
 )
 def test_mistakes_are_usage_errors(home, words):
-    assert call_here(home, "query", *words.split())[:2] == (2, "")
+    assert call_here(home, "share", "index", *words.split())[:2] == (2, "")

@@ -27,7 +27,7 @@ PLAN = {"goal": "g", "task": [{"name": "a", "prompt": "p"}, {"name": "b", "after
 def test_settings_are_shown_then_written_and_the_rest_is_named(tmp_path):
     write_files(tmp_path / ".config/anthrex/config.toml", tmp_path / ".local/share/anthrex", tmp_path)
     home, environ = tmp_path / "home", {"HOME": str(tmp_path)}
-    shown = call_here(home, "import", "anthrex", "--dry-run", environ=environ).out
+    shown = call_here(home, "self", "import", "anthrex", "--dry-run", environ=environ).out
     assert not home.exists()
     for words in (
         "terminals.prefix = C-a",
@@ -38,7 +38,7 @@ def test_settings_are_shown_then_written_and_the_rest_is_named(tmp_path):
         "need the node",
     ):
         assert words in " ".join(shown.split())
-    assert "hivemesh up -d" in call_here(home, "import", "anthrex", "--yes", environ=environ).err.replace(
+    assert "hivemesh up -d" in call_here(home, "self", "import", "anthrex", "--yes", environ=environ).err.replace(
         f" --home {home}", ""
     )
     keys = read_keys(home / "config.toml")
@@ -56,7 +56,7 @@ def test_settings_are_shown_then_written_and_the_rest_is_named(tmp_path):
         "a program needs a yes of its own"
     )
     assert keys["tui.accent"] == "#89b4fa"
-    assert "added" not in call_here(home, "import", "anthrex", "--yes", environ=environ).out
+    assert "added" not in call_here(home, "self", "import", "anthrex", "--yes", environ=environ).out
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_settings_are_shown_then_written_and_the_rest_is_named(tmp_path):
     [((), "has left neither"), (("--data", "/nonexistent"), "does not exist"), (("--config", "/"), "/ ")],
 )
 def test_missing_files_are_one_sentence(tmp_path, words, cause):
-    ran = call_here(tmp_path / "home", "import", "anthrex", *words, environ={"HOME": str(tmp_path)})
+    ran = call_here(tmp_path / "home", "self", "import", "anthrex", *words, environ={"HOME": str(tmp_path)})
     assert (ran.code, cause in ran.err) == (2, True)
 
 
@@ -160,7 +160,7 @@ def test_idle_prints_the_problems_of_a_file_one_a_line(tmp_path):
     (tmp_path / "idle.toml").write_text(
         '[[task]]\nname = "a"\npromt = "x"\n[[task]]\nname = "b"\nrun = "true"\naftr = 1\n'
     )
-    ran = call_here(tmp_path, "idle", str(tmp_path / "idle.toml"))
+    ran = call_here(tmp_path, "job", "idle", str(tmp_path / "idle.toml"))
     assert (ran.code, [line.split(":")[1] for line in ran.err.splitlines()]) == (2, ["3", "7"])
 
 
