@@ -96,6 +96,7 @@ def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Tasks]
         signing_key=node.identity.node,
         mesh=node.identity.mesh,
         inbox=node.get(INBOX).core,
+        questions=node.get(INBOX).questions,
         add_line=node.live.add_line,
         folder=node.home.resolved().tasks_dir,
         repositories=node.home.resolved().repos_dir,

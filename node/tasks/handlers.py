@@ -20,7 +20,6 @@ from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
 from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
-from node.base.messages.extra_files import some_paths
 from node.base.messages.inbox import QUESTION
 from node.base.messages.place import IN_EMPTY, IN_TOP, NO_FOLDER, NOT_AT_ALL
 from node.base.messages.private_paths import USUAL_UMASK
@@ -234,10 +233,6 @@ class TaskHandlers:
                 }
             )
         notes = self.notes(call).at_start(begun)
-        if begun.declined:
-            notes.append(
-                f"not sent, as you answered: {some_paths(begun.declined)}; to change that: hivemesh task files"
-            )
         for note in (*notes, *await self.notes(call).of_variables(begun.task)):
             await call.note(note)
 

@@ -51,6 +51,7 @@ from node.base.supervisor import run_supervised
 from node.base.system.free_space import FreeBytes, free_bytes
 from node.base.system.inhibit_sleep import SleepInhibitor, holder_of
 from node.inbox.inbox import Inbox
+from node.inbox.sources.questions import NodeQuestions
 from node.sessions.status.summary import SessionState
 from node.tasks.agent.monitor import AgentMonitor
 from node.tasks.agent.prompts import AgentPrompts, TaskGate
@@ -522,6 +523,7 @@ async def open_tasks(
     add_line: Callable[[str, int], Awaitable[None]],
     brakes: StartConditions | None = None,
     explain_absence: Callable[[NodeId], Check | None] = lambda _: None,
+    questions: NodeQuestions | None = None,
 ) -> AsyncIterator[Tasks]:
     """Create the task code, resume the tasks of earlier runs of the node, and serve new ones during the block.
 
@@ -551,6 +553,7 @@ async def open_tasks(
         add_line: Inserts a line into this machine's policy, at an index from 0, and applies it.
         brakes: Reasons for which tasks wait; with None every task waits until those of the context are set ready.
         explain_absence: Returns why there is no link to a machine, and the mend.
+        questions: Asks a person in the inbox.
 
     Yields:
         The tasks.
@@ -597,6 +600,7 @@ async def open_tasks(
         brakes=brakes,
         space=space,
         explain_absence=explain_absence,
+        questions=questions,
     )
     follow_repositories(context)
     await context.probe.look()

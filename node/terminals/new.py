@@ -28,6 +28,7 @@ from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.questions import answers_of
 from node.base.peers.machine_names import find_machine
 from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, tty_of
+from node.tasks.requester.folder_notes import not_sent_notes
 from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
@@ -193,7 +194,7 @@ class NewHandler:
 
     async def _wait_opened(self, call: Call, begun: SubmittedTask, machine: str) -> Task:
         untracked = [f"sending the untracked file {one.path}" for one in begun.untracked[:UNTRACKED_SHOWN_MAX]]
-        for note in (*untracked, *begun.notes):
+        for note in (*untracked, *begun.notes, *not_sent_notes(begun.task)):
             await call.note(note)
         task = begun.task
         try:

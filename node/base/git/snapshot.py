@@ -202,7 +202,9 @@ async def take_snapshot(
             snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
             snapshot = replace(snapshot, indexes_ns=tuple(stage.index_times()), unsure=stage.list_unsure())
             if not with_layout or commit:
-                return replace(snapshot, paths=stage.list_sent())
+                if left_out:
+                    notes.append(f"not sent, as you chose: {_some(list(map(os.fsencode, left_out)))}")
+                return replace(snapshot, paths=stage.list_sent(), notes=tuple(notes))
             snapshot = replace(
                 snapshot, environments=environments, ignored=await stage.list_ignored(), declined=left_out
             )

@@ -32,6 +32,13 @@ class SentPath(TypedDict):
     files: Annotated[int, "The number of files."]
 
 
+class NotSent(TypedDict):
+    """A file or folder that was left out. After 24 of them, a last row counts the others."""
+
+    path: Annotated[str, "Its path relative to the project root. That of a folder ends with `/`."]
+    why: Annotated[str, "The reason, in words."]
+
+
 class Question(TypedDict):
     """A question that a refusal asks. To answer it, repeat the request with `answers`."""
 
@@ -260,6 +267,9 @@ class Task(_With, total=False):
         str | None,
         "Advice for a task that failed because a file was not sent. Only a command that waited for the task fills"
         " this in.",
+    ]
+    not_sent: Annotated[
+        list[NotSent], "The ignored and declined files that the task did not get, and that may change its result."
     ]
     differences: Annotated[
         Differences | None, "Ignored files that differed. Only a command that waited for the task fills this in."

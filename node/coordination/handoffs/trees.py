@@ -12,6 +12,7 @@ from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import take_snapshot
 from node.base.git.untracked import looks_secret
+from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
@@ -46,7 +47,8 @@ class Trees:
         try:
             with tempfile.TemporaryDirectory(prefix="tree-", dir=context.folder) as scratch:
                 sent = Path(scratch, "sent")
-                commit = (await take_snapshot(context.own_git, repository, sent, yes=yes)).commit
+                declined = load_answer(context.store, repository).withheld
+                commit = (await take_snapshot(context.own_git, repository, sent, yes=yes, declined=declined)).commit
                 if commit != repository.head:
                     await copy_missing(
                         context.isolated_git, context.own_git, sent, repository.top, [commit, "--not", f"{commit}^@"]

@@ -11,6 +11,7 @@ from node.jobs.branch.inspection import listed
 from node.jobs.branch.target import Target, find_target
 from node.jobs.state.update import Update
 from node.tasks.apply.objects import Entry, Objects, Signature, conflict_paths, open_scratch
+from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.received_objects import copy_missing
 
 
@@ -78,7 +79,11 @@ async def _new_base(
 async def _snapshot(job_branch: JobBranch, repository: Repository, ref: str) -> str:
     context = job_branch.context
     async with open_scratch(context) as scratch:
-        commit = (await take_snapshot(context.own_git, repository, scratch / "sent", yes=True, ref=ref)).commit
+        declined = load_answer(context.store, repository).withheld
+        snapshot = await take_snapshot(
+            context.own_git, repository, scratch / "sent", yes=True, ref=ref, declined=declined
+        )
+        commit = snapshot.commit
         if commit not in (ref, repository.head):
             revisions = [commit, "--not", f"{commit}^@"]
             await copy_missing(context.isolated_git, context.own_git, scratch / "sent", repository.top, revisions)

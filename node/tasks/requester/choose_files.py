@@ -15,7 +15,7 @@ from node.base.git.snapshot import Snapshot
 from node.base.messages.agent_config import ConfigFile
 from node.base.messages.extra_files import EXTRA_PATHS_MAX, ExtraFiles
 from node.tasks.requester.agent_builds import choose_builds
-from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.clone_options import agreed_paths
 from node.tasks.requester.clone_question import CloneQuestions
 from node.tasks.requester.extra_files import (
@@ -27,10 +27,12 @@ from node.tasks.requester.extra_files import (
     split_attached,
 )
 from node.tasks.requester.file_rule import Kind, goes
+from node.tasks.requester.folder_notes import not_sent_rows, reason_of
 from node.tasks.requester.folder_search import folder_for
-from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.ignored_here import artifact_test, find_unsent, has_secret_name, list_ignored
 from node.tasks.requester.request import Draft, RunRequest, folder_in
-from node.tasks.requester.whole_folder import Part
+from node.tasks.requester.whole_folder import DECLINED, Part
+from node.tasks.requester.withheld_copies import SECRET
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -68,7 +70,7 @@ async def choose_ignored(context: TaskContext, draft: Draft, snapshot: Snapshot)
     if is_command and has_room and goes(answer, "", Kind.IGNORED, request.use, member):
         start = folder_in(repository.top, request.cwd or repository.top)
         draft.whole = await folder_for(context, request.node, parts, request.artifacts, start)
-    elif request.agent is not None or request.compares:
+    elif request.terminal is None:
         draft.builds = await choose_builds(context, request, snapshot)
 
 
@@ -103,15 +105,34 @@ async def extra_files_for(
     )
 
 
-async def list_unsent(
-    context: TaskContext, draft: Draft, task: Task, repository: Repository, ignored: list[str] | None
-) -> None:
-    """Add to a draft the ignored files that its task does not get."""
-    extra = task.spec.extra_files
+async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot: Snapshot) -> Task:
+    """Add to a task the files that it does not get and may miss, and to its draft their descriptions."""
+    request, repository, extra = draft.request, snapshot.repository, task.spec.extra_files
+    reasons = dict.fromkeys(snapshot.declined, DECLINED)
+    if request.terminal or (snapshot.ignored is None and not request.compares):
+        return dataclasses.replace(task, not_sent=not_sent_rows(reasons))
+    ignored = snapshot.ignored
     if ignored is None:
         ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
     sent = beyond_tree(context, repository, extra.names) if extra else []
     if extra and extra.is_whole:
         sent.remove(".")
-    listed = list(draft.whole.left_out) if draft.whole else ignored
+    left_out = draft.whole.left_out if draft.whole else None
+    listed = ignored if left_out is None else list(left_out)
     draft.unsent = await find_unsent(repository.top, listed, context.ignored_hashes, sent)
+    if left_out is not None:
+        reasons |= {path: reason_of(path, left_out) for path in left_out}
+    elif not request.ref:
+        answer = load_answer(context.store, repository)
+        roots = [file.root for path, file in draft.unsent.items() if path not in draft.builds.files]
+        reasons |= {root: _why_not(answer, root) for root in roots}
+        reasons |= {root: why or _why_not(answer, root) for root, why in draft.builds.lacking.items()}
+    is_output = artifact_test(draft.unsent, request.artifacts, task.spec.folder)
+    reasons = {path: why for path, why in reasons.items() if not is_output(path)}
+    return dataclasses.replace(task, not_sent=not_sent_rows(reasons))
+
+
+def _why_not(answer: CloneAnswer, root: str) -> str:
+    if answer.withholds(root):
+        return DECLINED
+    return SECRET if has_secret_name(root.removesuffix("/")) else "ignored"

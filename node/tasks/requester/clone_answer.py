@@ -11,6 +11,7 @@ import os
 import re
 from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
+from copy import deepcopy
 from dataclasses import asdict, dataclass, field
 from typing import Annotated
 
@@ -118,11 +119,19 @@ async def changing_answer(
     store, clone = context.store, _clone_id(repository)
     async with context.locks.hold(Key(REQUESTED, context.me, TaskId(clone[:16]), 1)):
         answer = load_answer(store, repository)
+        before = deepcopy((answer.folder, answer.agents_folder))
         if forgets:
             answer = CloneAnswer(kept=answer.kept)
         yield answer
         old = [row for kind in ("answer", *_EARLIER_ROWS) for row in store.agreed_setups(_start(kind, clone))]
         await store.replace_agreed_setups(old, [_start("answer", clone) + json.dumps(asdict(answer)).encode()])
+    if context.questions is not None and (answer.folder, answer.agents_folder) != before:
+        context.questions.withdraw(inbox_key(repository))
+
+
+def inbox_key(repository: Repository) -> str:
+    """Name the inbox's question about a clone's folder."""
+    return f"files {_clone_id(repository).hex()}"
 
 
 async def after_no(context: TaskContext, repository: Repository, paths: Collection[str] = ()) -> list[str]:

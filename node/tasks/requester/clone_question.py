@@ -9,11 +9,12 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePath
+from typing import NoReturn
 
 import trio
 from trio.to_thread import run_sync
 
-from mesh.base.errors import MeshError, Usage
+from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.base.printable import counted, escaped_exactly, size
@@ -23,19 +24,21 @@ from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.tasks import KIND_RUN, SETUP_PATH, AskCapacity
 from node.base.operations.questions import CHOOSE, NO, YES, Question
 from node.base.system.files import read_plain
+from node.inbox.sources.questions import Proposal
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
-from node.tasks.requester.clone_answer import CloneAnswer, after_no, asked_id, changing_answer, load_answer
+from node.tasks.requester.clone_answer import CloneAnswer, after_no, asked_id, changing_answer, inbox_key, load_answer
 from node.tasks.requester.clone_options import agreed_paths, why_without_options
+from node.tasks.requester.denied_paths import find_denied
 from node.tasks.requester.extra_files import checked_names, git_for, is_plain_folder
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
 from node.tasks.requester.folder_notes import first_sent
 from node.tasks.requester.folder_search import can_be_sent, folder_for, search_folder
-from node.tasks.requester.ignored_here import list_files, list_ignored, settings_first
+from node.tasks.requester.ignored_here import artifact_test, list_files, list_ignored, settings_first
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.requester.placement import request_capacity
-from node.tasks.requester.request import RunRequest
+from node.tasks.requester.request import RunRequest, folder_in
 from node.tasks.requester.sent_list import fold_paths
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, Part
 from node.tasks.requester.withheld_copies import SECRET
@@ -163,7 +166,13 @@ class CloneQuestions:
         names = checked_names(context, top, request.cwd or top, (*request.with_paths, *agreed))
         if "." in names:
             return []
-        return await search_folder(context, self.repository, ignored, names, is_for_command=request.use is Use.COMMAND)
+        parts = await search_folder(context, self.repository, ignored, names, is_for_command=request.use is Use.COMMAND)
+        if request.calling_agent and parts:
+            folders = {str(request.cwd or top), request.calling_agent.folder or str(top)}
+            paths = [path for part in parts for path in part.files]
+            if denied := await run_sync(find_denied, context, self.repository, folders, paths):
+                return await search_folder(context, self.repository, ignored, names, denied=denied)
+        return parts
 
     async def about_files(self, parts: list[Part]) -> None:
         """Ask about the folder as it is, and about new secrets."""
@@ -281,10 +290,16 @@ class CloneQuestions:
         machines = [member for member in self.context.directory.members() if is_open(use, member)]
         if not for_person:
             machines = [member for member in machines if not is_open(Use.COMMAND, member)]
-        return _FolderOffer(sendable, machines, for_person, for_agents) if sendable else None
+        # Or a script that fetches its own output would stop at its second run.
+        is_output = artifact_test({}, request.artifacts, folder_in(self.repository.top, request.cwd or Path()))
+        if all(is_output(path) for part in sendable for path in part.files):
+            return None
+        return _FolderOffer(sendable, machines, for_person, for_agents)
 
     async def _ask_about_folder(self, offer: _FolderOffer) -> None:
         context, request = self.context, self.request
+        if request.calling_agent:
+            await self._ask_in_inbox(offer)
         if request.ignored:
             # The flag shows nobody the question, so it gives no more than this command needs.
             if offer.for_person and self._member and request.answers.may_store:
@@ -300,6 +315,30 @@ class CloneQuestions:
                 await self.request.answers.tell([mistake.message])
                 raise question from None
         await self.request.answers.tell(await offer.store(context, self.repository, is_agreed=answer.choice != NO))
+
+    async def _ask_in_inbox(self, offer: _FolderOffer) -> NoReturn:
+        """Stop an agent's command, and leave the question for its user."""
+        context, repository, question = self.context, self.repository, offer.question()
+
+        async def settle(is_agreed: bool) -> str:
+            return "; ".join(await offer.store(context, repository, is_agreed=is_agreed))
+
+        async def store_nothing() -> str:
+            return "the agent's next command asks again"
+
+        text = f"An agent's command in {escaped_exactly(str(repository.top))} has stopped. {question.question['text']}"
+        what = "send ignored files with commands?"
+        if context.questions is not None:
+            key = inbox_key(repository)
+            proposal = Proposal(
+                key, what, text, settle, repository.project, published=False, settle_limited=store_nothing
+            )
+            await context.questions.ask_person(proposal)
+        raise Refused(
+            "the command may need ignored files, and your user has not yet said whether it gets them",
+            reason=question.reason,
+            hint="ask them to answer that in hivemesh inbox, then try again; hivemesh run --no-ignored runs without",
+        )
 
     def may_offer_paths(self) -> bool:
         """Check whether the person is asked about secrets and local packages."""

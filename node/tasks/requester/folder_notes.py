@@ -9,43 +9,57 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few, truncate
 from node.base.git.repository import Repository
-from node.base.messages.extra_files import NAMED_MAX, some_paths
 from node.base.recent import put_newest
 from node.tasks.requester.clone_answer import first_named
+from node.tasks.requester.ignored_here import settings_first
+from node.tasks.requester.ignored_secrets import is_log
 from node.tasks.requester.whole_folder import (
     BOUND,
+    DECLINED,
     FOREIGN,
     INSTALLED,
     PARTIAL,
     WITHHELD,
     Part,
-    WholeFolder,
     is_build_output,
 )
 from node.tasks.state.differences import Difference
+from node.tasks.state.ignored_files import is_of_editor
 from node.tasks.state.left_output import parents
 from node.tasks.state.store import TaskStore
+from node.tasks.state.task import NOT_SENT_BYTES_MAX, NOT_SENT_MAX, NotSent, Task
 
 _SEARCHED_MAX = 1_000
 _TREES_MAX = 8
+_NAMED_MAX = 6
 _last_sent: dict[Path, set[str]] = {}
 """What the last run of each work tree sent, so that the store is asked only about other paths."""
 
 
-async def first_notes(store: TaskStore, repository: Repository, whole: WholeFolder) -> tuple[list[str], list[str]]:
-    """Name the sent and the left-out paths that are new to a clone; also returns the left-out ones that got a name."""
-    notes = []
-    if sent := await first_sent(store, repository, whole.parts):
-        notes.append(f"ignored, and sent from now on: {some_paths(sent)}; to choose, add --ask-setup")
+def not_sent_rows(reasons: Mapping[str, str]) -> tuple[NotSent, ...]:
+    """Choose the left-out paths that may change a result, the most likely first."""
+
+    def may_matter(path: str) -> bool:
+        is_noise = reasons[path] != DECLINED and (is_log(path) or is_of_editor(path))
+        is_inside = any(f"{folder}/" in reasons for folder in parents(path.removesuffix("/")))
+        return not (is_noise or is_inside or reasons[path] in (INSTALLED, BOUND))
+
+    paths = sorted(filter(may_matter, reasons), key=settings_first)
+    rows = [(escaped_exactly(path), reasons[path]) for path in paths[:NOT_SENT_MAX]]
+    if len(paths) > NOT_SENT_MAX:
+        rows.append((f"{len(paths) - NOT_SENT_MAX:,} more", "run -v lists them"))
+    return tuple(NotSent(truncate(path, NOT_SENT_BYTES_MAX), truncate(why, NOT_SENT_BYTES_MAX)) for path, why in rows)
+
+
+def not_sent_notes(task: Task) -> list[str]:
+    """Return the note that names the files which a task does not get, if there are any."""
     by_reason = defaultdict[str, list[str]](list)
-    names = {f"{why} {path}": path for path, why in sorted(whole.left_out.items())}
-    for name in await first_named(store, repository, "left out", names):
-        by_reason[reason_of(names[name], whole.left_out)].append(names[name])
-    if by_reason:
-        notes.append("not sent: " + "; ".join(f"{some_paths(paths)} ({why})" for why, paths in by_reason.items()))
-    return notes, [path for paths in by_reason.values() for path in paths[:NAMED_MAX]]
+    for row in task.not_sent:
+        by_reason[row.why].append(row.path)
+    named = "; ".join(f"{first_few(paths, _NAMED_MAX)} ({why})" for why, paths in by_reason.items())
+    return [f"not sent: {named}"] if named else []
 
 
 def reason_of(path: str, left_out: Mapping[str, str]) -> str:

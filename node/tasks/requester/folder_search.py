@@ -32,6 +32,7 @@ async def search_folder(
     sent: Collection[str],
     *,
     is_for_command: bool = False,
+    denied: Collection[str] = (),
 ) -> list[Part]:
     """Search the ignored files of a work tree, but for those that are sent by their names or were declined."""
     if not ignored or not can_be_sent(context, repository.top, "."):
@@ -39,7 +40,7 @@ async def search_folder(
     answer, tracked = load_answer(context.store, repository), tracked_lister(context, repository)
     allowed = answer.allowed_marks if is_for_command else ()
     key = context.signing_key.seed
-    return await run_sync(find_parts, repository.top, ignored, sent, answer.withheld, tracked, allowed, key)
+    return await run_sync(find_parts, repository.top, ignored, sent, [*answer.withheld, *denied], tracked, allowed, key)
 
 
 async def folder_for(

@@ -108,8 +108,10 @@ class RunRequest:
     def use(self) -> Use:
         """The kind of its task."""
         is_plain = not (self.cluster or self.ref or self.access.isolated or self.terminal)
-        if not is_plain or self.ignored is False or self.answers.is_limited or self.calling_agent:
+        if not is_plain or self.ignored is False or self.answers.is_limited:
             return Use.OTHER
+        if self.calling_agent:  # The agent of a task may not read this machine's files.
+            return Use.OTHER if self.agent or self.calling_agent.task else Use.AGENTS_COMMAND
         return Use.DELEGATE if self.agent else Use.COMMAND
 
 
@@ -122,9 +124,7 @@ class SubmittedTask:
         notes: Notes for the user, one line each.
         left_out: The line, if any, that names what its agent has at home and not in the task.
         unsent: The ignored files that it does not get; None if they were not listed.
-        declined: The untracked files that it does not get.
         not_in_folder: If it gets its folder as it is, the reason for each path that is left out.
-        named: Those of these paths that its notes name.
         builds: Otherwise, the builds that it lacks, as in :class:`Builds`.
     """
 
@@ -133,9 +133,7 @@ class SubmittedTask:
     notes: tuple[str, ...]
     left_out: tuple[str, ...] = ()
     unsent: Files | None = None
-    declined: tuple[str, ...] = ()
     not_in_folder: Mapping[str, str] | None = None
-    named: Sequence[str] = ()
     builds: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -176,10 +174,10 @@ class Draft:
     builds: Builds = field(default_factory=Builds)
 
 
-def has_only_builds(spec: TaskSpec) -> bool:
-    """Check for an agent's task whose only further files are the builds that a person has agreed to."""
+def has_only_folder(spec: TaskSpec) -> bool:
+    """Check for a task whose only further files are the folder as it is, or for an agent the agreed builds."""
     extra = spec.extra_files
-    return spec.agent is not None and extra is not None and extra.is_whole and extra.names == ["."]
+    return extra is not None and extra.is_whole and extra.names == ["."]
 
 
 def folder_in(top: Path, cwd: Path) -> bytes:

@@ -1,6 +1,6 @@
 """Chooses and words the notes of a command's run, above all those about ignored files that differ.
 
-Names of unsent files go only to a caller on this machine that asks for them. They are never stored with the task.
+Names of unsent files go to no other machine.
 """
 
 from __future__ import annotations
@@ -23,9 +23,8 @@ from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
-from node.tasks.requester.agent_builds import lacking_note
 from node.tasks.requester.clone_answer import is_first_note
-from node.tasks.requester.folder_notes import is_among, is_news_in_folder
+from node.tasks.requester.folder_notes import is_news_in_folder, not_sent_notes
 from node.tasks.requester.ignored_here import (
     artifact_test,
     find_unsent,
@@ -84,20 +83,14 @@ class RunNotes:
         task, unsent = begun.task, begun.unsent
         notes = [*begun.notes, *begun.left_out]
         if begun.not_in_folder is not None:
-            start = self.memory.start_of(task.key)
-            start.not_in_folder = begun.not_in_folder
-            start.named = begun.named
+            self.memory.start_of(task.key).not_in_folder = begun.not_in_folder
         if begun.builds:
             self.memory.start_of(task.key).builds = begun.builds
-        if task.spec.agent and self.call.agent is None and (sendable := _sendable(begun.builds)):
-            notes.append(lacking_note(sendable, task.spec.folder, may_advise=self._may_advise(task)))
         if task.spec.workspace and task.spec.workspace.is_fresh:
             self.memory.forget(task)
         if unsent is not None:
             self.memory.start_of(task.key).unsent = unsent
-            if task.spec.agent and self.call.flag("detach") and self.call.flag("in_words") and self._compares(task):
-                notes = [*notes, *self._sentences(task, self._compare(task, unsent), lacks_builds=bool(begun.builds))]
-        return [note for note in notes if self.is_due(task, note)]
+        return [*(note for note in notes if self.is_due(task, note)), *not_sent_notes(task)]
 
     def is_due(self, task: Task, note: str) -> bool:
         """Check whether a note is to be shown now; if not, it is kept for the case that the task fails."""
@@ -119,7 +112,8 @@ class RunNotes:
     async def while_running(self, task: Task) -> list[str]:
         """Return the notes about new differences, for a task that may never end."""
         differences = await self._differences(task, is_known=task.ignored is not None)
-        return list(self._sentences(task, self._told(task).new_differences(differences))) if differences else []
+        new = self._told(task).new_differences(differences or ())
+        return list(self._sentences(task, [one for one in new if one.kind != "not_sent"]))
 
     async def at_end(self, task: Task, shown: replies.Task) -> replies.Task:
         """Add the differences and the last notes to the JSON of a task that has ended."""
@@ -149,12 +143,10 @@ class RunNotes:
             # What earlier parts have changed is named at the end of the whole run.
             new = [] if self.call.flag("later_part") else told.new_differences(differences)
             due = differences if has_failed else new
-            due = [one for one in due if one.kind != "not_sent" or not is_among(one.path, start.named)]
+            if "cwd" in self.call.args and self.call.flag("once") and not has_failed:  # Its start has named them.
+                due = [one for one in due if one.kind != "not_sent"]
             lacks_builds = bool(_sendable(start.builds)) and (has_failed or task.spec.agent is not None)
             notes += self._sentences(task, due, lacks_builds=lacks_builds)
-        lacking = _not_built_there(task, start.builds)
-        if self.call.agent is not None and lacking and (told.is_new(tuple(lacking)) or has_failed):
-            notes.append(lacking_note(lacking, task.spec.folder, may_advise=False))
         # Packages that only the install there has added say nothing about a success.
         is_relevant = not packages or any(package.here for package in packages)
         if of_packages and (has_failed or (is_relevant and told.is_new(tuple(packages or [of_packages])))):

@@ -22,6 +22,7 @@ from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import check_new_untracked
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
+from node.base.messages.extra_files import some_paths
 from node.base.messages.place import IN_TOP, Place
 from node.base.messages.tasks import (
     FOLDER_BYTES_MAX,
@@ -47,12 +48,12 @@ from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.any_machine import with_any_machine
 from node.tasks.requester.auto_setup import auto_setup_for, with_own_package
-from node.tasks.requester.choose_files import choose_ignored, extra_files_for, list_unsent, take_attached
+from node.tasks.requester.choose_files import choose_ignored, extra_files_for, take_attached, with_not_sent
 from node.tasks.requester.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.clone_options import agreed_paths, with_answer
 from node.tasks.requester.clone_question import CloneQuestions
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
-from node.tasks.requester.folder_notes import first_notes
+from node.tasks.requester.folder_notes import first_sent
 from node.tasks.requester.place import own_place, start_rule, zoned_place
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
@@ -213,10 +214,10 @@ class TaskSubmitter:
     async def _prepare_all(self, drafts: Sequence[Draft], snapshot: Snapshot | None) -> None:
         for draft in drafts:
             draft.snapshot = snapshot
-            draft.task = await with_any_machine(self._context, draft, await self._prepare(draft, snapshot))
-        for draft in drafts:
-            if draft.task is not None and snapshot is not None and draft.request.compares:
-                await list_unsent(self._context, draft, draft.task, snapshot.repository, snapshot.ignored)
+            task = await self._prepare(draft, snapshot)
+            if snapshot is not None:
+                task = await with_not_sent(self._context, draft, task, snapshot)
+            draft.task = await with_any_machine(self._context, draft, task)
 
     async def sources_of(self, requests: Sequence[RunRequest]) -> tuple[Repository | None, list[str]]:
         """Find the work tree that such requests send, and the further paths from its top."""
@@ -343,21 +344,12 @@ class TaskSubmitter:
             notes = (*notes, limits_note(task))
         if snapshot is None:
             return SubmittedTask(task, (), notes, left_out, draft.unsent)
-        named: list[str] = []
-        if draft.whole and request.compares:
-            of_folder, named = await first_notes(context.store, snapshot.repository, draft.whole)
-            notes = (*notes, *of_folder)
+        sent_parts = draft.whole.parts if draft.whole and not request.calling_agent else []
+        if sent_parts and (sent := await first_sent(context.store, snapshot.repository, sent_parts)):
+            notes = (*notes, f"ignored, and sent from now on: {some_paths(sent)}; to choose: hivemesh task files")
         not_in_folder = draft.whole.left_out if draft.whole else None
         return SubmittedTask(
-            task,
-            snapshot.untracked,
-            notes,
-            left_out,
-            draft.unsent,
-            snapshot.declined,
-            not_in_folder,
-            named,
-            draft.builds.lacking,
+            task, snapshot.untracked, notes, left_out, draft.unsent, not_in_folder, draft.builds.lacking
         )
 
     async def with_present_tree(
@@ -390,6 +382,8 @@ class TaskSubmitter:
             extra_files=extra_files,
         )
         present, layout_notes = await self._with_layout(request, present, snapshot, further)
+        if lacking := [*snapshot.declined, *builds.lacking]:
+            layout_notes.append(f"not sent: {some_paths(lacking)}")
         return present, dataclasses.replace(snapshot, notes=(*snapshot.notes, *layout_notes))
 
     async def _with_place(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot, folder: Path) -> TaskSpec:
@@ -560,6 +554,7 @@ class TaskSubmitter:
             state="queued",
             created_ms=now_ms,
             until_ms=now_ms + wait_ms,
+            agent_depth=int(run_request.calling_agent is not None),
             is_detached=run_request.detach,
             has_typed_timeout=run_request.timeout_s is not None,
             inode=inode_of(context.folder_of(key)),

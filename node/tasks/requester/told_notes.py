@@ -5,7 +5,7 @@ The memory is not stored: after a restart of the node, or beyond a limit, a note
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from node.base.recent import put_newest
@@ -52,14 +52,12 @@ class Start:
         unsent: The ignored files that it did not get; None if they were not listed.
         held_back: Its notes that were told before, and come again if it fails.
         not_in_folder: If it got its folder as it is, the reason for each path that was left out.
-        named: Those of these paths that its first notes named.
         builds: Otherwise the builds that it lacks, each with the reason if there is a special one.
     """
 
     unsent: Files | None = None
     held_back: list[str] = field(default_factory=list)
     not_in_folder: Mapping[str, str] | None = None
-    named: Sequence[str] = ()
     builds: Mapping[str, str] = field(default_factory=dict)
 
 

@@ -29,6 +29,7 @@ from node.base.operations.checks import Check
 from node.base.system.free_space import FreeBytes
 from node.base.system.inhibit_sleep import SleepInhibitor
 from node.base.system.open_at import open_folder
+from node.inbox.sources.questions import NodeQuestions
 from node.tasks.environment.user_shell import UserShell
 from node.tasks.launcher.bwrap import Sandbox, sandbox_label
 from node.tasks.launcher.probe import SandboxProbe
@@ -151,6 +152,7 @@ class TaskContext:
         shell: The shell of this machine's user, with its toolchains.
         explain_absence: Returns why there is no link to a machine, and the mend.
         data_link: The data folder's usual path if that is a symbolic link, which ``folder`` has resolved; else empty.
+        questions: Asks a person in the inbox.
         clusters: The clusters for which this machine is the gateway.
         env_values: Environment values of tasks that have not started.
         brakes: Reasons for which tasks wait.
@@ -193,6 +195,7 @@ class TaskContext:
     shell: UserShell
     explain_absence: Callable[[NodeId], Check | None] = field(default=lambda _: None)
     data_link: str = ""
+    questions: NodeQuestions | None = None
     clusters: ClusterTable = field(default_factory=ClusterTable)
     env_values: EnvValues = field(default_factory=EnvValues)
     brakes: StartConditions = field(default_factory=StartConditions)

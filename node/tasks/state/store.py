@@ -37,6 +37,7 @@ from node.tasks.state.task import (
     WORKED,
     AnyMachine,
     Key,
+    NotSentRows,
     Task,
     TerminalState,
     folder_name,
@@ -118,7 +119,7 @@ AGENT_BYTES_MAX = 9 * 1024
 """Upper bound for the stored report about an agent's work; a longer one cannot be read back."""
 RESULT_BYTES_MAX = 1_024
 """Upper bound for the stored summary of a result; a longer one cannot be read back."""
-ANSWERS_BYTES_MAX = 64 * 1024
+ANSWERS_BYTES_MAX = 80 * 1024
 """Upper bound for the stored answers to requests of a task; longer ones cannot be read back."""
 TERMINAL_BYTES_MAX = 11 * 1024
 """Upper bound for the stored facts of a terminal; longer ones cannot be read back."""
@@ -149,6 +150,7 @@ class _Answers:
     any_machine: AnyMachine | None = added_later(None)
     unused: bool = added_later(False)
     tells_end: bool = added_later(False)
+    not_sent: NotSentRows = added_later(())
 
 
 _COLUMNS = (
@@ -172,6 +174,7 @@ def put_task(connection: Connection, task: Task) -> list[str]:
         task.has_typed_timeout,
         task.any_machine,
         tells_end=task.tells_end,
+        not_sent=task.not_sent,
     )
     connection.execute(
         f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final, is_terminal) VALUES ({', '.join('?' * 33)})"
@@ -410,6 +413,7 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         keeps_result=decoded.keeps_result,
         any_machine=decoded.any_machine,
         tells_end=decoded.tells_end,
+        not_sent=decoded.not_sent,
         terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
     )
 

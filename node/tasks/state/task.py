@@ -94,6 +94,21 @@ class AnyMachine:
     has_moved: bool = False
 
 
+NOT_SENT_MAX = 24
+NOT_SENT_BYTES_MAX = 200
+
+
+@dataclass(frozen=True, slots=True)
+class NotSent:
+    """A file or folder that a task did not get and may miss. Beyond NOT_SENT_MAX, one row counts the others."""
+
+    path: Annotated[str, Size(0, NOT_SENT_BYTES_MAX)]
+    why: Annotated[str, Size(0, NOT_SENT_BYTES_MAX)]
+
+
+NotSentRows = Annotated[tuple[NotSent, ...], Count(NOT_SENT_MAX + 1)]
+
+
 @dataclass(frozen=True, slots=True)
 class TerminalState:
     """Stored facts of a terminal that outlive a restart of its program.
@@ -158,6 +173,7 @@ class Task:
         keeps_result: Requester: a person started this run, so its result waits until they apply or dismiss it.
         any_machine: Requester: set if the task is for ``any``.
         tells_end: Requester: it has ended detached, in a version whose inbox collects such ends.
+        not_sent: Requester: the files that were left out. Their names go to no other machine.
     """
 
     key: Key
@@ -195,6 +211,7 @@ class Task:
     has_typed_timeout: bool = False
     any_machine: AnyMachine | None = None
     tells_end: bool = False
+    not_sent: NotSentRows = ()
 
     @property
     def final(self) -> bool:
@@ -372,6 +389,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> replies.Task:
         if (auto_setup := task.spec.auto_setup)
         else None,
         "workspace": None if task.spec.workspace and task.exit_code is None else "warm" if task.is_warm else "fresh",
+        "not_sent": [{"path": one.path, "why": one.why} for one in task.not_sent],
         "differences": None,
         **left_json(task.left, task.spec.folder),
         "cancel_requested": task.cancel_asked,

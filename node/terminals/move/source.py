@@ -29,6 +29,7 @@ from node.base.projects.work_tree import WorkTree
 from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.agent.denials import agent_lines, bounded, machine_lines, origin_at, received_lines
+from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.send_pack import write_pack
 from node.terminals.checkouts.copied_from import source_identity
@@ -223,12 +224,12 @@ class Source:
 
     async def _snapshot(self, order: Release, record: Record, scratch: Path) -> Snapshot | None:
         repository = await self._repository(Path(os.fsdecode(record.folder)))
+        if repository is None:
+            return None
+        tasks = self.context.tasks
+        declined = load_answer(tasks.store, repository).withheld
         try:
-            return (
-                await take_snapshot(self.context.tasks.own_git, repository, scratch / "sent", yes=order.yes)
-                if repository
-                else None
-            )
+            return await take_snapshot(tasks.own_git, repository, scratch / "sent", yes=order.yes, declined=declined)
         except Refused as refused:
             raise _reworded(refused) from None
 

@@ -53,7 +53,7 @@ def has_trace(node: Node, mark: str) -> bool:
 
 
 def decline(person: Person, top: Path, *paths: str, script: str = "true") -> Ran:
-    person.answers = ["c\n", "\n", "\n", *(f"{path}\n" for path in paths)]
+    person.answers = ["c\n", "\n", "c\n", *(f"{path}\n" for path in paths)]
     return person.sh(top, script, "--ask-setup")
 
 
@@ -72,26 +72,26 @@ def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Pe
     assert has_trace(mini, "Walrus7Tusk")
     assert has_trace(laptop, "Walrus7Tusk")
 
-    ran = decline(person, top, "README.md", "./data/payroll", script="ls data; cat out/model data/a")
+    ran = decline(person, top, "README.md", "./data/payroll", "", script="ls data; cat out/model data/a")
     assert ran.out.split() == ["a", "many", "model", "changed"], "what runs wrote stays"
-    assert "README.md is no ignored path" in ran.err
+    assert "README.md is no ignored or untracked path" in ran.err
     assert "deleted the stored copies on all machines" in ran.err
     assert not has_trace(mini, "Walrus7Tusk")
     assert not has_trace(laptop, "Walrus7Tusk")
     files = person.files(top, "--ask-setup")
     assert ("data/payroll" in files, len(files)) == (False, 23), "Enter does not undo the no"
     assert "data/payroll" in person.files(top, "--with", "data")
-    assert "payroll" in decline(person, top, "data/payroll", script="ls data").out
+    assert "payroll" not in decline(person, top, "data/payroll", script="ls data").out, "nor does naming it again"
+    laptop.run("task", "files", "--send", "data/payroll", cwd=top)
+    assert "data/payroll" in person.files(top)
 
 
-def test_a_no_to_the_folder_reaches_the_files_that_a_scripts_run_has_put_aside(person: Person):
+def test_a_no_to_the_folder_reaches_the_files_that_another_run_has_put_aside(person: Person):
     top = person.project("aside", {}, "data")
     write(top, {"data/a": "Dugong3Reef"})
     person.sh(top)
-    person.is_typing = False
-    assert person.files(top) == set()
+    assert person.files(top, "--no-ignored") == set()
     assert has_trace(person.mini, "Dugong3Reef")
-    person.is_typing = True
     person.answers = ["n\n"]
     assert person.files(top, "--ask-setup") == set()
     assert not has_trace(person.mini, "Dugong3Reef")
@@ -111,7 +111,7 @@ def test_a_declined_file_goes_once_its_task_has_ended_and_its_machine_is_back(pe
     person.sh(top)
     mini.run("down")
     until("it is away", lambda: not laptop.sees(mini))
-    person.answers = ["c\n", "\n", "\n", "b.csv\n"]
+    person.answers = ["c\n", "\n", "c\n", "b.csv\n"]
     ran = person.sh(top, "true", "--ask-setup", "-d")
     assert "mini was not reached" in ran.err
     assert has_trace(mini, "Beluga9Melon")
@@ -144,7 +144,7 @@ def test_a_value_past_the_limits_of_the_search_keeps_a_build_at_home(person: Per
     assert (files, "dist/ (" in notes) == ([], True)
 
 
-def test_a_typed_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lacks(person: Person):
+def test_a_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lacks(person: Person):
     sources = {f"packages/{name}/a.ts": "" for name in "abcdef"}
     top = person.project("mono", sources | {".env.example": "DB_PASSWORD=postgres"}, "dist .env data out")
     builds = {f"packages/{name}/dist/a.js": f"{name} = 'postgres'" for name in "abcde"}
@@ -155,7 +155,7 @@ def test_a_typed_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lack
     files, prompt, notes = agents_view(person, top, "delegate", "mini", "--agent", "claude", "--yes", "test it")
     assert (files, person.questions) == ([], []), "the yes for runs does not widen"
     assert all(f"packages/{name}/dist/" in prompt for name in "abcdef")
-    assert ("data" in prompt, "--with data" in notes, notes.count("--with packages/")) == (False, False, 6)
+    assert ("data" in prompt, "not sent: " in notes, "packages/a/dist/" in notes) == (False, True, True)
 
     files, prompt, notes = agents_view(person, top)
     [question] = builds_questions(person)
@@ -173,12 +173,11 @@ def test_a_typed_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lack
     def follow_up() -> tuple[list[str], str, str]:
         return agents_view(person, top, "say", person.laptop.ask("task", "list")[0]["task"], "again")
 
-    for is_typing, expected in ((True, list(builds)), (False, [])):
+    for person.is_typing in (True, False):
         person.laptop.run("apply", person.laptop.ask("task", "list")[0]["task"], cwd=top)
-        person.is_typing = is_typing
         files, prompt, _ = follow_up()
-        assert (files, "packages/a/dist/" in prompt) == (expected, not is_typing)
-    assert agents_view(person, top)[0] == [], "a script gets what it got before"
+        assert (files, "packages/a/dist/" in prompt) == (list(builds), False)
+    assert agents_view(person, top)[0] == list(builds), "a script gets the same"
 
 
 def test_a_denied_source_makes_no_the_default_also_after_a_yes(person: Person):
@@ -199,6 +198,6 @@ def test_the_hint_after_a_failure_names_all_builds_and_no_other_folder(person: P
     top = person.project("hint", {"a/a.ts": "", "b/b.ts": ""}, "dist api-surface")
     write(top, {"a/dist/a.js": "a", "b/dist/b.js": "b", "api-surface/a": "c"})
     for script in ("cat a/dist/a.js", "echo Failed to resolve entry; exit 1"):
-        said = person.sh(top, script, code=1).err
+        said = person.sh(top, script, "--no-ignored", code=1).err
         assert (said.count("add --with a/dist --with b/dist"), said.count("--with")) == (1, 2)
-    assert "dist" not in person.sh(top).err
+    assert "--with" not in person.sh(top, "true", "--no-ignored").err

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import random
 import re
@@ -11,16 +10,19 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from node.base.home.paths import find_home
+from node.cli.client import NodeError, call
 from node.tasks.requester.clone_question import OFFERS_MAX
 from node.tasks.state.ignored_files import FOLDER_FILES_MAX, HASHED_BYTES_MAX
 from tests.effort import soak_only
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, Ran, git, repository, until
-from tests.process.prompts import verb
+from tests.process.stored_answer import store_answer
 
 
 @dataclass
@@ -34,13 +36,29 @@ class Fleet:
         write(top, {".gitignore": "\n".join([*ignored, *patterns.split()]), "src/app.py": "", **ignored})
         git(self.laptop, top, "add", "-A")
         git(self.laptop, top, "commit", "-qm", "files")
+        self.laptop.run("task", "files", "--ignored", "no", cwd=top)
         return top
 
     def sh(self, top: Path, script: str = "true", options: str = "", code: int = 0, on: str = "mini") -> Ran:
         return self.laptop.run("run", on, "--warm", *options.split(), "--", "sh", "-c", script, cwd=top, code=code)
 
-    def call(self, operation: str, top: Path, **args: object):
-        return verb(self.laptop, operation, cwd=str(top), **args)
+    def agree(self, top: Path, *paths: str) -> None:
+        """Store a yes to some paths, as the question about local packages does."""
+        store_answer(self.laptop, top, paths=list(paths))
+
+    def offers(self, top: Path, choice: str = "no") -> set[str]:
+        """Run a command, give one answer to each question about secrets, and return the offered paths."""
+        home, offered = find_home(str(self.laptop.home), {}), set()
+        args: dict[str, Any] = {"node": "mini", "argv": ["true"], "cwd": str(top), "tree": True, "no_setup": True}
+        args |= {"asks": True, "answers": {}}
+        while True:
+            try:
+                call(home, "run", args, timeout_s=None, on_event=lambda _: None)
+            except NodeError as refusal:
+                offered |= {row["path"] for row in refusal.question["paths"]}
+                args["answers"][refusal.question["digest"]] = {"choice": choice}
+            else:
+                return offered
 
     def differences(self, top: Path) -> dict[str, str]:
         task = self.laptop.lines("run", "mini", "--warm", "--", "true", cwd=top)[-1]
@@ -53,26 +71,23 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         yield Fleet(*network.mesh("laptop", "mini", "tower"))
 
 
-def test_a_difference_is_named_once_and_again_when_it_changes_or_the_run_fails(fleet: Fleet):
-    output = ["node_modules/a/b.js", "dist/app.js", "src/app.o", "py/pyvenv.cfg", ".idea/a.xml", "src/.app.py.swp"]
+def test_an_unsent_file_is_named_at_each_run_and_a_difference_when_it_changes(fleet: Fleet):
+    output = ["node_modules/a/b.js", "src/app.o", "py/pyvenv.cfg", ".idea/a.xml", "src/.app.py.swp"]
     top = fleet.project("once", dict.fromkeys(["src/local_settings.py", *output], "1"), "uv.lock")
-    unsent = "ignored, and not sent to mini: src/local_settings.py; to send yours, add --with local_settings.py\n"
-    assert fleet.sh(top / "src").err == unsent
-    assert fleet.sh(top).err == ""
-    assert fleet.sh(top / "src", "false", code=1).err.startswith(unsent)
-    write(top, {"src/local_settings.py": "2"})
+    assert [fleet.sh(top).err for _ in range(2)] == ["not sent: src/local_settings.py (ignored)\n"] * 2
+    assert "to send yours, add --with local_settings.py\n" in fleet.sh(top / "src", "false", code=1).err
     assert fleet.sh(top / "src", options="-q").err == ""
     assert fleet.differences(top) == {"src/local_settings.py": "not_sent"}
-    assert fleet.sh(top / "src").err == unsent, "what nobody was shown does not count as told"
     (top / "src/local_settings.py").unlink()
 
     assert fleet.sh(top, "echo 10 >uv.lock").err.startswith("left on mini: uv.lock")
     assert fleet.sh(top, "echo 11 >uv.lock").err == "ignored, and only on mini: uv.lock; --fresh starts anew\n"
     assert fleet.sh(top, "echo 10 >uv.lock").err == ""
     write(top, {"uv.lock": "9\n"})
-    assert fleet.sh(top).err == "ignored, and different on mini: uv.lock; to send yours, add --with uv.lock\n"
+    unsent = "not sent: uv.lock (ignored)\n"
+    assert fleet.sh(top).err == f"{unsent}ignored, and different on mini: uv.lock; to send yours, add --with uv.lock\n"
     write(top, {"uv.lock": "10\n"})
-    assert (fleet.sh(top).err, fleet.differences(top)) == ("", {})
+    assert (fleet.sh(top).err, fleet.differences(top)) == (unsent, {})
 
 
 def test_names_and_hashes_of_unsent_files_stay_here(fleet: Fleet):
@@ -80,9 +95,8 @@ def test_names_and_hashes_of_unsent_files_stay_here(fleet: Fleet):
     write(top, {"plan-for-june.local": "sell"})
     task = fleet.sh(top, options="-d").out.strip()
     assert "plan-for-june.local" in fleet.laptop.run("wait", task).err
-    assert "plan-for-june" not in json.dumps(fleet.laptop.ask("show", task))
-    for node in (fleet.laptop, fleet.mini):
-        assert b"plan-for-june" not in node.bytes_at_rest()
+    assert "plan-for-june" in fleet.laptop.run("show", task).out
+    assert b"plan-for-june" not in fleet.mini.bytes_at_rest()
 
 
 def test_what_is_too_large_to_compare_or_to_list_is_still_named(fleet: Fleet):
@@ -93,7 +107,7 @@ def test_what_is_too_large_to_compare_or_to_list_is_still_named(fleet: Fleet):
     subprocess.run(["sh", "-c", generate], cwd=top, check=True)
     first = fleet.sh(top, f"{generate}; echo >model.bin; mkdir many; touch many/0")
     assert "many/, model.bin, sub/, src/m100_pb2.py" in first.err
-    assert "and 196 more (-v lists them)" in first.err
+    assert "179 more (run -v lists them)" in first.err
     unread = {"model.bin": "not_compared", "many/": "not_compared", "sub/": "not_sent"}
     assert fleet.differences(top) == unread
     write(top, {"src/m77_pb2.py": "78\n"})
@@ -113,20 +127,16 @@ def test_secrets_are_offered_once_and_an_agreed_folder_is_sent_without_them(flee
     os.truncate(top / "huge/a", 2 << 30)
     (top / "link").symlink_to(fleet.laptop.user / ".gitconfig")
 
-    def offers() -> dict[str, str]:
-        return {offer["path"]: offer["kind"] for offer in fleet.call("run.offers", top, later=True)["paths"]}
-
-    assert offers() == dict.fromkeys([".env", "secrets", "data/id_rsa", ".claude"], "secret")
-    fleet.call("run.answer", top, send=["data"])
-    assert offers() == {}
+    assert fleet.offers(top) == {".env", "secrets", "data/id_rsa", ".claude"}
+    assert fleet.offers(top) == set()
+    fleet.agree(top, "data")
     ran = fleet.sh(top, "ls data")
     assert (ran.out, "only if --with names them: data/id_rsa" in ran.err) == ("rows.csv\n", True)
     assert fleet.sh(top, "ls data", "--with data").out == "id_rsa\nrows.csv\n"
     assert fleet.sh(top, "test ! -e data", "--ref HEAD").out == ""
     write(top, {f"hc/{number}.pem": "" for number in range(20)})
-    assert len(offers()) == OFFERS_MAX
-    fleet.call("run.answer", top)
-    assert offers() == {}, "the rest is named, and does not come as further questions"
+    assert len(fleet.offers(top)) == OFFERS_MAX
+    assert fleet.offers(top) == set(), "the rest is named, and does not come as further questions"
 
 
 def test_indexes_and_artifacts_are_not_named(fleet: Fleet):
@@ -136,10 +146,10 @@ def test_indexes_and_artifacts_are_not_named(fleet: Fleet):
     files = dict.fromkeys([*built, *generated, *of_tools, "src/reports/a.xml", "src/reports/b.xml", "src/tags"], "1")
     top = fleet.project("noise", files | {"tags": "!_TAG_FILE_FORMAT", "src/z_settings.py": "1"})
     write(top, {f"p{number}/index.ts": "" for number in range(OFFERS_MAX + 1)})
-    brief = fleet.sh(top / "src", options="--artifact reports/*.xml").err
-    named, more = re.findall(r"not sent to mini: (src/z_settings.py.*) and (\d+) more", brief)[0]
-    assert len(named.split(", ")) + int(more) == len(built) + len(generated) + 2
-    assert "src/reports/ (2 files)" in fleet.sh(top).err
+    fleet.sh(top / "src", options="--artifact reports/*.xml")
+    *named, more = (row["path"] for row in fleet.laptop.ask("task", "list")[0]["not_sent"])
+    assert named[0] == "src/z_settings.py"
+    assert len(named) + int(more.split()[0]) == len(built) + len(generated) + 2
     whole = fleet.sh(top, options="-v").err
     assert [path for path in (*built, *generated, *of_tools) if path not in whole] == of_tools
     fleet.sh(top, "mkdir .ipynb_checkpoints; echo only >.ipynb_checkpoints/a.ipynb")
@@ -150,7 +160,7 @@ def test_the_notes_on_ignored_files_take_three_lines(fleet: Fleet):
     top = fleet.project("three", dict.fromkeys(["aa", "bb", "cc", "z.env"], "1"), "dd")
     os.truncate(top / "cc", HASHED_BYTES_MAX + 1)
     fleet.sh(top, "touch bb cc dd z.env")
-    assert [line.partition(";")[0] for line in fleet.sh(top, "false", code=1).err.splitlines()[:-1]] == [
+    assert [line.partition(";")[0] for line in fleet.sh(top, "false", code=1).err.splitlines()[1:-1]] == [
         "ignored, and different on mini: z.env, bb",
         "ignored, and not sent to mini: aa",
         "ignored, and also not the same on mini: cc, dd",
@@ -159,7 +169,7 @@ def test_the_notes_on_ignored_files_take_three_lines(fleet: Fleet):
 
 def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fleet):
     top = fleet.project("database", {"shop.db": "home\n"})
-    fleet.call("run.answer", top, send=["shop.db"])
+    fleet.agree(top, "shop.db")
     step = "echo step >>shop.db; cat shop.db"
     assert fleet.sh(top, step).err.startswith("left on mini: shop.db")
     second = fleet.sh(top, step)
@@ -187,7 +197,7 @@ def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fle
 @pytest.mark.parametrize("writer", ["earlier", "server", "both"])
 def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_get_them(fleet: Fleet, writer: str):
     top = fleet.project(f"overlap-{writer}", {"app.db": "home\n"})
-    fleet.call("run.answer", top, send=["app.db"])
+    fleet.agree(top, "app.db")
     saved_before = set(fleet.mini.home.glob("undo/**/app.db"))
     write_row = "echo row >>app.db"
     if writer != "server":
@@ -217,8 +227,7 @@ def test_static_files_are_no_secrets_for_a_word_in_their_name(fleet: Fleet):
     plain = ["unusable_password_field.css.gz", "unusable_password_field.b433f2a95fba.js.br", "token.9f8e7d6c.svg"]
     secret = ["secrets.js", "secrets.b433f2a95fba.js.gz", "passwords.txt.gz", ".env.js.gz"]
     top = fleet.project("static", {f"staticfiles/{name}": "" for name in plain + secret})
-    offers = fleet.call("run.offers", top, later=True)["paths"]
-    assert {os.path.basename(offer["path"]) for offer in offers if offer["kind"] == "secret"} == set(secret)
+    assert set(map(os.path.basename, fleet.offers(top))) == set(secret)
 
 
 def test_the_parts_of_a_split_run_say_how_their_files_differ(fleet: Fleet):
@@ -246,7 +255,7 @@ def test_a_watch_names_the_differences_while_its_command_runs(fleet: Fleet):
     watch = fleet.laptop.begin("run", "mini", "--watch", "--", "sleep", "600", cwd=top)
     try:
         assert watch.stderr is not None
-        assert b"not sent to mini: local.cfg" in watch.stderr.readline()
+        assert b"not sent: local.cfg" in watch.stderr.readline()
     finally:
         watch.terminate()
         watch.communicate()
@@ -312,7 +321,7 @@ def _step(chance: random.Random) -> str:
 
 
 def _names_in(notes: str) -> set[str]:
-    lists = re.findall(r"(?m)^(?:ignored, |these links )[^:]*: ([^;\n]*)", notes)
+    lists = re.findall(r"(?m)^(?:ignored, |these links |not sent)[^:]*: ([^;\n]*)", notes)
     return {re.sub(r" (\(|->).*", "", name) for listed in lists for name in listed.split(", ")}
 
 
@@ -324,7 +333,7 @@ def _covers(name: str, path: str) -> bool:
 def test_each_step_sees_the_files_of_the_same_steps_in_place_or_has_named_them(fleet: Fleet, tmp_path: Path, seed: int):
     chance = random.Random(seed)
     top = fleet.project(f"steps-{seed}", dict.fromkeys(AGREED, "0"), f"fixtures gen build {' '.join(UNSENT)}")
-    fleet.call("run.answer", top, send=["shop.db", "fixtures"])
+    fleet.agree(top, "shop.db", "fixtures")
     twin = shutil.copytree(top, tmp_path / "twin")
     for work_tree in (top, twin):
         write(work_tree.parent, {"outside": "beside the tree"})

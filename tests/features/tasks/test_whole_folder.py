@@ -1,4 +1,4 @@
-"""A typed run gets the folder as it is, without its secrets; no step of ours ends it, and its output is a result."""
+"""A run gets the folder as it is, without its secrets; no step of ours ends it, and its output is a result."""
 
 from __future__ import annotations
 
@@ -17,10 +17,8 @@ from pathlib import Path
 import pytest
 
 from node.base.git.restricted import SETTLED_NS
-from node.base.home.paths import find_home
-from node.cli.client import call
 from node.cli.console import Console
-from node.tasks.requester import clone_question, extra_listing
+from node.tasks.requester import extra_listing, folder_search
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
@@ -92,24 +90,23 @@ def test_enter_sends_the_folder_but_not_what_works_only_here(person: Person):
     (top / "link").symlink_to("../outside")
     first = person.sh(top)
     [question] = person.questions
-    assert "runs on mini can get the folder as it is, with its 4 ignored files (2B), such as data/ (1B)" in question
-    assert re.findall(r"[\w.]+/", first.err.partition("not sent: ")[2]) == [
-        *(".venv/", "node_modules/", "build/", "huge/", "other/")
-    ]
+    assert (
+        "agents run on mini can get the folder as it is, with its 4 ignored files (2B), such as data/ (1B)" in question
+    )
+    not_sent = "not sent: huge/ (too large); other/ (another repository)\n"
+    assert not_sent in first.err
     assert person.files(top) == {*sent, "data/empty", "link"}
     assert b"walrus" not in person.mini.bytes_at_rest()
-    assert (person.sh(top).err, person.questions) == ("", [])
+    assert (person.sh(top).err, person.questions) == (not_sent, [])
     assert "huge was not sent (too large); add --with huge" in person.sh(top, "cat huge/a", code=1).err
 
     write(top, {"later/a": "new"})
-    assert person.sh(top, "cat later/a")[1:] == (
-        "new",
-        "ignored, and sent from now on: later/; to choose, add --ask-setup\n",
-    )
-    assert (person.sh(top).err, person.questions) == ("", [])
+    ran = person.sh(top, "cat later/a")
+    assert (ran.out, ran.err.startswith("ignored, and sent from now on: later/; to choose")) == ("new", True)
+    assert (person.sh(top).err, person.questions) == (not_sent, [])
     assert person.files(top, "--ref", "HEAD") == set()
     person.is_typing = False
-    assert person.files(top) == set()
+    assert person.files(top) == {*sent, "data/empty", "link", "later/a"}
 
 
 def test_new_times_leave_the_state_of_git_as_it_is_here(person: Person):
@@ -190,25 +187,16 @@ def test_a_build_for_another_system_stays_here_as_a_whole(person: Person, monkey
     async def has_this_system(*_: object) -> bool:
         return False
 
-    monkeypatch.setattr(clone_question, "_has_this_system", has_this_system)
+    monkeypatch.setattr(folder_search, "_has_this_system", has_this_system)
     assert person.files(top) == {"configure", "de.mo"}
 
 
-def test_a_no_is_kept_and_an_earlier_answer_is_asked_again_after_a_failure(person: Person):
+def test_a_no_is_kept(person: Person):
     top = person.project("no", {}, "data")
     write(top, {"data/a": "1"})
     person.answers = ["c\n", "y\n", "n\n"]
     assert (person.files(top), len(person.questions)) == (set(), 3)
     assert (person.sh(top, "cat data/a", code=1).out, person.questions) == ("", [])
-
-    top = person.project("earlier", {}, "data local.cfg")
-    write(top, {"data/a": "1", "local.cfg": "2"})
-    answer = {"node": "mini", "argv": ["true"], "cwd": str(top), "tree": True, "may_install": True}
-    home = find_home(str(person.laptop.home), {})
-    call(home, "run", answer | {"always_with": ["local.cfg"]}, timeout_s=None, on_event=lambda event: None)
-    assert (person.files(top), person.questions) == ({"local.cfg"}, [])
-    assert (person.sh(top, "cat data/a local.cfg").out, len(person.questions)) == ("2" + "12", 1), "it runs twice"
-    assert (person.files(top), person.questions) == ({"data/a", "local.cfg"}, [])
 
 
 def test_a_no_to_untracked_files_leaves_them_out_and_each_run_says_so(person: Person):
@@ -217,10 +205,10 @@ def test_a_no_to_untracked_files_leaves_them_out_and_each_run_says_so(person: Pe
     os.truncate(top / "dump.bin", 60_000_000)
     assert (person.files(top), len(person.questions)) == ({"new.py"}, 3)
     for _ in range(2):
-        assert person.sh(top).err == "not sent, as you answered: .env, dump.bin; --ask-setup asks again\n"
+        assert person.sh(top).err == "not sent: .env, dump.bin (as you chose)\n"
         assert person.questions == []
     person.is_typing = False
-    assert "would be sent: .env" in person.sh(top, code=125).err
+    assert person.files(top, "--yes") == {"new.py"}
 
 
 @pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
@@ -372,5 +360,3 @@ def test_a_typed_run_installs_a_project_without_a_build_system_if_it_is_installe
     assert person.sh(top, "cat .venv/calls").out == "install click\n"
     write(top, {"a.egg-info/PKG-INFO": ""})
     assert person.sh(top, "cat .venv/calls").out.endswith("install click\ninstall --no-deps -e .\n")
-    person.is_typing = False
-    assert person.sh(top, "cat .venv/calls", "--fresh").out == "install click\n"

@@ -189,6 +189,7 @@ def details(
         *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
         ("timeout", elapsed(limit_s) if (limit_s := task.get("limit_s") or task.get("timeout_s")) else ""),
         *_further_files(task),
+        ("not sent", ", ".join(f"{one['path']} ({one['why']})" for one in task.get("not_sent", ()))),
         ("access", _access(task)),
     ]
     split = (

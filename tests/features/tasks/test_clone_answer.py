@@ -1,0 +1,110 @@
+"""One stored answer says which files go, and every caller obeys it."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.cli.client import NodeError, call
+from tests.fakes.trees import write
+from tests.features.tasks.test_whole_folder import Person, machines, person
+
+__all__ = ["machines", "person"]
+AGENT = {"CLAUDECODE": "1"}
+
+
+def listed(person: Person, top: Path, *options: str, **environ: str) -> list[str]:
+    return person.sh(top, "find data .env -type f 2>/dev/null | sort", *options, **environ).out.split()
+
+
+def test_a_script_stops_until_somebody_answers_and_then_obeys(person: Person):
+    laptop, person.is_typing = person.laptop, False
+    top = person.project("script", {}, "data .env")
+    write(top, {"data/a": "1", "data/b": "2", ".env": "A=1"})
+    for options in ((), ("--yes",)):
+        said = person.sh(top, "true", *options, code=125).err
+        assert ("--send-ignored" in said, "--no-ignored" in said) == (True, True)
+    assert listed(person, top, "--no-ignored") == []
+    assert laptop.ask("task", "list")[0]["not_sent"] == [
+        {"path": ".env", "why": "may be private"},
+        {"path": "data/", "why": "ignored"},
+    ]
+    assert listed(person, top, "--send-ignored") == listed(person, top) == ["data/a", "data/b"]
+    assert laptop.ask("task", "files", cwd=top)["machines"] == [{"name": "mini", "commands": True, "agents": None}]
+
+    shown = laptop.run("task", "files", "--keep", "b", "--keep", "b", "--send", "../.env", cwd=top / "data").out
+    assert shown.splitlines()[1:] == [
+        "secrets and packages: .env",
+        "builds for delegated agents: none",
+        "kept here: data/b",
+    ]
+    assert listed(person, top, "--yes") == [".env", "data/a"]
+    assert [person.sh(top).err for _ in range(2)] == ["not sent: data/b (as you chose)\n"] * 2
+    assert "is no ignored or untracked path" in laptop.run("task", "files", "--keep", "a.txt", cwd=top, code=2).err
+    laptop.run("task", "files", "--ignored", "no", cwd=top)
+    assert listed(person, top, "--send-ignored", "--yes") == []
+
+
+def test_an_agents_run_asks_in_the_inbox_and_gets_no_secret_and_nothing_denied(person: Person):
+    laptop = person.laptop
+    settings = {".claude/settings.json": json.dumps({"permissions": {"deny": ["Read(./data/price*)"]}})}
+    top = person.project("agent", settings, "data .env")
+    files = {"data/a": "1", "data/prices": "Walrus 7", "data/copy": "Walrus 7", "data/ruled": "2", ".env": "A=1"}
+    write(top, files)
+    laptop.run("task", "files", "--ignored", "yes", "--send", ".env", cwd=top)
+    laptop.run("rule", "add", 'deny tool=Read path="data/ruled"')
+    for options in ((), ("--send-ignored",)):
+        assert "inbox" in person.sh(top, "true", *options, code=125, **AGENT).err
+    assert person.questions == []
+    [item] = [item for item in laptop.ask("inbox") if item["kind"] == "proposal"]
+    laptop.run("task", "files", "--agents", "yes", cwd=top, code=5, **AGENT)
+    laptop.run("allow", item["id"], "--yes")
+    assert listed(person, top, **AGENT) == ["data/a"]
+    assert "data/prices" in person.sh(top, **AGENT).err
+    laptop.run("task", "retry", laptop.ask("task", "list")[0]["task"], **AGENT)
+    assert listed(person, top) == sorted(files)
+    laptop.run("task", "retry", laptop.ask("task", "list")[0]["task"], code=5, **AGENT)
+
+
+def test_a_yes_for_the_person_alone_is_followed_by_one_question_about_agents(person: Person):
+    top = person.project("earlier", {}, "data")
+    write(top, {"data/a": "1"})
+    person.laptop.run("task", "files", "--ignored", "yes", cwd=top)
+    person.answers = ["\n", "n\n"]
+    assert listed(person, top) == ["data/a"]
+    assert person.questions[1].startswith("Commands that your agents run on mini")
+    assert (listed(person, top), person.questions) == (["data/a"], [])
+    assert listed(person, top, **AGENT) == []
+
+
+def test_a_question_is_data_and_a_limited_caller_gets_neither_it_nor_the_files(person: Person):
+    top = person.project("data", {}, "data")
+    write(top, {"data/a": "1"})
+    args = {"node": "mini", "argv": ["test", "-e", "data/a"], "cwd": str(top), "tree": True}
+
+    def run(**more: object) -> int:
+        home = find_home(str(person.laptop.home), {})
+        return int(call(home, "run", args | more, timeout_s=None, on_event=lambda _: None)["exit_code"])
+
+    def question(**more: object) -> dict[str, object]:
+        with pytest.raises(NodeError) as refusal:
+            run(**more)
+        return dict(refusal.value.question)
+
+    first = question()
+    assert (first["id"], first["default"], first["paths"]) == ("ignored", "yes", [{"path": "data/a", "files": 1}])
+    assert run(limited=True, asks=True, answers={first["digest"]: {"choice": "yes"}}) == 1
+    write(top, {"data/new": "2"})
+    second = question(answers={first["digest"]: {"choice": "yes"}})
+    assert run(answers={second["digest"]: {"choice": "yes"}}) == 0
+    assert run(limited=True) == 1
+
+
+def test_a_yes_to_a_secret_is_none_to_a_large_file(person: Person):
+    top = person.project("two", {}, "")
+    write(top, {"credentials.json": "1", "dump": "0" * 11_000_000})
+    person.answers = ["\n", "y\n", "n\n"]
+    assert person.files(top) == {"credentials.json"}
