@@ -1,4 +1,4 @@
-"""The clone's answer decides each path, by the kind of task and the machine; a question counts only for what it shows."""
+"""The answer of a clone decides each path, and the answer to a question counts only for what that has shown."""
 
 from __future__ import annotations
 
