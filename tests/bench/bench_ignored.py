@@ -77,6 +77,7 @@ def main() -> None:
         laptop, mini = network.mesh("laptop", "mini")
         top = repository(laptop.user / "shop", FILES, 2)
         (top / ".gitignore").write_text("*.local\nnode_modules\n")
+        laptop.run("task", "files", "--ignored", "no", cwd=top)
         for name, script in (("3,400 files", INPUTS), ("and node_modules", MODULES)):
             subprocess.run(["sh", "-c", script], cwd=top, check=True)
             run(laptop, top, "sh", "-c", script)

@@ -28,6 +28,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Node,
         git(laptop, shop, "add", "-A")
         git(laptop, shop, "commit", "-q", "-m", "one")
         (shop / "a.txt").write_text(TEXT.replace("line 20", "not committed"))
+        laptop.run("task", "files", "--ignored", "no", cwd=shop)
         yield laptop, mini, shop
 
 

@@ -21,7 +21,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--keep", metavar="PATH", action="append", default=[], help="keep this file or folder here; repeatable"
     )
     parser.add_argument(
-        "--send", metavar="PATH", action="append", default=[], help="send this kept or private path; repeatable"
+        "--send", metavar="PATH", action="append", default=[], help="send this kept, private or other path; repeatable"
     )
     parser.set_defaults(act=_files)
 

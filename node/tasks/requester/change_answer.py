@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from node.tasks.state.left_output import folders_of
 from mesh.base.errors import Usage
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
@@ -78,7 +79,7 @@ def _from_top(call: Call, name: str, cwd: Path, top: Path) -> list[str]:
 
 
 async def _send_paths(context: TaskContext, repository: Repository, paths: list[str]) -> None:
-    """Take back the no to some paths, and agree to those that need a yes to their name."""
+    """Take back the no to some paths, and agree to those that the yes to the folder does not send."""
     top = repository.top
     async with changing_answer(context, repository) as answer:
         for path in set(paths).difference(answer.withheld):
@@ -89,11 +90,12 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
         answer.declined = [path for path in answer.declined if path not in paths]
     ignored = await list_ignored(context.own_git, context.own_git, top)
     parts = await search_folder(context, repository, ignored, ())
-    secrets = secrets_in(parts)
-    marks = [mark.hex() for part in parts if part.root.removesuffix("/") in paths for mark in part.marks]
+    parts = await search_folder(context, repository, ignored, ())
+    files = [path for part in parts if not part.why_not for path in part.files]
+    of_folder = {*files, *folders_of(files)}
     async with changing_answer(context, repository) as answer:
         answer.builds_with_values |= dict.fromkeys(marks, True)
-        named = (path for path in paths if path in secrets or path.startswith("../"))
+        named = (path for path in paths if not (answer.folder.agreed and path in of_folder))
         answer.paths = list(dict.fromkeys([*answer.paths, *named]))
         if len(answer.paths) > AGREED_MAX:
             raise Usage(f"an answer sends at most {AGREED_MAX} secrets and packages", hint="for others, use --with")

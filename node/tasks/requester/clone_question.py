@@ -312,7 +312,7 @@ class CloneQuestions:
             try:
                 await self.request.answers.tell(await keep_paths(context, self.repository, answer.paths))
             except Usage as mistake:
-                await self.request.answers.tell([mistake.message])
+                await self.request.answers.tell([mistake.message_and_hint])
                 raise question from None
         await self.request.answers.tell(await offer.store(context, self.repository, is_agreed=answer.choice != NO))
 
@@ -402,7 +402,7 @@ async def keep_paths(context: TaskContext, repository: Repository, typed: Sequen
             answer.kept = sorted(kept.union(answer.kept))
         notes = await after_no(context, repository, kept)
     if wrong:
-        raise Usage(f"{escaped_exactly(wrong[0])} is no ignored or untracked path")
+        raise Usage(f"{escaped_exactly(wrong[0])} is no ignored or untracked path", hint="; ".join(notes))
     return notes
 
 

@@ -32,6 +32,7 @@ def project(laptop: Node, name: str) -> Path:
     (top / ".gitignore").write_text("dist/\n*.db\n.env\n")
     git(laptop, top, "add", "-A")
     git(laptop, top, "commit", "-qm", "ignore")
+    laptop.run("task", "files", "--ignored", "no", cwd=top)
     return top
 
 

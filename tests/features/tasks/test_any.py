@@ -194,12 +194,13 @@ def test_the_folder_as_it_is_moves_only_to_machines_that_the_answer_names(pool: 
     top = repository(pool.laptop, "whole")
     (top / ".gitignore").write_text("rows.csv\n")
     (top / "rows.csv").write_text("1,2\n")
+    pool.laptop.run("run", "mini", "--send-ignored", "--", "true", cwd=top)
     pool.occupy("mini")
     tasks = []
     pool.full.add("tower")
-    for covered in ([pool.mini], [pool.mini, pool.tower]):
-        operate(pool.laptop, "run.answer", cwd=str(top), folder=[node.id for node in covered])
-        args = {"argv": ["cat", "rows.csv"], "cwd": str(top), "tree": True, "typed": True, "detach": True}
+    for change in ((), ("--ignored", "yes")):
+        pool.laptop.run("task", "files", *change, cwd=top)
+        args = {"argv": ["cat", "rows.csv"], "cwd": str(top), "tree": True, "detach": True}
         tasks.append(operate(pool.laptop, "run", node="any", **args)["task"])
         pool.reaches(tasks[-1], "accepted")
     pool.full.clear()

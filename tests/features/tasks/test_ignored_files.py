@@ -22,7 +22,6 @@ from tests.effort import soak_only
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, Ran, git, repository, until
-from tests.process.stored_answer import store_answer
 
 
 @dataclass
@@ -43,8 +42,7 @@ class Fleet:
         return self.laptop.run("run", on, "--warm", *options.split(), "--", "sh", "-c", script, cwd=top, code=code)
 
     def agree(self, top: Path, *paths: str) -> None:
-        """Store a yes to some paths, as the question about local packages does."""
-        store_answer(self.laptop, top, paths=list(paths))
+        self.laptop.run("task", "files", *(f"--send={path}" for path in paths), cwd=top)
 
     def offers(self, top: Path, choice: str = "no") -> set[str]:
         """Run a command, give one answer to each question about secrets, and return the offered paths."""

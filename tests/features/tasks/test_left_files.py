@@ -73,6 +73,7 @@ def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
         (top / ".gitignore").write_text("ckpt/\nout/\n.env\n*.db\nnode_modules/\n")
         git(laptop, top, "add", "-A")
         git(laptop, top, "commit", "-qm", "ignore")
+        laptop.run("task", "files", "--ignored", "no", cwd=top)
         yield Pair(laptop, mini, top, keepers)
 
 

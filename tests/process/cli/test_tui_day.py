@@ -107,7 +107,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
     async with app.run_test(size=(80, 24)):
         # Start an agent elsewhere, answer it, and write to it.
         await press(app, "c", "c", "tab", "m", *["tab"] * 4, *"api", "tab", "tab", *"DO touch asked", "enter")
-        await shows(app, "Dependencies", "Do that", "from now on?")
+        await shows(app, "Do that", "from now on?")
         await press(app, "n")
         await until(lambda: text_of(app), lambda: app.pane)
         await press(app, B, "t")

@@ -215,7 +215,7 @@ def test_saved_work_needs_only_git_and_work_on_other_machines_is_named(network: 
         until("the job is ready", lambda: ask(mini, "job.show", job=job)["state"] == "ready", 180)
     laptop.run("run", "mini", "--warm", "--", "sh", "-c", "echo weights >model", cwd=shop)
     argv = ["sh", "-c", "echo result >>a.txt"]
-    ask(laptop, "run", node="mini", argv=argv, cwd=str(shop), tree=True, typed=True)
+    ask(laptop, "run", node="mini", argv=argv, cwd=str(shop), tree=True)
     enter(mini, new(laptop, "mini", "--name", "api", cwd=shop), "git branch side; touch typed")
     until("the shell has written", lambda: list(mini.home.glob("tasks/*/tree/typed")))
     mini.run("terminal", "remove", "api", "--force")

@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+import re
 from node.base.home.paths import control_address, find_home
 from node.cli.client import NodeError
 from node.coordination.tools.run_command import OUTPUT_BYTES_MAX
@@ -197,16 +198,18 @@ def test_the_tool_names_the_builds_that_it_lacks(session: Session):
     for folder in ("a/dist", "b/dist", "rows"):
         (session.folder / folder).mkdir(parents=True)
         (session.folder / folder / ".gitignore").write_text("*")
+    session.node.run("task", "files", "--ignored", "no", cwd=session.folder)
     notes = session.tool("run", command="exit 1", on="mini")["notes"]
     for folder in ("a", "b", "rows"):
         shutil.rmtree(session.folder / folder)
-    assert "builds that were not sent, which may cause a failure: a/dist/, b/dist/" in notes
+    assert any(re.fullmatch(r"not sent: .*a/dist/, b/dist/.*", note) for note in notes)
 
 
 def test_the_tool_does_not_start_outside_the_sessions_folder(fleet: Fleet, session: Session):
     build = session.folder / "build"
     build.mkdir()
     (build / ".gitignore").write_text("*")
+    session.node.run("task", "files", "--ignored", "no", cwd=session.folder)
     inside = fleet.session(session.node, build)
     there = inside.tool("run", command="echo ran", on="mini")
     assert (there["exit_code"], there["output"]) == (125, "")
@@ -326,7 +329,7 @@ def test_the_tool_passes_on_no_option_of_a_person(session: Session):
     assert operate(session.node, "task", task=begun["id"])["timeout_s"] == 3600
     (session.folder / ".hivemesh").mkdir()
     (session.folder / ".hivemesh/setup").write_text("#!/bin/sh\n# of this test\n")
-    refused = session.refused("work.submit", prompt="x", yes=True, may_set_up=True)
+    refused = session.refused("work.submit", prompt="x", yes=True, agreed=["setup"])
     assert (refused["reason"], "only your user" in refused["hint"]) == ("setup", True)
 
 

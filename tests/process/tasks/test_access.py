@@ -155,7 +155,7 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached
     assert "links are sent only if" in scene.run(shop, "--", "test", "!", "-e", ".env").err
 
 
-def test_a_typed_run_asks_once_about_the_folder_and_about_its_secrets(scene: Scene):
+def test_a_run_asks_once_about_the_folder_and_about_its_secrets(scene: Scene):
     shop = scene.clone("later")
     scene.answer(shop)
     names = ["local_settings.py", "deploy.pem", "later.cfg"]
@@ -171,11 +171,11 @@ def test_a_typed_run_asks_once_about_the_folder_and_about_its_secrets(scene: Sce
     assert "Git ignores deploy.pem (4B), which may hold secrets or private data that tasks could read" in screen
     assert "has: local_settings.py." in screen
     assert "deploy.pem (may be private)" in screen
-    assert typed() == "before has: local_settings.py. exit=0"
+    assert typed() == "before not sent: deploy.pem (may be private) has: local_settings.py. exit=0"
     (shop / "later.cfg").touch()
-    assert "later.cfg" in scene.run(shop, "--", "true").err.partition("not sent to mini")[2], "a script gets none"
+    assert scene.run(shop, "--", "ls", "later.cfg").out == "later.cfg\n", "a script gets the same"
     assert "has: later.cfg local_settings.py." in typed()
-    again = typed(("[Y/n", b"n"), options=("--ask-setup",))
+    again = typed(("[Y/n", b"n"), ("may hold secrets", b"n"), options=("--ask-setup",))
     assert "has: ." in again
 
 
@@ -222,6 +222,7 @@ def test_the_last_line_of_a_failure_names_a_flag_that_works(scene: Scene):
     shop = scene.clone("hints")
     (shop / "out").mkdir()
     (shop / "out/rows.csv").write_text("1\n")
+    scene.laptop.run("task", "files", "--ignored", "no", cwd=shop)
     connect = f"exec 3<>/dev/tcp/127.0.0.1/{scene.port} || {{ echo port {scene.port}: Connection refused; exit 1; }}"
     for line, cause, flags in (
         (connect, f"port {scene.port} listens", f"--reach {scene.port}"),

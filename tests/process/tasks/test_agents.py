@@ -98,11 +98,11 @@ def test_ignored_files_that_were_not_sent_are_named_to_the_person_alone(scene: S
     (shop / ".gitignore").write_text("*.local.*\n")
     for name in ("plan-for-june.local.py", "CLAUDE.local.md"):
         (shop / name).write_text("words\n")
-    note = "ignored, and not sent to mini: plan-for-june.local.py; to send yours, add --with"
+    note = "not sent: plan-for-june.local.py (ignored)"
     assert note in scene.laptop.run("delegate", "mini", "--agent", "claude", "SAY done", cwd=shop).err
     detached = scene.laptop.run("delegate", "mini", "--agent", "claude", "--detach", "SAY done", cwd=shop)
     assert note in detached.err
-    assert note in scene.laptop.run("wait", detached.out.strip()).err
+    assert "not sent to mini: plan-for-june" in scene.laptop.run("wait", detached.out.strip()).err
     assert "plan-for-june" not in json.dumps([body for _, _, body in scene.models.seen])
     assert b"plan-for-june" not in scene.mini.bytes_at_rest()
 

@@ -141,7 +141,7 @@ def test_a_further_sent_file_installs_again_only_if_an_installer_reads_it(laptop
 
     def installs(*paths: str) -> bool:
         sent = [word for path in paths for word in ("--with", path)]
-        words = ("run", "mini", "--auto-setup", "--yes", *options, *sent, "--", "sh", "-c", mark)
+        words = ("run", "mini", "--auto-setup", "--no-ignored", "--yes", *options, *sent, "--", "sh", "-c", mark)
         return "pip install" in laptop.run(*words, cwd=top, timeout_s=240).err
 
     assert installs("conf/a.py")

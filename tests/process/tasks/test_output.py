@@ -46,6 +46,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
 def project(nodes: list[Node], tmp_path: Path) -> Project:
     top = repository(nodes[0], tmp_path.name)
     (top / ".gitignore").write_text("out*/\n__pycache__/\n")
+    nodes[0].run("task", "files", "--ignored", "no", cwd=top)
     return Project(nodes[0], nodes[1], top)
 
 

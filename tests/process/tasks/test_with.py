@@ -30,6 +30,7 @@ class Fleet:
         write(top := repository(self.laptop, name), files)
         git(self.laptop, top, "add", "-A")
         git(self.laptop, top, "commit", "-qm", "files")
+        self.laptop.run("task", "files", "--ignored", "no", cwd=top)
         return top
 
     def received_bytes(self) -> int:

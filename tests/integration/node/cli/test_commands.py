@@ -15,6 +15,7 @@ import subprocess
 import pytest
 import trio
 
+from node.base.operations.questions import Question, answers_of
 from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.command_names import shown_spelling
 from node.base.home.paths import find_home
@@ -325,10 +326,8 @@ def test_what_needs_a_yes_is_refused_without_a_terminal_and_names_the_flag(tmp_p
 
 def test_a_person_at_a_terminal_is_asked_what_wants_a_yes(tmp_path):
     async def run(call):
-        if not call.flag("may_send"):
-            raise Refused("60 untracked files would travel.", reason="untracked", hint="add --yes if they may")
-        if not call.flag("may_set_up"):
-            raise Refused("a set-up would run", reason="setup", hint="add --yes if it may")
+        answers_of(call).confirm(Question("60 untracked files would travel.", "Send it?", reason="untracked"))
+        answers_of(call).confirm(Question("a set-up would run", "Run it?", reason="setup"))
         return MANY["run"]
 
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": run}):

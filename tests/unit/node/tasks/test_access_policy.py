@@ -5,12 +5,15 @@ from dataclasses import replace
 
 import pytest
 
+from types import SimpleNamespace
 from node.base.config.policy_rules import read_line
 from node.base.config.run_settings import RunSettings
 from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
 from node.tasks.policy import Allow, Ask, Deny, decide
-from node.tasks.requester.clone_answer import CloneOptions, applicable_options
+from node.tasks.requester.clone_answer import CloneAnswer
+from node.tasks.requester.clone_options import with_answer
+from node.tasks.requester.request import RunRequest
 from tests.unit.node.tasks.test_policy import SPEC, member
 
 OPEN = RunSettings(runs="mine", terminals="mine", policy=(read_line("allow role=member"),))
@@ -57,13 +60,13 @@ def test_auto_is_only_for_the_owner_in_person(access):
 
 
 def test_stored_options_stay_with_ones_own_machines_and_as_me_with_commands():
-    stored = CloneOptions(keep_dirty=True, as_me=True, paths=(b".env",), ports=(5432,))
+    stored = CloneAnswer(keep_dirty=True, as_me=True, ports=[5432])
 
     def given(worker, **changes):
-        usual = {"by_agent": False, "is_command": True, "ref": "", "cluster": "", "isolated": False}
-        options, notes = applicable_options(stored, worker, **(usual | changes))
-        return " ".join(options.flags()), len(notes)
+        context = SimpleNamespace(directory=SimpleNamespace(member=lambda _: worker))
+        request, notes = with_answer(context, RunRequest(worker.node, ["true"], **changes), stored)
+        return request.access.as_me, request.access.optional_ports, request.keep_dirty, len(notes)
 
-    assert given(member("mini")) == ("--as-me --keep-dirty --with", 0)
-    assert given(member("mini"), is_command=False) == ("--keep-dirty --with --reach", 0)
-    assert given(member("mini", mine=False)) == given(member("mini"), cluster="hpc") == ("--keep-dirty", 1)
+    assert given(member("mini")) == (True, (), True, 0)
+    assert given(member("mini"), agent=object()) == (False, (5432,), True, 0)
+    assert given(member("mini", mine=False)) == given(member("mini"), cluster="hpc") == (False, (), True, 1)

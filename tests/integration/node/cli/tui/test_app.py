@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from textual import events
 
+from node.base.operations.questions import Question
 from node.cli.client import NodeError
 from node.cli.commands.terminal.prefix_key import parse_prefix
 from node.cli.tui import answers
@@ -312,9 +313,11 @@ async def test_one_key_leads_to_the_inbox_or_to_who_waits():
 
 @on_asyncio
 async def test_the_form_opens_a_terminal_on_a_machine_in_a_work_tree():
+    question = Question("the repository has a set-up script.", "Run it?", reason="setup").question
+
     def create(args: dict[str, Any]) -> dict[str, str]:
-        if not args.get("may_set_up"):
-            raise NodeError("the repository has a set-up script.", kind="refused", hint="", exit_code=5, reason="setup")
+        if not args.get("answers"):
+            raise NodeError("a script", kind="refused", hint="", exit_code=5, reason="setup", question=question)
         return {"terminal": "terminal-fix", "node": "mini-id", "name": "mini", "title": "fix"}
 
     async with screen(state_of()) as app:
@@ -355,10 +358,10 @@ async def test_the_form_opens_a_terminal_on_a_machine_in_a_work_tree():
             "name": None,
             "model": None,
             "prompt": "one\ntwo",
-            "may_ask": True,
+            "asks": True,
             "cols": 80,
             "rows": 23,
-            "may_set_up": True,
+            "answers": {question["digest"]: {"choice": "yes"}},
         }
         app.client.push("fleet", [row("a"), row("fix", machine="mini")])
         await until("it is entered", lambda: app.pane and opened(app) == ("TerminalPane", "fix"))

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from node.base.operations.questions import Question
 from node.cli.client import NodeError
 from node.cli.tui.task_actions import command_words
 from node.cli.tui.tree import View, actions_of, entries
@@ -122,11 +123,15 @@ def test_only_a_command_that_needs_a_shell_gets_one(text: str, words: list[str])
 
 @on_asyncio
 async def test_a_run_asks_what_the_command_asks_and_keeps_its_text_until_it_has_started():
+    questions = [
+        Question("dump.sql has 90 MB.", "Send it?", reason="untracked").question,
+        Question("Tasks can install the dependencies", "Do that from now on?", reason="auto_setup").question,
+    ]
+
     def run(args: dict[str, Any]) -> dict[str, Any]:
-        if not args.get("may_send"):
-            raise refusal("untracked", "dump.sql has 90 MB.")
-        if args["may_ask"]:
-            raise refusal("auto_setup", "uv sync would install the dependencies")
+        for question in questions:
+            if question["digest"] not in args.get("answers", {}):
+                raise NodeError("open", kind="refused", hint="", exit_code=5, question=question)
         return task("pytest -q")
 
     app = app_of(state_of())
@@ -140,13 +145,13 @@ async def test_a_run_asks_what_the_command_asks_and_keeps_its_text_until_it_has_
         await shows(app, "Do that from now on?")
         await press(app, "n")
         await shows(app, "running on mini  pytest -q")
-    assert [bool(args.get("may_send")) for args in app.client.asked("run")] == [False, False, True, True]
+    assert [len(args.get("answers", ())) for args in app.client.asked("run")] == [0, 0, 1, 2]
     assert app.client.asked("run")[-1] == {
         "node": "mini~mini",
         "cwd": "/home/ana/here",
         "argv": ["pytest", "-q"],
-        **dict.fromkeys(("tree", "detach", "typed", "may_send", "must_not_install"), True),
-        "may_ask": False,
+        **dict.fromkeys(("tree", "detach", "asks"), True),
+        "answers": {questions[0]["digest"]: {"choice": "yes"}, questions[1]["digest"]: {"choice": "no"}},
     }
 
 

@@ -2,11 +2,10 @@
 
 import pytest
 
+from tests.fakes.clone_answer import answer_clone
 from mesh.base.errors import Refused
 from node.base.messages.access import Access
 from node.base.operations.caller import CallingAgent, ProcessKey
-from node.tasks.requester.auto_setup import AutoSetupChoice
-from node.tasks.requester.clone_answer import CloneOptions
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
 
@@ -19,7 +18,7 @@ async def test_a_retry_is_refused_for_a_flag_and_loses_stored_ports(tmp_path):
         task, _ = await two.run(shop, "true", access=Access(as_me=True))
         with pytest.raises(Refused, match="only a person"):
             await two.asks.retry(task.key, calling_agent=AGENT)
-        answer = AutoSetupChoice(answer=True, options=CloneOptions(ports=(5432,)))
-        task, _ = await two.run(shop, "true", setup=False, auto_setup=answer)
+        await answer_clone(two.asks.context, shop, ports=[5432])
+        task, _ = await two.run(shop, "true", setup=False)
         again = await two.asks.wait_final((await two.asks.retry(task.key, calling_agent=AGENT)).key)
     assert (task.spec.access.optional_ports, again.spec.access, again.state) == ((5432,), Access(), "done")

@@ -1,59 +1,52 @@
-"""The questions of a clone: each is about one decision, and an answer of 0.4.0 has decided all."""
+"""The questions of a clone: each is about one decision, and is asked once."""
 
 from __future__ import annotations
 
 import io
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from mesh.base.codec import encode
 from mesh.base.errors import Refused
-from node.base.git.repository import find_repository
+from node.base.operations.questions import Answer, Answers, Question
 from node.cli.console import Console
-from node.cli.tree_questions import _ask_for_files
-from node.tasks.requester.auto_setup import AutoSetupChoice
-from node.tasks.requester.clone_answer import CloneOptions, _id, is_unanswered, stored_options
+from node.cli.tree_questions import ask
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
+from tests.fakes.clone_answer import answer_clone
 from tests.integration.node.tasks.requester.test_import_result import pair
 
 
-@pytest.mark.parametrize(("typed", "chosen"), [("Y\n", [0, 1, 2]), ("\n", []), ("", []), ("c\ny\n\ny\n", [0, 2])])
-def test_one_question_shows_all_secrets_and_takes_a_choice(typed: str, chosen, monkeypatch, capsys):
-    paths = [f"{'long/' * 12}{number}.pem" for number in range(3)]
+@pytest.mark.parametrize(
+    ("typed", "choice", "paths"),
+    [("Y\n", "yes", []), ("\n", "no", []), ("", "no", []), ("c\ny\n\ny\n", "choose", ["0.pem", "2.pem"])],
+)
+def test_a_question_about_secrets_takes_a_choice(typed: str, choice: str, paths: list[str], monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO(typed))
-    monkeypatch.setattr(Console, "may_ask", lambda self: True)
-    agreed = _ask_for_files([{"path": path, "kind": "secret", "bytes": 1} for path in paths], Console(None, {}))
-    assert agreed == [paths[number] for number in chosen]
-    first_question = capsys.readouterr().err.partition("[y/N")[0]
-    assert all(path in first_question for path in paths)
+    rows: Any = [{"path": f"{number}.pem", "files": 1} for number in range(3)]
+    question = Question("Git ignores them", "Send them?", reason="secret", paths=rows, pick="send").question
+    args: Any = {}
+    ask(question, args, Console(None, {}))
+    assert args == {"answers": {question["digest"]: {"choice": choice, "paths": paths}}}
 
 
-async def test_auto_is_offered_once_and_not_after_an_answer_of_an_earlier_version(tmp_path: Path):
+@pytest.mark.parametrize("choice", ["yes", "no"])
+async def test_auto_is_offered_once(tmp_path: Path, choice: str):
     async with pair(tmp_path) as p:
-        store, agent = p.asks.context.store, checked_agent_request(AgentRequest("work", "claude", "", "", "", [], ""))
-        repository = await find_repository(p.asks.context.own_git, p.shop)
+        agent = checked_agent_request(AgentRequest("work", "claude", "", "", "", [], ""))
+        person = Answers(is_person=True, asks=True)
 
-        async def gets_auto(**choice: object) -> bool:
-            request = RunRequest(
-                p.mini.node, [], cwd=p.shop, agent=agent, auto_setup=AutoSetupChoice(**choice), may_offer_auto=True
-            )
-            task = (await p.asks.start(request)).task
+        async def gets_auto(answers: Answers) -> bool:
+            task = (await p.asks.start(RunRequest(p.mini.node, [], cwd=p.shop, agent=agent, answers=answers))).task
             await p.asks.cancel(task.key)
             await p.asks.wait_final(task.key)
             return task.spec.access.wants_auto
 
-        # The rows of 0.4.0 for the answer `p`.
-        old = [_id(b"yes", repository), _id(b"options", repository) + encode(CloneOptions(keep_dirty=True))]
-        await store.replace_agreed_setups([], old)
-        assert not await gets_auto()
-        assert not is_unanswered(store, repository, "as_me")
-        for answer in (True, False):
-            with pytest.raises(Refused, match=r"asks before commands|has no sandbox"):
-                await gets_auto(asks_again=True)
-            with pytest.raises(Refused, match=r"asks before commands|has no sandbox"):
-                await gets_auto(answer=answer)
-            assert await gets_auto(answer=answer, later={"auto": not answer}) == (not answer)
-            assert await gets_auto() == (not answer)
-            assert not stored_options(store, repository).as_me
+        await answer_clone(p.asks.context, p.shop, install=False)
+        assert not await gets_auto(replace(person, asks=False))
+        with pytest.raises(Refused, match=r"asks before commands|has no sandbox") as refusal:
+            await gets_auto(person)
+        answered = replace(person, given={refusal.value.question["digest"]: Answer(choice)})
+        assert [await gets_auto(answered), await gets_auto(person)] == [choice == "yes"] * 2

@@ -13,11 +13,13 @@ from pathlib import Path
 
 import pytest
 
+from typing import Any
+from node.base.operations.questions import Answer
+from tests.fakes.clone_answer import answer_clone
+from node.base.operations.questions import Answers
 from mesh.base.errors import Refused, Usage
 from node.base.config.policy_rules import person_text, read_line, write_line
 from node.tasks.launcher.bwrap import Sandbox
-from node.tasks.requester.auto_setup import AutoSetupChoice
-from node.tasks.requester.clone_answer import CloneOptions
 from tests.fakes.registry import Registry, open_registry
 from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make, sh
@@ -25,7 +27,7 @@ from tests.integration.node.tasks.worker.test_setup_cache import pair
 from tests.unit.node.tasks.environment.test_registries import home_with
 from tests.unit.node.tasks.environment.test_toolchains import program, with_nvm
 
-FORCED, AT_A_TERMINAL = AutoSetupChoice(is_forced=True), AutoSetupChoice(may_ask=True)
+FORCED, AT_A_TERMINAL = True, Answers(is_person=True, asks=True)
 SECRETS = {
     ".npmrc": "//other.invalid/:_authToken=CANARY\n",
     ".cargo/credentials.toml": "CANARY",
@@ -139,11 +141,11 @@ async def test_an_ignored_lock_file_that_is_sent_decides_the_install(tmp_path: P
             "npm install --no-package-lock"
         ]
         await two.asks.wait_final(without.task.key)
-        yes = AutoSetupChoice(answer=True, options=CloneOptions(paths=(b"package-lock.json",)))
-        _, output = await two.run(folder, "dep", auto_setup=yes)
+        await answer_clone(two.asks.context, folder, install=True, paths=["package-lock.json"])
+        _, output = await two.run(folder, "dep", ignored=None)
         assert ("npm ci" in output, output.endswith("dep 1.0.0\n")) == (True, True), output
         write(folder, {"yarn.lock": "__metadata:\n"})
-        request = dataclasses.replace(two.request(folder, "true"), with_paths=("yarn.lock",))
+        request = dataclasses.replace(two.request(folder, "true"), with_paths=("yarn.lock",), ignored=None)
         submitted = await two.asks.start(request)
         assert [install.command for install in submitted.task.spec.auto_setup.installs] == ["yarn install --immutable"]
         assert "sent, but not used by the install, so versions may differ: package-lock.json" in submitted.notes
@@ -153,9 +155,10 @@ async def test_the_question_is_asked_without_a_lock_file_and_its_yes_keeps_works
     folder = make(tmp_path / "shop", {"Makefile": ""})
     async with pair(tmp_path, worker_environment(tmp_path, {})) as two:
         with pytest.raises(Refused, match="keep their build output"):
-            await two.run(folder, "true", auto_setup=AT_A_TERMINAL)
-        choices = (AutoSetupChoice(answer=True), AutoSetupChoice(), AutoSetupChoice(answer=False))
-        assert [(await two.run(folder, "true", auto_setup=one))[0].is_warm for one in choices] == [False, True, False]
+            await two.run(folder, "true", answers=AT_A_TERMINAL)
+        for install, is_warm in ((True, False), (True, True), (False, False)):
+            await answer_clone(two.asks.context, folder, install=install)
+            assert (await two.run(folder, "true"))[0].is_warm == is_warm
 
 
 async def test_no_credential_of_the_worker_can_be_read_even_in_a_folder_that_is_shown(tmp_path: Path):
@@ -165,7 +168,7 @@ async def test_no_credential_of_the_worker_can_be_read_even_in_a_folder_that_is_
         tuple(f"{own['HOME']}/{name}" for name in (".cargo", ".m2", ".config", ".npmrc")),
     )
     async with pair(tmp_path, own, sandbox_read=shown) as two:
-        for choice in (FORCED, AutoSetupChoice()):
+        for choice in (FORCED, False):
             output = (
                 await two.run(
                     folder, "sh", "-c", f'env; find {own["HOME"]} "$HOME" ! -type d -exec cat {{}} +', auto_setup=choice
@@ -180,8 +183,8 @@ async def test_a_person_is_asked_once_for_a_clone_and_its_work_trees(tmp_path: P
     sh(tmp_path, "clone", "-q", str(folder), "fork")
     async with pair(tmp_path, {**worker_environment(tmp_path, {}), "PATH": "/usr/bin:/bin"}) as two:
 
-        async def is_on(place: str, choice: AutoSetupChoice) -> bool:
-            request = dataclasses.replace(two.request(tmp_path / place, "true"), auto_setup=choice, detach=True)
+        async def is_on(place: str, **options: Any) -> bool:
+            request = dataclasses.replace(two.request(tmp_path / place, "true"), detach=True, **options)
             task = (await two.asks.start(request)).task
             await two.asks.cancel(task.key)
             if task.spec.auto_setup is None:
@@ -191,17 +194,18 @@ async def test_a_person_is_asked_once_for_a_clone_and_its_work_trees(tmp_path: P
             assert commands["a"] == "go mod download"
             return True
 
-        assert not await is_on("shop", AutoSetupChoice()), "--yes, which these requests have, is no answer"
-        with pytest.raises(Refused, match="install its dependencies on mini"):
-            await is_on("shop", AT_A_TERMINAL)
-        assert not await is_on("shop", AutoSetupChoice(answer=False))
-        assert not await is_on("shop", AT_A_TERMINAL)
-        with pytest.raises(Refused):
-            await is_on("shop", AutoSetupChoice(may_ask=True, asks_again=True))
-        assert await is_on("shop", AutoSetupChoice(answer=True))
-        assert [await is_on(place, AutoSetupChoice()) for place in ("shop", "tree", "fork")] == [True, True, False]
+        async def answered(choice: str, **options: Any) -> Answers:
+            with pytest.raises(Refused, match="install its dependencies on mini") as refusal:
+                await is_on("shop", answers=AT_A_TERMINAL, **options)
+            return dataclasses.replace(AT_A_TERMINAL, given={refusal.value.question["digest"]: Answer(choice)})
+
+        assert not await is_on("shop"), "--yes, which these requests have, is no answer"
+        assert not await is_on("shop", answers=await answered("no"))
+        assert not await is_on("shop", answers=AT_A_TERMINAL)
+        assert await is_on("shop", answers=await answered("yes", asks_again=True))
+        assert [await is_on(place) for place in ("shop", "tree", "fork")] == [True, True, False]
         with pytest.raises(Usage, match="no files are sent"):
-            await is_on("user", FORCED)
+            await is_on("user", auto_setup=FORCED)
 
 
 async def test_a_task_gets_the_pinned_node_with_the_yes_and_is_told_without(tmp_path: Path):
@@ -313,8 +317,8 @@ def _rustup() -> str:
 
 
 @pytest.mark.skipif(not _rustup(), reason="rustup is not installed in a home")
-@pytest.mark.parametrize(("sandbox", "choice"), [("off", AutoSetupChoice()), ("auto", FORCED)])
-async def test_rustups_cargo_works(tmp_path: Path, sandbox: str, choice: AutoSetupChoice):
+@pytest.mark.parametrize(("sandbox", "choice"), [("off", False), ("auto", FORCED)])
+async def test_rustups_cargo_works(tmp_path: Path, sandbox: str, choice: bool):
     own = {
         **worker_environment(tmp_path, {}),
         "PATH": f"{_rustup()}/.cargo/bin:/usr/bin:/bin",

@@ -12,7 +12,6 @@ import pytest
 from mesh.base.errors import Usage
 from node.base.operations.caller import CallingAgent
 from node.base.operations.protocol import STARTS_WITHOUT
-from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.state.task import Task, task_json
 from node.tasks.worker.workspace import lifecycle
 from tests.fakes.overlays import until
@@ -188,16 +187,16 @@ async def test_a_cancelled_install_keeps_it_leaves_no_result_and_runs_again(tmp_
     folder = make(tmp_path / "shop", PLAIN | {"package.json": "{}", "package-lock.json": "{}"})
     environment = {"PATH": f"{tmp_path}/tools/bin:/usr/bin:/bin", "HOME": str(tmp_path)}
     async with pair(tmp_path, environment, sandbox=sandbox) as two:
-        assert "installing" in (await warm(two, folder, auto_setup=AutoSetupChoice(True)))[1]
+        assert "installing" in (await warm(two, folder, auto_setup=True))[1]
         write(folder, {"package-lock.json": "{ }", "slow": ""})
-        request = dataclasses.replace(two.request(folder, "true"), workspace="warm", auto_setup=AutoSetupChoice(True))
+        request = dataclasses.replace(two.request(folder, "true"), workspace="warm", auto_setup=True)
         task = (await two.asks.start(request)).task
         await until(lambda: list(two.mini.folder.glob("tasks/*/tree/begun.o")))
         await two.asks.cancel(task.key)
         task = await two.asks.wait_final(task.key)
         assert (task.state, "collected" in task.detail) == ("cancelled", False)
         (folder / "slow").unlink()
-        task, output = await warm(two, folder, auto_setup=AutoSetupChoice(True))
+        task, output = await warm(two, folder, auto_setup=True)
         assert (task.is_warm, "installing" in output, output[-2:]) == (True, True, "xx")
         assert not list(two.mini.folder.glob("tasks/*/uncollected"))
 
