@@ -74,7 +74,15 @@ def _run(world: World, project: Project, script: str, ending: str, *options: str
     noted = world.folder / "task"
     noted.unlink(missing_ok=True)
     script += f"printf $HIVEMESH_TASK > {noted}; "
-    words = (*options, "--auto-setup" if project.top.name == "site" else "--no-setup", "--no-ignored", "--yes", "--", "sh", "-e")
+    words = (
+        *options,
+        "--auto-setup" if project.top.name == "site" else "--no-setup",
+        "--no-ignored",
+        "--yes",
+        "--",
+        "sh",
+        "-e",
+    )
     waits = f"touch {world.folder}/waiting; sleep 600"
     last = {"succeeds": "true", "fails": "false", "is killed": "kill -9 $$", "is cancelled": waits}[ending]
     file = world.folder / "run.sh"  # So all runs have the same command.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from node.tasks.state.left_output import folders_of
 from mesh.base.errors import Usage
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
@@ -14,12 +13,13 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository, find_repository
 from node.base.operations.call import Call
 from node.tasks.requester.clone_answer import BUILD_NO, Machines, after_no, asked_id, changing_answer, load_answer
-from node.tasks.requester.clone_question import AGREED_MAX, keep_paths, secrets_in
+from node.tasks.requester.clone_question import AGREED_MAX, keep_paths
 from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
 from node.tasks.requester.folder_search import search_folder
 from node.tasks.requester.ignored_here import list_ignored
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import folders_of
 
 PATHS_MAX = 1_000
 
@@ -90,12 +90,15 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
         answer.declined = [path for path in answer.declined if path not in paths]
     ignored = await list_ignored(context.own_git, context.own_git, top)
     parts = await search_folder(context, repository, ignored, ())
-    parts = await search_folder(context, repository, ignored, ())
+    builds = {part.root.removesuffix("/"): part.marks for part in parts if part.marks}
     files = [path for part in parts if not part.why_not for path in part.files]
     of_folder = {*files, *folders_of(files)}
     async with changing_answer(context, repository) as answer:
-        answer.builds_with_values |= dict.fromkeys(marks, True)
-        named = (path for path in paths if not (answer.folder.agreed and path in of_folder))
-        answer.paths = list(dict.fromkeys([*answer.paths, *named]))
+        for path in paths:
+            is_ignored = path.startswith("../") or any(is_below(path, root.rstrip("/")) for root in ignored)
+            if path in builds:
+                answer.builds_with_values |= {mark.hex(): True for mark in builds[path]}
+            elif is_ignored and path not in answer.paths and not (answer.folder.agreed and path in of_folder):
+                answer.paths.append(path)
         if len(answer.paths) > AGREED_MAX:
             raise Usage(f"an answer sends at most {AGREED_MAX} secrets and packages", hint="for others, use --with")

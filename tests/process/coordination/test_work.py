@@ -7,6 +7,7 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -17,7 +18,6 @@ from typing import Any
 
 import pytest
 
-import re
 from node.base.home.paths import control_address, find_home
 from node.cli.client import NodeError
 from node.coordination.tools.run_command import OUTPUT_BYTES_MAX

@@ -15,7 +15,6 @@ import subprocess
 import pytest
 import trio
 
-from node.base.operations.questions import Question, answers_of
 from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.command_names import shown_spelling
 from node.base.home.paths import find_home

@@ -2,10 +2,10 @@
 
 import itertools
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
-from types import SimpleNamespace
 from node.base.config.policy_rules import read_line
 from node.base.config.run_settings import RunSettings
 from node.base.messages.access import Access

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.fakes.clone_answer import answer_clone
 from mesh.base.errors import Refused
 from node.base.messages.access import Access
 from node.base.operations.caller import CallingAgent, ProcessKey
+from tests.fakes.clone_answer import answer_clone
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
 

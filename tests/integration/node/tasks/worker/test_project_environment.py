@@ -10,16 +10,15 @@ import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from typing import Any
-from node.base.operations.questions import Answer
-from tests.fakes.clone_answer import answer_clone
-from node.base.operations.questions import Answers
 from mesh.base.errors import Refused, Usage
 from node.base.config.policy_rules import person_text, read_line, write_line
+from node.base.operations.questions import Answer, Answers
 from node.tasks.launcher.bwrap import Sandbox
+from tests.fakes.clone_answer import answer_clone
 from tests.fakes.registry import Registry, open_registry
 from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make, sh
