@@ -55,7 +55,7 @@ def test_an_agents_run_asks_in_the_inbox_and_gets_no_secret_and_nothing_denied(p
     files = {"data/a": "1", "data/prices": "Walrus 7", "data/copy": "Walrus 7", "data/ruled": "2", ".env": "A=1"}
     write(top, files)
     laptop.run("task", "files", "--ignored", "yes", "--send", ".env", cwd=top)
-    person.mini.run("config", "add", "policy", "allow project=agent")  # It may have no sandbox.
+    person.mini.run("config", "add", "policy", "allow role=member project=agent")  # It may have no sandbox.
     laptop.run("rule", "add", 'deny tool=Read path="data/ruled"')
     for options in ((), ("--send-ignored",)):
         assert "inbox" in person.sh(top, "true", *options, code=125, **AGENT).err
@@ -72,7 +72,7 @@ def test_an_agents_run_asks_in_the_inbox_and_gets_no_secret_and_nothing_denied(p
 
 def test_a_yes_for_the_person_alone_is_followed_by_one_question_about_agents(person: Person):
     top = person.project("earlier", {}, "data")
-    person.mini.run("config", "add", "policy", "allow project=earlier")
+    person.mini.run("config", "add", "policy", "allow role=member project=earlier")
     write(top, {"data/a": "1"})
     person.laptop.run("task", "files", "--ignored", "yes", cwd=top)
     person.answers = ["\n", "n\n"]
