@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from node.tasks.space import declined
+from node.tasks.worker.workspace_parts import WORKSPACE
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_whole_folder import Person, person
@@ -72,6 +73,7 @@ def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Pe
     assert has_trace(mini, "Walrus7Tusk")
     assert has_trace(laptop, "Walrus7Tusk")
 
+    until("the workspace is put back", lambda: not list(mini.home.glob(f"tasks/*/{WORKSPACE}")))
     ran = decline(person, top, "README.md", "./data/payroll", "", script="ls data; cat out/model data/a")
     assert ran.out.split() == ["a", "many", "model", "changed"], "what runs wrote stays"
     assert "README.md is no ignored or untracked path" in ran.err

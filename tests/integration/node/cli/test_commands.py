@@ -18,6 +18,7 @@ import trio
 from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.command_names import shown_spelling
 from node.base.home.paths import find_home
+from node.base.operations.questions import Question, answers_of
 from node.cli.commands import COMMANDS
 from node.cli.commands.help.texts import all_texts
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
