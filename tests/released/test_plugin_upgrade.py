@@ -65,11 +65,12 @@ def test_rules_hold_until_the_person_agrees_to_trust_the_plugin_again(tmp_path: 
             node.up()
             assert gaps(node, "deny tool=A") in ([], ["unchecked"])
             assert [row["plugin"] for row in node.ask("doctor", "--agents")][:2] == ["ready", "ready"]
+            until("the node has added its mod", (node.user / ".claude/skills/hivemesh/hooks/mod.js").exists)
 
             ran = node.run("init", "--upgrade", "--yes", "--json")
             answer = json.loads(ran.out)
             assert "Codex has to trust" in ran.err
-            assert {change["agent"] for change in answer["changes"]} == {"claude"}
+            assert answer["changes"] == []
             assert [kept["agent"] for kept in answer["kept_trusted"]] == ["codex"]
             assert "--replace-trusted" in node.run("init", "--check").err
             type_upgrade(node, b"\n")
