@@ -69,7 +69,8 @@ def test_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch)
     command_parser(words[0]).parse_args(words[1:])
 
 
-def test_a_message_to_the_supervisor_becomes_a_task(tmp_path):
+def test_a_message_to_the_supervisor_becomes_a_task(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.cli.shared.node.autostart.start_node", lambda *_: None)
     line = ["claudectl", "bus", "send", "supervisor", "go"]
     words = translate(line, Console(str(tmp_path), {}, quiet=True), command_parser)
     assert words == ["send", "supervisor", "go", "--kind", "task.created"]
