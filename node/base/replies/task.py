@@ -221,7 +221,7 @@ class Task(_With, total=False):
         "`no_folder`, `setup`, "
         "`timeout`, `cancelled`, `partition`, `denied`, `unanswered`, `unreachable`, `policy`, `other_person`, "
         "`interrupted`, `withdrawn`, "
-        "`superseded`, `lease`, `unheard`, `env_lost`, `cpu`, `memory`, `processes`, `disk`, "
+        "`superseded`, `lease`, `unheard`, `env_lost`, `declined`, `cpu`, `memory`, `processes`, `disk`, "
         "`file_size`, `agent`, `question`, `budget`, `effort`, `stalled`, `login_over`, `no_agent`, `no_login` or"
         " `quota`. A task that waits to start has `hold`, `quota`, `limit`, `unreadable` or `starting`. The "
         "reason is `cluster` while Slurm has the task queued (state `starting`) or suspended (state `running`).",
