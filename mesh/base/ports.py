@@ -62,7 +62,6 @@ class Member:
         last_seen_ms: This machine's clock when the last new record of that machine arrived, or None.
         left: True if it announced that it leaves the mesh. Its state is then ``gone``, as after a long absence.
         clusters: Names of the clusters for which it is the gateway.
-        revision: Revision of the protocol that it speaks; None if it was never heard.
         has_namesake: True if another member has its name.
         is_ephemeral: True if it was invited for a limited time only.
         is_other_revision: True if it spoke another revision of the protocol when it was last heard. Only records and
@@ -83,7 +82,6 @@ class Member:
     version: str | None
     left: bool = False
     clusters: tuple[str, ...] = ()
-    revision: int | None = None
     has_namesake: bool = False
     is_ephemeral: bool = False
     is_other_revision: bool = False

@@ -72,8 +72,6 @@ ASKING_MAX = 64
 CIRCUIT_MESH_MAX = 12
 """In a mesh of up to this many machines, circuits are opened to all that cannot be reached directly; in a larger one
 only to those that are needed."""
-METER_REVISION = 4
-"""From this revision on, a machine limits the bulk data that it has in flight on a circuit."""
 
 log = logging.getLogger(__name__)
 
@@ -209,14 +207,10 @@ class RelayService:
     def _is_bulk(self, route: Route) -> bool:
         """Return whether a circuit gets the large windows that a long, fast line needs.
 
-        They take memory, so other people's circuits do not; and older ends would fill them, which delays keys.
+        They take memory, so other people's circuits do not.
         """
-        heard, certificates = self._replica.heard, self._replica.members_now.certificates
-        return all(
-            is_uncapped(certificates, self._me, end) and end in heard and heard[end].presence.revision >= METER_REVISION
-            for end in (route[0], route[-1])
-            if end != self._me
-        )
+        certificates = self._replica.members_now.certificates
+        return all(is_uncapped(certificates, self._me, end) for end in (route[0], route[-1]) if end != self._me)
 
     # Opening circuits.
 

@@ -219,7 +219,6 @@ class MemberDirectory:
             version=None if heard is None else heard.presence.software,
             left=node in members.left,
             clusters=() if heard is None else heard.presence.clusters,
-            revision=None if heard is None else heard.presence.revision,
             has_namesake=self._bearers(name) > (1 if is_in or node == self._own().node else 0),
             is_ephemeral=is_ephemeral(certified),
             is_other_revision=is_other_revision,

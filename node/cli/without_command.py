@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from mesh.base.errors import NotRunning, Refused
+from mesh.base.errors import NotRunning
 from node.base.operations.caller import agents_behind_me
 from node.cli.commands.fleet.command import show_fleet
 from node.cli.commands.fleet.report import show_on_return
@@ -23,12 +23,7 @@ def without_command(console: Console) -> int:
 
         problems = offer_setup(console)
     start_node(console, names_service=not is_new)  # The setup has dealt with that.
-    try:
-        return run_tui(console, looks_nearby=True, greeting=problems)
-    except Refused as refusal:
-        if refusal.reason != "version":
-            raise
-    return _print_fleet(console)  # The node still runs a version without the full screen.
+    return run_tui(console, looks_nearby=True, greeting=problems)
 
 
 def _print_fleet(console: Console) -> int:

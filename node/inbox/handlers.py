@@ -9,12 +9,11 @@ import trio
 
 from hive.redaction.redact import contains_secret
 from mesh.base.clock import rfc3339
-from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
-from mesh.base.ports import Channels, Member, Sealer
+from mesh.base.ports import Channels, Member
 from mesh.base.printable import escaped, truncate
-from mesh.records.kinds import SESSION, WAITING
+from mesh.records.kinds import WAITING
 from mesh.replica.replica import Replica
 from node.base import replies
 from node.base.agents.plain_words import plain_reason
@@ -43,10 +42,8 @@ from node.inbox.items.how_to_answer import answer_there, how_to_answer, may_deny
 from node.inbox.items.item import hints_of
 from node.inbox.items.offers import CHOOSE, read_picks, with_offers
 from node.inbox.items.open_items import OpenItems
-from node.inbox.items.upkeep import item_without_hook
 from node.inbox.remote import ask_hooks, fetch_whole
 from node.inbox.shared_cause import SharedCauses, covered_by, is_of_limit, may_allow
-from node.sessions.publishing.session_records import remote_bodies_untrusted
 
 LOOK_S = 5.0
 """Longest time between two events of ``inbox --watch``."""
@@ -76,7 +73,6 @@ class InboxHandlers:
 
     replica: Replica
     channels: Channels
-    sealer: Sealer
     core: Inbox
     open_items: OpenItems
     has_hooks: Callable[[], bool]
@@ -108,7 +104,7 @@ class InboxHandlers:
         if not call.flag("watch"):
             return await self._rows(call)
         sent, due_s = None, 0.0
-        with self.replica.changes({WAITING, MEMBER_CHANGED, SESSION}) as changes:
+        with self.replica.changes({WAITING, MEMBER_CHANGED}) as changes:
             while True:
                 rows = await self._rows(call)
                 if rows != sent or trio.current_time() >= due_s:
@@ -122,7 +118,7 @@ class InboxHandlers:
         return [self._row(item) for item in self._items()]
 
     def _items(self, *, covered: bool = False) -> list[InboxItem]:
-        items = [*self.core.items(), *self._of_older_machines()]
+        items = list(self.core.items())
         if covered:
             return items
         items = [item for item in items if (item.node, item.body.request) not in self.grouped]
@@ -173,19 +169,6 @@ class InboxHandlers:
         own = self.open_items.item(item.body.request)
         return own.whole() if own else None
 
-    def _of_older_machines(self) -> list[InboxItem]:
-        """List the sessions that need a person on machines whose version publishes no items for them."""
-        return [
-            InboxItem(
-                node,
-                item_without_hook(body, digest(node, f"{body.session} {body.since_ms}".encode(), size=48)).listed(),
-            )
-            for node, body, _ in remote_bodies_untrusted(
-                self.replica.entries(SESSION), self.replica.me.node, self.sealer
-            )
-            if body.status == "needs_you" and body.source is None and body.task is None
-        ]
-
     def _row(self, item: InboxItem) -> replies.InboxItem:
         me, more = self.replica.me, item.body.of_session or SessionRequest("", "", form="")
         machine = me if item.node == me.node else self.replica.member(item.node)
@@ -214,8 +197,7 @@ class InboxHandlers:
         if is_of_limit(item):
             covered = map(self.core.item_json, covered_by(item, self.core.items(), me.node))
             row["covers"] = [{name: one[name] for name in ("id", "node", "name")} for one in covered]
-        # The tasks of versions before 0.4.0 say it only in their sentence.
-        row["dangerous"] = bool(more.why) or item.body.dangerous or GATE_ASKS in item.body.what
+        row["dangerous"] = bool(more.why) or item.body.dangerous
         is_mine = item.node == me.node or (machine is not None and machine.mine)
         row["by_own_rules"] = item.body.by_own_rules and is_mine
         row["raises_limit"] = more.raises_limit and is_of_limit(item) and is_mine
@@ -371,7 +353,7 @@ class InboxHandlers:
             call.optional_text("digest", bytes_max=256),
             call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or "",
         )
-        item = next((item for item in self._of_older_machines() if item.text_id == text), None) or self.core.item(text)
+        item = self.core.item(text)
         name, more = str(self.core.item_json(item)["name"]), item.body.of_session
         if more is not None and more.mode == THERE and seen == item.body.digest.hex():
             raise Refused(answer_there(more, name, refusing=True), reason="answer_there")
@@ -403,7 +385,7 @@ class InboxHandlers:
         self._causes.expect_closed(covered, self.replica.me.node, trio.current_time(), allow=allow)
         try:
             taken = await self.core.answer(
-                self.core.item(text),
+                item,
                 allow=allow,
                 digest=seen,
                 always=call.flag("always"),

@@ -73,9 +73,7 @@ async def open_inbox(node: Node, _: Supervisor) -> AsyncIterator[InboxService]:
     core.add_source(sessions)
     core.add_source(questions)
     daily_raise = DailyRaise(home.gate_dir, read_clock)
-    handlers = InboxHandlers(
-        replica, node.channels, node.sealer, core, items, lambda: bool(installed_agents(home)), daily_raise
-    )
+    handlers = InboxHandlers(replica, node.channels, core, items, lambda: bool(installed_agents(home)), daily_raise)
     unsaved = UnsavedWork(home.gate_dir, questions)
     upkeep = Upkeep(
         items,

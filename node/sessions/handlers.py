@@ -246,10 +246,6 @@ class SessionHandlers:
             states = await self._ask(target, AskState(target.agent, target.session), PresentState)
         except Unreachable as fault:
             return row, fault.message
-        except Refused as refused:
-            if refused.reason != "version":
-                raise
-            return row, ""
         if not states:
             return None, ""
         row = fleet_row(

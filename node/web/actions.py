@@ -149,7 +149,7 @@ def _skips_hooks(item: replies.InboxItem, do: str, words: str) -> bool:
 
     agent = item.get("agent") or ""
     text = item.get("command") or ""
-    if do == "deny":  # An older machine would press Escape.
+    if do == "deny":
         return escape_skips_hooks(agent, text)
     if not words:
         return False

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from node.inbox.items.offers import with_offers
+
 HOSTILE = "a\x1b[31mb\u202ec\nd"
 """What a peer may call itself: an escape sequence, a right-to-left override, a line break."""
 
@@ -49,19 +51,23 @@ TASK: dict[str, Any] = {
     "reason": None,
     "transitions": [{"state": "queued", "at": "2026-01-01T00:00:00.000Z"}],
 }
-WAITING: dict[str, Any] = {
-    "id": "wait-1",
-    "node": "k7q2aaaa",
-    "name": HOSTILE,
-    "kind": "task",
-    "session": None,
-    "task": "aaaabbbbcccc",
-    "what": "run a command",
-    "command": f"rm {HOSTILE}",
-    "digest": "d1g3st",
-    "advice": None,
-    "since": "2026-01-01T00:00:00.000Z",
-}
+WAITING: Any = with_offers(
+    {
+        "id": "wait-1",
+        "node": "k7q2aaaa",
+        "name": HOSTILE,
+        "kind": "task",
+        "session": None,
+        "task": "aaaabbbbcccc",
+        "what": "run a command",
+        "command": f"rm {HOSTILE}",
+        "digest": "d1g3st",
+        "advice": None,
+        "since": "2026-01-01T00:00:00.000Z",
+        "can_answer": True,
+        "complete": True,
+    }
+)
 PEER: dict[str, Any] = {
     "node": "k7q2aaaa",
     "name": HOSTILE,
@@ -273,11 +279,11 @@ MANY: dict[str, Any] = {
         "undone": False,
     },
     "inbox": [WAITING],
-    "inbox.hooks": [{"name": "laptop", "hooks": True}],
+    "inbox.hooks": [{"name": "laptop", "label": "laptop", "hooks": True}],
     "answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
     "hive.status": {"lessons": 1, "owners": ["ana"]},
     "hive.lessons": [LESSON, {**LESSON, "score": None}],
-    "hive.show": LESSON,
+    "hive.show": LESSON | {"machines": [], "people": [], "examples": [], "warnings": []},
     "hive.learn": {"observations": 3},
     "hive.forget": {"lesson": "les-1"},
     "access.grant": GRANT,
@@ -291,7 +297,8 @@ MANY: dict[str, Any] = {
         "owner": "ana",
         "keys": ["k7q2"],
         "tasks": [HOSTILE],
-        "issued": [{"node": "b" * 26, "name": HOSTILE, "kept": True, "first_seen": "t"}],
+        "lessons": [],
+        "issued": [{"node": "b" * 26, "name": HOSTILE, "label": HOSTILE, "kept": True, "first_seen": "t"}],
     },
     "expel": {"name": HOSTILE, "checklist": [HOSTILE]},
     "leave": {"told": 2},

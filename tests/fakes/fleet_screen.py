@@ -22,6 +22,7 @@ from node.cli.tui.app import FleetApp
 from node.cli.tui.client import NodeClient
 from node.cli.tui.options import Options
 from node.cli.tui.state import FleetState
+from node.inbox.items.offers import with_offers
 from tests.process.nodes import NEAR_S
 
 NOW_S = 1_790_000_000.0
@@ -110,7 +111,7 @@ def subagent(name: str, parent: str | None = None, status: str = "working", sinc
 
 def item(of: Mapping[str, Any], command: str, **more: Any) -> dict[str, Any]:
     """Make the inbox item of a session."""
-    return {
+    made = {
         "id": f"item-{command[:20]}",
         "node": of["node"],
         "name": of["name"],
@@ -130,6 +131,7 @@ def item(of: Mapping[str, Any], command: str, **more: Any) -> dict[str, Any]:
         "why": None,
         "how": None,
     } | more
+    return with_offers(made) | more
 
 
 def task(command: str, state: str = "running", **more: Any) -> dict[str, Any]:

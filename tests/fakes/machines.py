@@ -13,7 +13,6 @@ from mesh.base.crypto import SigningKey
 from mesh.base.db import Database
 from mesh.base.names import MeshId, node_id
 from mesh.base.ports import Channels, Member
-from mesh.records.presence import REVISION
 from node.base.config.policy_rules import read_line
 from node.base.config.run_settings import RunSettings
 from node.base.journal import store as journal_store
@@ -73,14 +72,11 @@ class Machine(FakeNode):
         self.state = "live"
         self.sandbox = NO_SANDBOX
         self.ended: Callable[[Task], None] = lambda _: None
-        self.revision = REVISION
         fleet.mesh.nodes.append(self)
 
     def member(self, seen_by: FakeNode) -> Member:
         linked = self.fleet.network.linked(self.node, seen_by.node)
-        return dataclasses.replace(
-            super().member(seen_by), public_key=self.key.public, linked=linked, state=self.state, revision=self.revision
-        )
+        return dataclasses.replace(super().member(seen_by), public_key=self.key.public, linked=linked, state=self.state)
 
     async def add_line(self, line: str, place: int) -> None:
         policy = self.settings.policy

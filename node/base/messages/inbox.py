@@ -24,7 +24,7 @@ OPTIONS_MAX = 8
 OPTION_BYTES_MAX = 24
 """Bytes of a listed option; a longer one can only be typed."""
 QUESTIONS_MAX = 16
-"""Questions of an item whose positions it carries; an item with more is read like one of an older version."""
+"""Questions of an item whose positions it carries; an item with more is answered in words."""
 CHOICES_MAX = 64
 """Choices of one question, in the same way."""
 HINTS_MAX = 16

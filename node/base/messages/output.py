@@ -8,8 +8,6 @@ from typing import Annotated
 from mesh.base.codec import Count, Range, Registry, Size, added_later
 from node.base.messages.transfer import ARTIFACTS_MAX
 
-OUTPUT_REVISION = 5
-"""First presence revision of machines that know these messages."""
 NAMED_MAX = 8
 """Entries of each list in a report."""
 NAME_BYTES_MAX = 256

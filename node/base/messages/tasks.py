@@ -40,8 +40,6 @@ from node.base.messages.workspace import WorkspaceSpec
 
 ARGUMENTS_MAX = 1024
 """Arguments of a command; one with more is a usage error."""
-RIGHTS_REVISION = 4
-"""Revision in the presence of machines that give a worker only what its tasks need, and that take this from a task."""
 LESSONS_BYTES_MAX = 8_000
 """Bytes of the lessons that go with a task; longer ones stay behind."""
 ARGV_BYTES_MAX = 48 * 1024

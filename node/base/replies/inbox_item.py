@@ -125,4 +125,3 @@ class InboxItem(TypedDict, total=False):
     actions: Annotated[list[ItemAction], "The possible answers."]
     actionable: Annotated[bool, "You can allow or deny the item from this machine. The screens list such items first."]
     in_words: NotRequired[bool]
-    of_older_node: NotRequired[bool]

@@ -10,7 +10,6 @@ from contextlib import contextmanager
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NOT_FOUND, MeshError, NotRunning, Usage
 from node.base import replies
-from node.base.operations.protocol import FINAL
 from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.commands.run.command import live_argument
 from node.cli.commands.run.follow import RESTART_LOOK_S, RESTART_S, end, follow, note_arguments
@@ -21,13 +20,9 @@ from node.cli.shared.tasks.task_id import add_task_id, task_id
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import Any
-
     from node.cli.names.targets import Target
 
 EXIT_OUT_OF_TIME = 124
-EXIT_S = 3.0
-"""Seconds for which the exit code of a terminal is awaited after its session has ended."""
 _ENDED: replies.Session = {"status": "ended", "waiting_for": None}
 _TROUBLE = frozenset({"stuck", "limited", "died", "api_error", "limit", "lost"})
 """Words of status, health and ``cut_short`` with which a session has not finished its turn."""
@@ -134,23 +129,7 @@ def _wait_for_any(named: str, target: Target, console: Console, several: list[st
     session = target.session or row["session"]
     if session:
         row = _wait_for_session(session, console)
-    if console.as_json and target.kind == "terminal" and target.facts:
-        row = _with_task(row, target.id, console)
     return _report(row, console)
-
-
-def _with_task(row: replies.Session, terminal: str, console: Console) -> replies.Session:
-    """Add the fields of a terminal's task to its row; version 0.2.0 printed the task."""
-    give_up_s = time.monotonic() + EXIT_S
-    while True:
-        try:
-            task = call(console.home, replies.TASK, {"task": terminal})
-        except NodeError:  # The terminal was removed meanwhile.
-            return row
-        if row["status"] != "ended" or task["state"] in FINAL or time.monotonic() > give_up_s:
-            more: Any = {name: value for name, value in task.items() if row.get(name) is None}
-            return {**row, **more}
-        time.sleep(RESTART_LOOK_S)
 
 
 def _means_exit(target: Target, named: str) -> bool:

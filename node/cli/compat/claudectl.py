@@ -192,7 +192,7 @@ CLAUDECTL_MORE: Mapping[str, Row] = {
     "--init": Row("init", {**_SCOPE, "--dry-run": "--check"}, _init),
     "--uninstall": Row("init --remove", _SCOPE, _init),
     "completions": Row("completion"),
-    "man": Row("", finish=_words("help", "cli")),
+    "man": Row("", finish=_words("help", "commands")),
     **dict.fromkeys(("--version", "-V"), Row("", finish=_words("--version"))),
     "relay serve": Row(
         "up", {"--port": "--listen :{}", "--http-port": "--api 127.0.0.1:{}", "--auth-token": None}, _serve

@@ -36,7 +36,7 @@ def named_by_label(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[
 
 
 def known_machines(console: Console) -> list[dict[str, Any]]:
-    """List the machines among which a terminal tells namesakes apart; none for a pipe. Before 0.5.0 without labels."""
+    """List the machines among which a terminal tells namesakes apart; none for a pipe."""
     if not console.on_terminal:
         return []
     try:

@@ -198,6 +198,7 @@ def _ask(console: Console, operation: replies.Name[replies.Reply], **args: objec
 
 
 def _finds_nothing(error: NodeError) -> bool:
+    # `stop` also works with a node of another version, which may lack an operation.
     return error.exit_code == EXIT_USAGE or error.reason == "version"
 
 

@@ -32,7 +32,7 @@ from node.cli.tui.request import Marked, action_lines, asker, mark_style, marked
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState
 from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, task_fields
-from node.inbox.items.offers import action_of, is_only_dismissed, offered
+from node.inbox.items.offers import action_of, is_only_dismissed
 from node.inbox.items.title import item_title
 
 LABEL_COLUMNS = 11
@@ -152,7 +152,7 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
             changed = ", ".join(filter(None, (changed, f"{size(left_bytes)}B of output")))
         return [((changed, "bold"),)] if changed else []
     if items := state.items_of(row):
-        item = offered(items[0])
+        item = items[0]
         how = _how(item, columns, rows) + f"; {len(items) - 1} more in the inbox" * (len(items) > 1)
         style = "bold red" if item.get("dangerous") else "bold cyan"
         lines = _shortened(item, request_lines(item, columns), max(2, _request_rows(item, columns, rows)))

@@ -34,7 +34,6 @@ from node.cli.tui.options import Options
 from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
 from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_ready, run_watch
 from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_of
-from node.inbox.items.offers import offered
 
 if TYPE_CHECKING:
     from node.base import replies
@@ -284,7 +283,7 @@ class FleetScreen(App[None], inherit_bindings=False):
         items = (
             self.state.items_of(entry.row) if is_shown and entry and entry.kind in ("session", "task", "item") else []
         )
-        item = offered(items[0]) if items else None
+        item = items[0] if items else None
         is_new = self.asker.show(item, is_whole=item is not None and fits(item, *size))
         if is_new or self._inspected != self.sidebar.cursor:
             self._inspected = self.sidebar.cursor

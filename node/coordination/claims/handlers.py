@@ -150,10 +150,7 @@ class ClaimHandlers:
             raise Usage("a whole repository cannot be claimed exclusively", hint="name its files or folders")
         wish = Wish(tree, paths, "soft" if mode == "soft" else "exclusive", life_s, 0, why)
         if "cwd" not in call.args:  # The tool, which shows no notes.
-            held = claim_json(await self.claims.take(who, replace(wish, wait_s=min(wait_s, AGENT_WAIT_S_MAX))))
-            if minutes is None:  # In version 0.2.0 this call freed the paths.
-                held["note"] = "You hold these paths. To give them back, call claim_paths with free: true."
-            return held
+            return claim_json(await self.claims.take(who, replace(wish, wait_s=min(wait_s, AGENT_WAIT_S_MAX))))
         return claim_json(await self._take_telling(call, who, wish, wait_s))
 
     async def _take_telling(self, call: Call, who: Claimant, wish: Wish, wait_s: int) -> Claim:

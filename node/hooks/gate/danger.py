@@ -89,7 +89,7 @@ COMMANDS = {
         "gh release create",
     ),
     "read-keys": ("gpg --export-secret-*", "security dump-keychain|find-generic-password|find-internet-password"),
-    "agent-settings": ("hivemesh init --remove|--purge",),
+    "agent-settings": ("hivemesh init --remove",),
 }
 """Patterns as in a ``deny`` line, with ``|`` between the alternatives for a word."""
 LITERAL_COMMANDS = {

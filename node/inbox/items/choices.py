@@ -55,7 +55,7 @@ class _Writer:
 
 
 def as_lines(questions: Sequence[Asked], *, numbered: bool = False) -> tuple[str, Spans]:
-    """Write questions with a line for each choice, in the layout that older versions parse."""
+    """Write questions with a line for each choice."""
     writer, spans = _Writer(), []
     for number, question in enumerate(questions, 1):
         if number > 1:
@@ -127,39 +127,6 @@ def read_spans(text: str, spans: Spans) -> tuple[list[Asked], str] | None:
         for one in spans
     ]
     return questions, text[found[-1] :].removeprefix(SEVERAL_MARK).removeprefix(")").removeprefix("\n")
-
-
-def parse_older(text: str, count: int, *, numbered: bool) -> list[Asked]:
-    """Find the questions in the text of a version before 0.4.0, which sends no positions."""
-    found: list[list[str]] = []  # For each question its text, and then its choices.
-    for line in text.split("\n"):
-        number = f"{len(found) + 1}. " if count > 1 else ""
-        if not found or (len(found) < count and line.startswith(number)):
-            found.append([line.removeprefix(number)])
-        elif line.startswith(CHOICE_MARK):
-            found[-1].append(line.removeprefix(CHOICE_MARK).removeprefix(f"{len(found[-1])}. " if numbered else ""))
-        else:
-            found[-1][-1] += "\n" + line
-    if len(found) != count:
-        return [Asked(text), *(Asked("") for _ in range(1, min(count, QUESTIONS_MAX)))]
-    return [
-        Asked(
-            head.removesuffix(SEVERAL_MARK),
-            tuple(map(Choice, lines)) if numbered else _split_labels(lines),
-            head.endswith(SEVERAL_MARK),
-        )
-        for head, *lines in found
-    ]
-
-
-def _split_labels(lines: Sequence[str]) -> tuple[Choice, ...]:
-    """Split each line at the first colon or line end at which the labels differ, since a label can have a colon too."""
-    for colons in range(1, 4):
-        labels = [": ".join(line.partition("\n")[0].split(": ")[:colons]) for line in lines]
-        if len(set(labels)) == len(labels):
-            pairs = zip(labels, lines, strict=True)
-            return tuple(Choice(label, line[len(label) :].removeprefix(": ")) for label, line in pairs)
-    return tuple(map(Choice, lines))
 
 
 def check_picks(questions: Sequence[Asked | QuestionSpan], picks: Sequence[Pick]) -> None:

@@ -18,12 +18,13 @@ from node.base.messages.inbox import (
     PROBLEM,
     PROPOSAL,
     QUESTION,
+    QUESTIONS_MAX,
     SCREEN,
     Lasting,
     Pick,
 )
 from node.inbox.items.call_text import ACCEPT_EDITS, PATCH_TOOL
-from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, parse_older, read_spans
+from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, read_spans
 from node.inbox.items.ticks import takes_ticks
 from node.inbox.items.title import card_title, item_tool
 
@@ -89,22 +90,9 @@ def with_offers(
     }
 
 
-def offered(row: replies.InboxItem) -> replies.InboxItem:
-    """Return a row with its offers, which a node that still runs an older version leaves out."""
-    return (
-        row.copy()
-        if "asked" in row
-        else with_offers({"can_answer": True, "complete": True, **row}) | {"of_older_node": True}
-    )
-
-
 def answer_arguments(row: replies.InboxItem, action: replies.ItemAction, given: Mapping[str, Any]) -> dict[str, Any]:
     """Build the arguments of the operation ``answer`` from an item's action and what the person gave for it."""
-    args = {"id": row["id"], "digest": row["digest"], **action["send"], **given}
-    if row.get("of_older_node") and "choices" in args:  # It would pass the word "choose" on as the answer.
-        text = read_picks(row, args.pop("choices"), args.pop("words"))[1]
-        args["answer"] = f"{text} " if text in ("allow", "deny") else text
-    return args
+    return {"id": row["id"], "digest": row["digest"], **action["send"], **given}
 
 
 def is_only_dismissed(row: replies.InboxItem) -> bool:
@@ -125,7 +113,9 @@ def _questions(row: replies.InboxItem, spans: Spans) -> tuple[list[Asked], str]:
         return [], ""
     if found := read_spans(text, spans):
         return found
-    return parse_older(text, row.get("questions") or 1, numbered=row.get("mode") == SCREEN), ""
+    # The positions did not fit into the item, so it is answered in words.
+    count = min(row.get("questions") or 1, QUESTIONS_MAX)
+    return [Asked(text), *(Asked("") for _ in range(1, count))], ""
 
 
 def _question_json(row: replies.InboxItem, question: Asked) -> replies.ItemQuestion:
@@ -236,7 +226,7 @@ def read_picks(row: replies.InboxItem, choices: Sequence[str], words: Sequence[s
     """Read an answer that has for each question the numbers of choices, such as ``1,3``, and own words.
 
     Returns:
-        The picks, and the same answer as text, for decisions, dialogs and older machines.
+        The picks, and the same answer as text, for decisions and dialogs.
 
     Raises:
         Usage, Refused: The answer does not fit the item.

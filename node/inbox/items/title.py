@@ -29,7 +29,7 @@ _STAKE_CHARS = 32
 _PARSED_CHARS = 2_000
 _NAMED = 5
 _ACTION = re.compile(rf"(\w+)(?:, working on [^,]+,)? (?:wants to use ([^\s;]+)|({PLAN_ACTION})|(asks \w+ questions?))")
-"""Items of tasks and of older machines name their tool only in this sentence."""
+"""Items of tasks name their tool only in this sentence."""
 _OF_JOB = re.compile(r"job [a-z2-7]{12}: ")
 """Scripts find the id of a job's item in its description. A person knows the job by its goal."""
 _OF_TASK = {

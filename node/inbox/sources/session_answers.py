@@ -132,8 +132,8 @@ class AnswerHandler:
     async def _apply(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> Answered | None:
         me, allowed = self._directory.me, answer.decision == ALLOW
         self._check(one, answer, answerer)
-        if allowed and one.item.request.wakes and not answer.wakes:  # That version lets any phone say yes.
-            raise Refused(f"{answerer.label} runs an older version; approve this plan on {me.name}", reason="version")
+        if allowed and one.item.request.wakes and not answer.wakes:
+            raise Refused(f"that answer may not set agents to work; approve this plan on {me.name}", reason="forbidden")
         line = _always(one, allowed) if answer.always else one.line if allowed else ""
         folder = one.call.cwd if one.call else one.folder
         await self._prepare(one, allowed)

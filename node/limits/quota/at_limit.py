@@ -101,7 +101,7 @@ class LimitQuestions:
         remarks = [text for text in (stopped.failure, why_none) if text]
         asked = quota_question(body, successors, remarks, continues_alone=continues_alone)
         text, spans = as_lines([asked])
-        # An older machine lets a phone answer a question, but not a problem.
+        # A phone may answer a question, but not a problem.
         question = Question(
             _key(window),
             PROBLEM,

@@ -228,7 +228,7 @@ def _work_of(home: Home, copy: OnlyCopy) -> Work:
     tasks = _recorded(home, own_name(copy.path)[:FOLDER_CHARS]) if copy.name.startswith("task-") else []
     about = _about(tasks[0]) if tasks else copy.about
     copy = replace(copy, base=tasks[0].spec.tree if tasks else None)
-    return Work(copy.name, copy.path, about, partial(rescue_one, home, copy, link_tree))
+    return Work(copy.name, copy.path, about, partial(rescue_one, home, copy))
 
 
 def _recorded(home: Home, prefix: str) -> list[Task]:

@@ -71,7 +71,7 @@ def remove_files(home: Home, inventory: Inventory) -> list[Path]:
         trio.run(remove_entry, folder)
     clusters = ClusterTable(Path(home.data_dir, "clusters")).named.values()
     parents = [*inventory.parents, *_remove_sockets(home), *(Path(one.folder) for one in clusters)]
-    kept = [*inventory.kept, *inventory.folders, *exports.receipts, *purge_home(home, is_saved=True)]
+    kept = [*inventory.kept, *inventory.folders, *exports.receipts, *purge_home(home)]
     kept += [traces.git_dir / REFS for traces in inventory.repositories]
     if DARWIN:
         drop_unused_links()

@@ -1,4 +1,4 @@
-"""Deletes a node's home for ``init --purge``: only files with the node's own names, because ``--home`` can name any
+"""Deletes a node's home for ``self uninstall``: only files with the node's own names, because ``--home`` can name any
 folder.
 """
 
@@ -7,7 +7,6 @@ from __future__ import annotations
 import os
 import re
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,7 +23,7 @@ from node.base.system.processes import start_time
 from node.base.system.remove import remove_entry, remove_folder
 from node.limits.checkpoints.store import NAME_PATTERN
 from node.machines.upkeep.relocate import old_link
-from node.machines.upkeep.rescue import OnlyCopy, list_only_copies, rescue
+from node.machines.upkeep.rescue import OnlyCopy, list_only_copies
 from node.tasks.launcher.executor_handle import has_executor, read_executor_process
 from node.tasks.launcher.kill import ROUND_S, kill_processes
 from node.tasks.state.clusters import ClusterTable
@@ -177,22 +176,17 @@ def _in_clusters(home: Home) -> list[Path]:
 
 
 def only_copies(home: Home) -> list[OnlyCopy]:
-    """List what a purge moves out of the home, because it may exist nowhere else."""
+    """List what must be saved before a purge, because it may exist nowhere else."""
     return list_only_copies(home, [*own_paths(home), *_in_clusters(home)])
 
 
-def purge_home(home: Home, rescued: Callable[[Path], None] = lambda _: None, *, is_saved: bool = False) -> list[Path]:
+def purge_home(home: Home) -> list[Path]:
     """Delete the files of a home whose node has stopped, and its folders if that empties them; returns what else is in
-    them.
-
-    Args:
-        home: The node's folders.
-        rescued: Gets the folder to which the only copies were moved, before anything is deleted.
-        is_saved: The caller has saved the only copies itself.
+    them. The caller has saved the only copies.
 
     Raises:
         Refused: A node or a task runs.
-        OurFault: Something cannot be moved or deleted.
+        OurFault: Something cannot be deleted.
     """
     if not own_paths(home):
         return []
@@ -201,8 +195,6 @@ def purge_home(home: Home, rescued: Callable[[Path], None] = lambda _: None, *, 
     with lock_home(home):
         refuse_running_tasks(home)
         trio.run(TmuxServer(home, os.environ).stop)
-        if not is_saved and (place := rescue(home, only_copies(home))):
-            rescued(place)
         for folder in _in_clusters(home):
             trio.run(remove_folder, folder)
         # Those that mark the folder as a home go last, so that a purge that failed can be repeated.

@@ -1,4 +1,4 @@
-"""Moves what exists nowhere else out of a home before ``init --purge`` deletes it, in a form that needs no HiveMesh."""
+"""Copies what exists nowhere else out of a home before it is deleted, in a form that needs no HiveMesh."""
 
 from __future__ import annotations
 
@@ -8,16 +8,13 @@ import os
 import re
 import shutil
 import stat
-import tempfile
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import OurFault
 from node.base.git.command import Git
 from node.base.home.paths import Home
 from node.tasks.state.ref_store import clone_of, list_stores
@@ -35,12 +32,6 @@ from node.undo.loss import NotSaved
 from node.undo.save import TASK_MARK
 from node.undo.store import list_copies
 
-README = """\
-`hivemesh init --purge` moved these out of HiveMesh's home, because they may exist nowhere else.
-
-{listed}
-
-{how}"""
 HOW_TO_USE = {
     ("task-*/tree", "undo-*/files/repo"): """\
 A task's `tree` has its files; copy those that you need. It is a git work tree,
@@ -79,7 +70,6 @@ A `.pack` has the versions that were only staged, and commits that were on no br
 }
 """Instructions for each kind of saved file, by the patterns that find it."""
 _GIT_S = 600.0
-Transfer = Callable[[Path, Path], object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,50 +144,21 @@ def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
     return [one for one in found if any(one.path.is_relative_to(path) and not path.is_symlink() for path in deleted)]
 
 
-def rescue(home: Home, copies: Sequence[OnlyCopy]) -> Path | None:
-    """Move only copies into a new private folder beside the home, and return it; None if there are none.
-
-    Raises:
-        OurFault: One cannot be moved, so the home must stay.
-    """
-    if not copies:
-        return None
-    data = Path(home.data_dir)
-    place = data.parent
-    try:
-        place = Path(
-            tempfile.mkdtemp(
-                prefix=f"{data.name}-rescued-{time.strftime('%Y%m%d')}-",
-                dir=data.parent if os.access(data.parent, os.W_OK) else Path.home(),
-            )
-        )
-        listed, how = "\n".join(f"{one.name}: {one.about}" for one in copies), "\n".join(HOW_TO_USE.values())
-        (place / "README.txt").write_bytes(os.fsencode(README.format(listed=listed, how=how)))
-        for one in copies:
-            rescue_one(home, one, shutil.move, place / one.name)
-    except OSError as error:
-        message = (
-            f"work that exists nowhere else cannot be moved to {place}, so the home stays: {error.strerror or error}"
-        )
-        raise OurFault(message, hint="check the disk and the permissions, then repeat this command") from None
-    return place
-
-
-def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> None:
-    """Move or copy an only copy to a path, and make it usable there; raises OSError."""
+def rescue_one(home: Home, copy: OnlyCopy, target: Path) -> None:
+    """Copy an only copy to a path, and make it usable there; raises OSError."""
     if copy.name.startswith("task-"):
         git = Git(os.environ, time_limit_s=_GIT_S, trusted_home=False)
         trio.run(bundle_result, git, copy.path, home.repos_dir, copy.base)
-        _rescue_task(home, copy.path, transfer, target)
+        _rescue_task(home, copy.path, target)
     elif copy.name.startswith("snapshot-"):
         for entry in list_entries(str(home.undo_dir), copy.name.removeprefix("snapshot-")):
             entry.export(f"{target}/files")
     elif copy.name.startswith("output-"):
         for name, path in output_in(copy.path).items():
             (target / "files" / name).parent.mkdir(parents=True, exist_ok=True)
-            transfer(path, target / "files" / name)
+            link_tree(path, target / "files" / name)
     else:
-        transfer(copy.path, target)
+        link_tree(copy.path, target)
     if copy.name.startswith(("undo-", "snapshot-", "output-")):
         _complete_postgres(target / "files")
     if copy.name.startswith("undo-"):
@@ -227,13 +188,13 @@ def _home_files(folder: Path) -> list[Path]:
     return [Path(path).relative_to(real) for path in (*found.files, *found.left_out)]
 
 
-def _rescue_task(home: Home, folder: Path, transfer: Transfer, target: Path) -> None:
+def _rescue_task(home: Home, folder: Path, target: Path) -> None:
     target.mkdir(mode=0o700)
     for name in parts_with_work(folder):
-        transfer(folder / name, target / name)
+        link_tree(folder / name, target / name)
     for inner in _home_files(folder):
         (target / inner).parent.mkdir(parents=True, exist_ok=True)
-        transfer(folder / inner, target / inner)
+        link_tree(folder / inner, target / inner)
     detach_repository(target, home.repos_dir)
 
 

@@ -37,11 +37,11 @@ _QUOTE = {
     "citation": _CITATION,
 }
 _TOPIC = {"id": str, "heading": str | None, "path": str, "line": int}
-_LATER = {"closest": [_QUOTE], "unknown_words": [str], "not_indexed": [str]}
-"""Lists that 0.2.0 does not send."""
 _ANSWER = {
     "answers": [_QUOTE],
-    **_LATER,
+    "closest": [_QUOTE],
+    "unknown_words": [str],
+    "not_indexed": [str],
     "confidence": str | None,
     "took_ms": int | float,
     "index_commit": str,
@@ -88,9 +88,7 @@ def answer_untrusted(data: bytes, project: str, limit: int) -> dict[str, Any]:
 def _checked(value: object, shape: Any) -> Any:
     match shape, value:
         case dict(), dict() as given:
-            return {
-                name: _checked(given.get(name, [] if name in _LATER else None), inner) for name, inner in shape.items()
-            }
+            return {name: _checked(given.get(name), inner) for name, inner in shape.items()}
         case list(), list() as items if len(items) <= ITEMS_MAX:
             return [_checked(item, shape[0]) for item in items]
         case tuple(), list() as items if len(items) == len(shape):

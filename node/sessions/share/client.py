@@ -159,13 +159,8 @@ class ShareClient:
         return sorted(found, key=lambda machine: not machine.linked)[:MACHINES_MAX]
 
     async def _list(self, machine: Member) -> Rows:
-        try:
-            async with self._open(machine, AskSessions(watch=False)) as channel:
-                return await _receive_list(channel, machine)
-        except Refused as refused:
-            if refused.reason != "version":
-                raise
-            return []
+        async with self._open(machine, AskSessions(watch=False)) as channel:
+            return await _receive_list(channel, machine)
 
     @asynccontextmanager
     async def _open(self, machine: Member, request: Struct) -> AsyncIterator[Channel]:

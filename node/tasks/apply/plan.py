@@ -158,7 +158,6 @@ class MergePlan:
         return {
             "files": [{"path": os.fsdecode(change.path), "change": change.letter} for change in self.changes],
             "merged": self.merged,
-            "conflicts": [os.fsdecode(path) for path in self.conflicts],
             "runs_later": [os.fsdecode(path) for path in self.later],
             "not_deleted": [os.fsdecode(path) for path in self.not_deleted],
         }

@@ -76,7 +76,6 @@ from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_set
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.standalone import detach_repository
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected
-from node.tasks.worker.workspace.discard import note_for_old_requester
 from node.tasks.worker.workspace.ignored import read_ignored
 from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.stable_folder import move_back
@@ -528,7 +527,7 @@ class TaskRunner:
             note += in_workspace_note(task, with_secrets, left, self._context.directory.me.unique_name)
             if ignored is not None:
                 ignored = dataclasses.replace(ignored, builds=self.workspaces.builds_of(task.key))
-            note += note_for_old_requester(self._context, task, left) + notes
+            note += notes
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)

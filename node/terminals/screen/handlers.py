@@ -51,7 +51,6 @@ class ScreenHandlers:
             "alternate": state.alternate,
             "mouse": bool(state.mouse),
             "lines": [form(lines[y]) for y in sorted(lines)],
-            "offset": None,
             "at": rfc3339(read_clock().wall_ms),
             "scrollback": state.history,
             "ended": state.ended,

@@ -31,8 +31,6 @@ const HELP = [
   ["t", "dark or light"],
   ["?", "this help"],
 ];
-/** Keys of earlier versions, which still work. */
-const FORMER = { a: "Y" };
 let here = [];
 const all = (selector, root = document) => [...root.querySelectorAll(selector)].filter((element) => element.getClientRects().length);
 const dialog = () => document.querySelector("dialog");
@@ -95,6 +93,6 @@ export function onKey(event) {
   else if (event.repeat) return;
   else if (key === "?") showHelp();
   else if (key === "y" || key === "N") answer(key);
-  else if (!press(FORMER[key] ?? key)) return;
+  else if (!press(key)) return;
   event.preventDefault();
 }

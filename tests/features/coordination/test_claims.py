@@ -143,7 +143,7 @@ def test_without_a_dialog_the_write_is_denied_with_the_way_to_queue(fleet: Fleet
     assert [claim["paths"] for claim in first.tool("claim_paths", paths=["a.py"], free=True)["freed"]] == [["a.py"]]
     assert waiting.result(NEAR_S)["result"]["state"] == "held"
     write(other, "a.py")
-    assert "free: true" in first.tool("claim_paths", paths=["c.py"])["note"]
+    first.tool("claim_paths", paths=["c.py"])
     assert before(first, edit(first, "a.py"))[0] == "ask"
     one.hook("SessionEnd")
     until(

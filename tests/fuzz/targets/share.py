@@ -76,6 +76,9 @@ QUOTE = {
 }
 ANSWER = {
     "answers": [QUOTE],
+    "closest": [],
+    "unknown_words": [],
+    "not_indexed": [],
     "took_ms": 1.0,
     "index_commit": "c",
     "stale": None,

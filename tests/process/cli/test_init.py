@@ -54,7 +54,7 @@ def test_init_shows_before_it_writes_and_is_refused_to_agents(node: Node):
     assert "create skills/hivemesh/hooks/hooks.json" in ran.out
     assert '+ [plugins."hivemesh@hivemesh"]' in ran.out
     assert "--yes" in ran.err
-    for mode in ("--hooks", "--upgrade", "--remove", "--purge"):
+    for mode in ("--hooks", "--upgrade", "--remove"):
         assert node.fault("init", mode, "--yes", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
     assert len(node.ask("init", "--check", code=1, CLAUDECODE="1")["missing"]) == 2
     assert tree(node.user.parent) == before
@@ -70,8 +70,8 @@ def test_init_checks_upgrades_and_purges_what_it_installed(node: Node):
     assert [one["action"] for one in node.ask("init", "--upgrade")["changes"]] == ["change"]
     assert missing(node) == [("trust", "codex")]
     node.up()
-    node.run("init", "--purge", code=5)
-    assert node.ask("init", "--purge", "--yes")["kept"] == []
+    node.run("self", "uninstall", code=5)
+    assert node.ask("self", "uninstall", "--yes")["kept"] == []
     assert node.end(None) == 0
     assert not node.home.exists()
     assert tree(node.user) == before
@@ -120,7 +120,7 @@ def test_further_agents_are_named_but_get_no_hooks_by_an_update(node: Node, tmp_
     (settings := node.user / ".gemini/settings.json").write_text('{"hooksConfig": {"enabled": false}}')
     assert "guarded here: Claude Code and opencode\n" in node.run("rule", "add", "deny tool=Edit").err
     settings.unlink()
-    node.run("init", "--purge", "--yes")
+    node.run("self", "uninstall", "--yes")
     (tmp_path / "aside").rename(node.user / ".codex")
     assert tree(node.user) == before
 
@@ -267,9 +267,10 @@ def test_purge_leaves_nothing_of_a_node_that_was_used(node: Node, tmp_path: Path
         node.run("say", session.id, "hello")
         answer(other, session.item(other), "allow")
         assert reply(hook)
-        assert node.ask("init", "--purge", "--yes")["kept"] == []
+        gone = node.ask("self", "uninstall", "--yes")
+        assert gone["kept"] == []
     finally:
         node.run("down", code=None)
         managers.close()
     assert not node.home.exists()
-    assert list(node.user.rglob("hivemesh*")) == []
+    assert list(node.user.rglob("hivemesh*")) == ([Path(gone["saved"])] if gone["saved"] else [])

@@ -114,7 +114,7 @@ def test_site_packages_gains_one_name(program: Path) -> None:
 
 def test_the_manual_is_installed(program: Path, tmp_path: Path) -> None:
     page = (ROOT / "docs/reference/commands.md").read_bytes()
-    assert subprocess.check_output([program, "help", "cli"], cwd=tmp_path) == page
+    assert subprocess.check_output([program, "help", "commands"], cwd=tmp_path) == page
 
 
 def test_the_page_is_installed_and_its_pictures_are_not(program: Path) -> None:

@@ -115,7 +115,6 @@ def test_screen_shows_what_was_typed_here_and_over_the_link(fleet):
         "alternate": False,
         "mouse": False,
         "lines": [*map(str, range(79, 101)), "red", ""],
-        "offset": None,
         "at": here["at"],
         "scrollback": here["scrollback"],
         "ended": False,

@@ -270,8 +270,10 @@ def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_pu
         mini.run("undo", warning.split()[-1])
         assert {name: file.read_text() for name, file in files.items()} == {"older": "older\n", "newer": "newer\n"}
         assert mini.fault("terminal", "remove", "older", code=5)["reason"] == "uncommitted"
-        assert f"move out of the home {files['older'].parents[1]}" in mini.run("init", "--purge", code=5).out
-        rescued = Path(mini.ask("init", "--purge", "--yes")["rescued"])
+        assert str(files["older"].parents[1]) in [
+            one["path"] for one in mini.ask("self", "uninstall", "--dry-run")["work"]
+        ]
+        rescued = Path(mini.ask("self", "uninstall", "--yes")["saved"])
         assert [git(mini, tree, "status", "-s") for tree in rescued.glob("task-*/tree")] == ["?? only.txt\n"] * 2
 
 
@@ -413,12 +415,10 @@ def test_terminals_go_on_when_either_machine_gets_a_new_key_and_end_when_their_o
 def test_purging_names_running_terminals_and_leaves_no_tmux(tmp_path):
     with open_terminal_network(tmp_path) as network:
         node = network.node("laptop").up()
-        terminal = new(node)
+        new(node)
         server = int(tmux(node, "display", "-p", "#{pid}"))
-        assert "--terminals" in node.fault("init", "--purge", "--yes", code=5)["hint"]
-        enter(node, terminal, "exit")
-        until("it has ended", lambda: row_of(node, terminal)["status"] == "ended")
-        node.run("init", "--purge", "--yes")
+        assert [one["ends"] for one in node.ask("self", "uninstall", "--dry-run")["running"]] == [True]
+        node.run("self", "uninstall", "--yes")
         until("the server is gone", lambda: not is_running(server))
         assert not node.home.exists()
 

@@ -136,7 +136,7 @@ def _get(arguments: argparse.Namespace, console: Console) -> int:
 def _note_value_in_effect(console: Console, key: str, value: object) -> None:
     try:
         found: Any = call(console.home, "config.get", {"key": key})
-    except MeshError:  # No node runs, or one of an earlier version.
+    except MeshError:  # No node runs.
         return
     if found["value"] == value:
         return

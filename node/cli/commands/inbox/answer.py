@@ -21,7 +21,7 @@ from node.cli.names.resolve import misfit, resolve
 from node.cli.names.targets import Target
 from node.cli.parser import ArgumentParser
 from node.cli.shared.tasks.task_report import answer_command
-from node.inbox.items.offers import action_of, answer_arguments, offered
+from node.inbox.items.offers import action_of, answer_arguments
 from node.inbox.items.ticks import takes_ticks
 
 ANSWER_BYTES_MAX = 4096
@@ -106,7 +106,7 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
         name: value for name, value in more.items() if value
     }
     if getattr(arguments, "pick", False):
-        args |= _picked(offered(item), texts)
+        args |= _picked(item, texts)
         text = args["answer"]
     try:
         found: Any = call(console.home, "answer", args)

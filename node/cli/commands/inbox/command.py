@@ -20,7 +20,6 @@ from node.cli.shared.tasks.task_report import answer_command
 from node.cli.table import machine, print_table
 from node.cli.unheard import empty_note
 from node.cli.watch import watch
-from node.inbox.items.offers import offered
 
 LISTED_BYTES_MAX = 4096
 """Bytes of an item that the table shows in full; of a longer one it shows the start, and ``inbox ID`` all."""
@@ -81,7 +80,7 @@ def _print_listing(console: Console, found: list[replies.InboxItem], arguments: 
 def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: argparse.Namespace) -> None:
     empty = "no such items" if filters_of(arguments) else "nothing waits for you"
     now = datetime.now(UTC)
-    found = sorted(map(offered, found), key=lambda row: not row["actionable"])
+    found = sorted(found, key=lambda row: not row["actionable"])
     ready = [] if arguments.id or arguments.limit or filters_of(arguments) else _ready(console)
     # The output of a detached run was named nowhere yet, so it gets a row.
     counted_runs = [row for row in ready if row.get("is_run") and not row.get("left_bytes")]
@@ -113,7 +112,7 @@ def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: ar
 
 
 def _ready(console: Console) -> Any:
-    """List the finished work that waits; an agent and a node of an older version get none."""
+    """List the finished work that waits; an agent gets none."""
     try:
         return call(console.home, "ready", {"all": True})
     except NodeError:
@@ -136,15 +135,8 @@ def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
 
 def _print_hooks(console: Console) -> None:
     """Name the machines whose prompts cannot be answered from the inbox."""
-    try:
-        machines: Any = call(console.home, "inbox.hooks")
-    except NodeError:
-        console.note(
-            "the running node lists only tasks until it is restarted; for sessions: hivemesh fleet --state needs_you"
-        )
-        return
-    key = "label" if machines and "label" in machines[0] else "name"  # A node before 0.6.0 gives no label.
-    without, unknown = ([shown(one[key]) for one in machines if one["hooks"] is state] for state in (False, None))
+    machines: Any = call(console.home, "inbox.hooks")
+    without, unknown = ([shown(one["label"]) for one in machines if one["hooks"] is state] for state in (False, None))
     if len(machines) == 1 and without:
         console.note(
             "this machine has no hooks, so prompts can be answered only in their sessions; to add them: hivemesh init"
@@ -174,4 +166,4 @@ def item_lines(console: Console, row: replies.InboxItem, now: datetime) -> list[
 
 def why_not_answerable(row: replies.InboxItem) -> str:
     """Return why an item cannot be answered from here."""
-    return str(row.get("how") or offered(row)["actions"][0]["refused"])
+    return str(row.get("how") or row["actions"][0]["refused"])

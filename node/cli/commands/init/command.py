@@ -50,7 +50,6 @@ _MODES = {
     "check": "list what is missing, and exit with 1 if anything is",
     "upgrade": "rewrite the installed plugins for this version",
     "remove": "take the plugins out of the agents' folders",
-    "purge": "also stop HiveMesh, and delete its service, keys, settings and data",
 }
 
 
@@ -101,30 +100,20 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     mode = arguments.mode
-    for option in (
-        "hooks",
-        "all_logins",
-        "status_line",
-        "service",
-        "runs",
-        "answer_from",
-        "weekly_usd",
-        "role",
-        *(("agent",) if mode == "purge" else ()),
-    ):
+    for option in ("hooks", "all_logins", "status_line", "service", "runs", "answer_from", "weekly_usd", "role"):
         if mode and getattr(arguments, option) is not None:
             raise Usage(f"init: --{option.replace('_', '-')} does not go with --{mode}", hint="hivemesh init --help")
     if arguments.replace_trusted and mode != "upgrade":
         raise Usage("init: --replace-trusted needs --upgrade", hint="hivemesh init --upgrade --replace-trusted")
-    settings = _settings(console, or_defaults=mode in ("remove", "purge"))
+    settings = _settings(console, or_defaults=mode == "remove")
     plugins = [plugin for plugin in plugins_of(console, settings) if arguments.agent in (None, plugin.agent)]
     if mode == "check":
         return _check(
             console, [one for one in plugins if arguments.agent or one.part.is_expected or one.is_installed()]
         )
     refuse_agents("init", console.home, plugins)
-    if mode in ("remove", "purge"):
-        answer = _purge(console, plugins) if mode == "purge" else _remove(console, plugins)
+    if mode == "remove":
+        answer = _remove(console, plugins)
     elif mode:
         answer = _upgrade(console, plugins, is_agreed=arguments.replace_trusted)
     else:
@@ -404,16 +393,6 @@ def _remove(console: Console, plugins: list[Plugin]) -> dict[str, object]:
         "removed; running sessions keep the hooks until they end" if any(plan.values()) else "no plugin is installed",
     )
     return _changes(plan)
-
-
-def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
-    from node.cli.commands.init.purge import purge
-    from node.machines.upkeep.purge import refuse_running_tasks
-
-    refuse_running_tasks(console.home)
-    plan = {plugin: plugin.plan_removal() for plugin in plugins}
-    _show(console, plan)
-    return _changes(plan) | purge(console, plugins)
 
 
 def _show(console: Console, plan: Plan, *, installing: bool = False) -> None:

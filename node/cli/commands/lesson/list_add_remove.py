@@ -326,7 +326,7 @@ def _note_effect(console: Console, rows: Any) -> None:
 def _note_other_machines(console: Console) -> None:
     try:
         gaps: Any = call(console.home, "trust.gaps")
-    except MeshError:  # The lesson is stored, also by a node that still runs an older version.
+    except MeshError:  # The lesson is stored all the same.
         return
     if names := ", ".join(gaps["withholding"].values()):
         console.note(f"not used on {shown(names)}, unless you accept it there too")

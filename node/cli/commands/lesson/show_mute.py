@@ -68,9 +68,6 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_lesson(console: Console, found: Any) -> None:
-    if "people" not in found:  # the running node is of an older version
-        print_fields(console, found)
-        return
     names = (
         "lesson",
         "scope",

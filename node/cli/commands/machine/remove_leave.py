@@ -118,7 +118,7 @@ def _remove(console: Console, removals: Sequence[_Removal], *, is_list: bool = F
 
 
 def _label(issued: Any) -> str:
-    return shown(issued.get("label") or issued["name"])  # The running node may be older.
+    return shown(issued["label"])
 
 
 def offer_removal(console: Console, joined: Any) -> list[str]:
@@ -142,7 +142,7 @@ def offer_removal(console: Console, joined: Any) -> list[str]:
 def _name_work(console: Console, going: list[str]) -> None:
     if console.as_json:
         return
-    with suppress(MeshError):  # The running node may be older.
+    with suppress(MeshError):  # The removal is done all the same.
         found = call(console.home, replies.TASKS_UNCLAIMED, {"going": going}, timeout_s=None)
         if found["tasks"]:
             console.note("work that stays where it ran:")
@@ -245,7 +245,7 @@ def _show_plan(console: Console, plan: dict[str, Any], name: str) -> None:
         console.note(
             f"{counted(len(plan['tasks']), 'task')} with this machine will end: {', '.join(map(shown, plan['tasks']))}"
         )
-    if lessons := plan.get("lessons"):  # The running node may be older.
+    if lessons := plan["lessons"]:
         console.note(f"only it has {counted(len(lessons), 'lesson')}, which you can keep afterwards")
     asks = console.asks_person()
     for issued in plan["issued"]:

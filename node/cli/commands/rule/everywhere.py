@@ -87,7 +87,6 @@ def print_reach(console: Console, machines: Machines, verb: str = "applies to") 
         return
     machines = named_by_label(console, machines)
     follow = [one for one in machines if one["state"] == "bound" and not one["keeps"]]
-    # A node of 0.3.0 that still runs after an update has no such field.
     names = [one["name"] for one in follow if verb != "applies to" or one.get("enforced")]
     if verb and names:
         later = ", and each machine that you add" * (len(machines) == 1 and verb == "applies to")

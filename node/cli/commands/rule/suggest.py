@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import argparse
-from contextlib import suppress
 from typing import Any
 
-from node.cli.client import NodeError, call
+from node.cli.client import call
 from node.cli.console import Console, counted, shown
 
 
@@ -19,9 +18,9 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def mention_new(console: Console) -> None:
     """Say if the node has found insights that were not shown."""
-    with suppress(NodeError):  # A node of an older version still runs.
-        if isinstance(count := call(console.home, "gate.insights.new"), int) and count:
-            console.note(f"{counted(count, 'new insight')}: hivemesh rule suggest")
+    count: Any = call(console.home, "gate.insights.new")
+    if count:
+        console.note(f"{counted(count, 'new insight')}: hivemesh rule suggest")
 
 
 def _insights(arguments: argparse.Namespace, console: Console) -> int:

@@ -32,7 +32,7 @@ def search(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_found(console: Console, found: Any) -> None:
-    ranked = found.get("ranked", [])  # The running node may be older.
+    ranked = found["ranked"]
     exact = len(found["hits"])
     hits = named_by_label(console, found["hits"] + ranked)
     for at, hit in enumerate(hits):

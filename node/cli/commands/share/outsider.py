@@ -129,7 +129,6 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         "rate_per_min": arguments.rate,
         "per_day": arguments.per_day,
         "url": arguments.url,
-        "no_index": True,  # A running node of version 0.2.0 refuses without it.
         "folder": working_folder(),
     }
     from node.cli.commands.share.link_checks import name_indexed
@@ -218,7 +217,7 @@ def _print_issued(console: Console, found: Any, wants_link: bool) -> None:
 
     host = found.get("host")
     lacks_address = host and not host["url"] and "://127.0.0.1:" in found["serve_at"]
-    has_page = "page" in found and not lacks_address  # A running node of an older version sends none.
+    has_page = "page" in found and not lacks_address
     is_link = has_page and found["serve_at"] != URL_DEFAULT and wants_link and not console.verbose
     if is_link:
         _print_link(console, found)

@@ -62,8 +62,6 @@ def register(name: str, parser: ArgumentParser) -> None:
 
 
 def _new(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.node is None and len(tail := arguments.tail or []) == 1 and not tail[0].startswith("-"):
-        arguments.node, arguments.tail = tail[0], None  # Released versions read `new -- MACHINE` so.
     if empty := next((name for name in (*_TEXTS, "fork", "prompt", "role") if getattr(arguments, name) == ""), None):
         raise Usage(
             f"new: {'MACHINE' if empty == 'node' else '--from' if empty == 'start' else '--' + empty} is empty",

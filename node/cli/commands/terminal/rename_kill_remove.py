@@ -111,6 +111,6 @@ def confirm_terminals(console: Console, question: str) -> bool:
     except NodeError as error:
         if error.reason != "version":
             raise
-        running = []  # A node of an earlier version has none.
+        running = []  # `down` also stops a node of the first release, which has none.
     names = ", ".join(shown(one["title"]) for one in running)
     return not running or console.ask(f"Terminals run here: {names}. {question}")

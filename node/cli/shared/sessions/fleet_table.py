@@ -1,7 +1,7 @@
 """The table of ``fleet``: on a terminal a row for each session or terminal with details below it, in a pipe one line
 for each.
 
-Fields that an older node does not send are read with ``get``. A terminal in which no agent runs has no ``session``.
+A terminal in which no agent runs has no ``session``.
 """
 
 from __future__ import annotations

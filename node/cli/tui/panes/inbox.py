@@ -25,7 +25,6 @@ from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, LineView,
 from node.cli.tui.panes.pane import Act, ListPane, field_lines
 from node.cli.tui.request import action_lines, asker, mark_style, marked_lines
 from node.cli.tui.state import POLL_S
-from node.inbox.items.offers import offered
 from node.inbox.items.title import item_title
 
 WHOLE_BYTES_MAX = 1 << 20
@@ -121,7 +120,7 @@ class InboxPane(ListPane):
 
     def _take(self, items: Sequence[replies.InboxItem]) -> None:
         first = self._items is None
-        items = sorted(map(offered, items), key=lambda item: (not item["actionable"], item["kind"] not in _PROMPTS))
+        items = sorted(items, key=lambda item: (not item["actionable"], item["kind"] not in _PROMPTS))
         self._items = {(item["node"], item["id"]): item for item in items}
         self._draw_list()
         wanted = next((key for key, item in self._items.items() if self._is_subject(item)), None) if first else None
@@ -233,7 +232,7 @@ class InboxPane(ListPane):
             (one for one in found if (one["node"], one["id"]) == (item["node"], item["id"]) and one["complete"]), None
         )
         if wanted and whole is not None:
-            self._whole = (identity(item), item["actions"]), offered(whole)
+            self._whole = (identity(item), item["actions"]), whole
             self.draw()
 
     @property

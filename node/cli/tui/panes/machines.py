@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
 
-from mesh.base.errors import MeshError
 from node.base import replies
 from node.cli.commands.machine.command import PEERS_HEADS, peer_cells
 from node.cli.console import age
@@ -58,8 +56,7 @@ class MachinesPane(ListPane):
         while True:
             status = await self.client.call(replies.STATUS)
             peers = await self.client.call(replies.PEERS, {"members": True, "load": True})
-            with suppress(MeshError):  # A node that still runs an older version lacks it.
-                self._quota = await self.client.call("quota")
+            self._quota = await self.client.call("quota")
             own: Any = {
                 **status["node"],
                 "node": status["node"]["id"],

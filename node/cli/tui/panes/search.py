@@ -73,7 +73,7 @@ class SearchPane(Pane):
     def draw(self) -> None:
         """Show the hits."""
         text, found = self._state["text"], self._state["found"]
-        ranked = found.get("ranked", []) if found else []
+        ranked = found["ranked"] if found else []
         exact = found["hits"] if found else []
         hits = exact + ranked
         count = f"{'the first ' * (len(exact) >= HITS_MAX)}{counted(len(exact), 'hit')} for " * bool(found)
@@ -102,7 +102,7 @@ class SearchPane(Pane):
     def commands(self) -> Iterator[Command]:
         """Open a hit, or ask again."""
         if isinstance(at := self.view.item, int) and self._state["found"]:
-            hit = (self._state["found"]["hits"] + self._state["found"].get("ranked", []))[at]
+            hit = (self._state["found"]["hits"] + self._state["found"]["ranked"])[at]
             session = {name: hit[name] for name in ("node", "name", "agent", "session", "title", "at")}
             show = ShowPane("conversation", session | {"search": self._state | {"chosen": at}})
             yield Command("enter", "", partial(self.post_message, show), "open")

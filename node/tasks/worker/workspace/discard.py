@@ -24,7 +24,7 @@ from trio.to_thread import run_sync
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
-from node.base.messages.output import NAMED_MAX, OUTPUT_REVISION, LeftOutput, OutputCopy
+from node.base.messages.output import NAMED_MAX, OutputCopy
 from node.base.operations.protocol import STARTS_WITHOUT
 from node.base.system.cache import set_aside
 from node.tasks.state.context import TaskContext
@@ -126,14 +126,6 @@ def sentence_of(copy: OutputCopy) -> str:
     what = {"agent": "an agent's work", "outside": "a run's output"}.get(copy.reason, "output in a workspace")
     instead = f", and its earlier version stays as {copy.older_id}" if copy.older_id else ""
     return f"{what}{first} was saved{instead}; to bring it back on the worker, there: hivemesh undo {copy.id}"
-
-
-def note_for_old_requester(context: TaskContext, task: Task, left: LeftOutput | None) -> str:
-    """Name the copies in words, if the task's requester ignores that part of a report."""
-    requester = context.directory.member(task.key.requester)
-    if left is None or requester is None or requester.revision is None or requester.revision >= OUTPUT_REVISION:
-        return ""
-    return "".join(f"{sentence_of(copy)}. " for copy in left.set_aside)
 
 
 def output_in(workspace: Path) -> dict[str, Path]:

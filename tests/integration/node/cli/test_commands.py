@@ -21,6 +21,7 @@ from node.base.home.paths import find_home
 from node.base.operations.questions import Question, answers_of
 from node.cli.commands import COMMANDS
 from node.cli.commands.help.texts import all_texts
+from node.inbox.items.offers import with_offers
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
 from tests.fakes.commands import PROGRAM, Ran, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
@@ -466,7 +467,6 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "label": "l",
                     "rate_per_min": 3,
                     "per_day": 9,
-                    "no_index": True,
                     "folder": str(tmp_path),
                 },
             ),
@@ -761,10 +761,10 @@ def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
     what = "laptop wants to run a command here with the tree aaaabbbbcccc of proj, WITHOUT A SANDBOX"
     command = "sh -c '" + "x" * 200 + " && hivemesh up'"
     items = [
-        {**WAITING, "what": what, "command": command, "complete": False},
+        with_offers({**WAITING, "what": what, "command": command, "complete": False}),
         {**WAITING, "id": "wait-2", "complete": True},
     ]
-    with FakeDaemon(find_home(str(tmp_path), {}), {"inbox": items, "answer": {}}):
+    with FakeDaemon(find_home(str(tmp_path), {}), EMPTY | {"inbox": items, "answer": {}}):
         lines = call_here(tmp_path, "inbox").out.splitlines()
         assert lines[0].split() == ["ID", "KIND", "MACHINE", "SINCE"]
         assert lines[2:4] == [f"    {what}", f"    $ {command}"]

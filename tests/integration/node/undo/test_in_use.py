@@ -11,7 +11,7 @@ import pytest
 
 from node.base.system import file_writers, processes
 from node.base.system.file_writers import Writer, find_writers
-from node.machines.upkeep.rescue import link_tree, list_only_copies, rescue_one
+from node.machines.upkeep.rescue import list_only_copies, rescue_one
 from tests.fakes.commands import call_here
 from tests.fakes.database_server import checked_rows, open_database_server
 from tests.fakes.destroyed import shell
@@ -156,7 +156,7 @@ def test_an_uninstall_saves_a_deleted_database_folder_whole(agent, tmp_path, kin
     getattr(agent, how)("rm -rf db")
     home = agent.home
     [copy] = list_only_copies(home, [Path(home.undo_dir)])
-    rescue_one(home, copy, link_tree, tmp_path / "saved")
+    rescue_one(home, copy, tmp_path / "saved")
     files = tmp_path / "saved/files"
     assert shell(files, CONTENTS) == before
     if kind == "postgres":

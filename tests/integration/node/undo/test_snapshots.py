@@ -19,7 +19,7 @@ from node.hooks import save_before_call
 from node.hooks.undo.background import BackgroundSnapshots
 from node.hooks.undo.markers import call_name, drop_marker
 from node.hooks.unsaved import UNSAVED, note_names
-from node.machines.upkeep.rescue import list_only_copies, rescue
+from node.machines.upkeep.rescue import list_only_copies, rescue_one
 from node.undo.snapshots import changing, scan, selection, tree_store
 from node.undo.snapshots.prune import expire
 from node.undo.snapshots.recorder import Recorder
@@ -435,7 +435,9 @@ def test_each_content_is_stored_once_and_a_project_makes_room_only_among_its_own
     assert ({other, accident, ids[-1]} <= listed, ids[0] in listed) == (True, False)
     sizes = [path.stat().st_size for path in Path(agent.home.undo_dir).glob("*/objects/*")]
     assert sizes.count((shop / "large").stat().st_size) == 1
-    place = rescue(agent.home, list_only_copies(agent.home, [Path(agent.home.undo_dir)]))
+    (place := shop.parent / "saved").mkdir()
+    for one in list_only_copies(agent.home, [Path(agent.home.undo_dir)]):
+        rescue_one(agent.home, one, place / one.name)
     assert [path.read_text() for path in place.glob("*/files/*")] == ["mine\n"]
     expire(agent.home.undo_dir, time.time_ns() // 1_000_000 + KEPT_MS + 1000)
     assert tree_store.TreeStore.all_in(agent.home.undo_dir) == []

@@ -10,16 +10,20 @@ import trio
 from node.base.home.paths import find_home
 from node.cli.client import ANSWER_S
 from node.cli.commands import status
+from node.inbox.items.offers import with_offers
 from tests.fakes.answers import INVITE, MANY, TASK, WAITING
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
 
-ISSUED = [{"node": name, "name": name, "kept": name == "old", "first_seen": None} for name in ("tower", "old", "attic")]
+ISSUED = [
+    {"node": name, "name": name, "label": name, "kept": name == "old", "first_seen": None}
+    for name in ("tower", "old", "attic")
+]
 CASES = [
     (
         "inbox",
-        {"inbox.hooks": [{"name": "a", "hooks": True}, {"name": "b", "hooks": False}]},
+        {"inbox.hooks": [{"label": "a", "hooks": True}, {"label": "b", "hooks": False}]},
         "1 of 2 machines have hooks; none on b",
     ),
     (
@@ -27,7 +31,11 @@ CASES = [
         {"expel.plan": {**MANY["expel.plan"], "name": "boss", "issued": ISSUED}},
         "hivemesh machine remove boss --keep tower --keep old --keep attic\n",
     ),
-    ("inbox answer wait neither", {"inbox": [{**WAITING, "kind": "question"}]}, 'answered "neither": run a command'),
+    (
+        "inbox answer wait neither",
+        {"inbox": [with_offers({**WAITING, "kind": "question"})]},
+        'answered "neither": run a command',
+    ),
     ("say k7 add a line", {}, 'hivemesh say k7 "add ..."'),
     (
         "wait a",

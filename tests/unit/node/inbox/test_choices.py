@@ -11,9 +11,9 @@ from node.base.messages.inbox import QuestionSpan, SessionRequest, Span
 from node.base.messages.tasks import WaitingBody
 from node.inbox.inbox import InboxItem
 from node.inbox.items.call_text import escaped_lines, questions_of, questions_text, with_answers
-from node.inbox.items.choices import Asked, Choice, parse_older
+from node.inbox.items.choices import Asked, Choice
 from node.inbox.items.item import make_item
-from node.inbox.items.offers import answer_arguments, offered, read_picks, with_offers
+from node.inbox.items.offers import read_picks, with_offers
 from node.inbox.records import BODY_BYTES_MAX
 from node.inbox.sources.questions import chosen
 from node.tasks.agent.prompt_format import encode_answer, question_body, read_question_untrusted
@@ -62,26 +62,8 @@ def test_an_answer_that_does_not_fit_is_refused(choices):
 
 
 @pytest.mark.parametrize("spans", [(), (QuestionSpan(Span(5, 9999), False, ()),)])
-def test_without_usable_positions_the_label_is_sent_as_text(spans):
-    assert read_picks(row_of(replace(item_of(TABLE).body, asked=spans)), ["1"], [])[1] == "Yes: drop it"
-
-
-def test_a_node_that_was_not_restarted_gets_the_label_as_text():
-    row = offered(InboxItem(bytes(16), item_of(TABLE).body).json("mini") | {"can_answer": True})
-    assert answer_arguments(row, row["actions"][0], {"choices": ["2"], "words": [""]})["answer"] == "Yes: keep it"
-
-
-@pytest.mark.parametrize(
-    ("text", "count", "labels"),
-    [
-        ("Which?\n  - A: fast\n  - B", 1, [["A", "B"]]),
-        ("Which?\n  - Plan: A\n  - Plan: B\n# with {}", 1, [["Plan: A", "Plan: B"]]),
-        ("1. Port?\n2. Which?\n  - A", 2, [[], ["A"]]),
-        ("Port?", 2, [[], []]),
-    ],
-)
-def test_the_choices_of_an_older_machine_are_found(text, count, labels):
-    assert [[each.label for each in one.choices] for one in parse_older(text, count, numbered=False)] == labels
+def test_without_usable_positions_a_question_is_answered_in_words(spans):
+    assert read_picks(row_of(replace(item_of(TABLE).body, asked=spans)), [""], ["drop it"])[1] == "drop it"
 
 
 def test_an_option_of_a_decision_can_have_a_colon():

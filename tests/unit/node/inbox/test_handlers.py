@@ -24,5 +24,5 @@ async def test_a_caller_that_goes_away_leaves_no_watcher_behind() -> None:
         flag=bool, optional_text=lambda *a, **k: None, optional_integer=lambda *a, **k: None, event=gone, agent=None
     )
     with pytest.raises(Unreachable):
-        await InboxHandlers(part, part, part, part, part, bool, part).inbox(call)
+        await InboxHandlers(part, part, part, part, bool, part).inbox(call)
     assert not send.statistics().open_receive_channels

@@ -9,7 +9,6 @@ import pytest
 from textual import events
 
 from node.cli.tui import answers, notices
-from node.inbox.items.offers import offered
 from tests.fakes.fleet_screen import by_menu, item, on_asyncio, press, ready, row, shows, state_of, text_of, until
 from tests.integration.node.cli.tui.test_app import _quick, asked, screen  # noqa: F401  # a fixture
 
@@ -20,11 +19,8 @@ VIEWS = pytest.mark.parametrize("view", ["list", "inbox"])
 
 def question() -> dict[str, Any]:
     choices = [{"label": label, "about": None, "asks": None, "draft": None} for label in ("Cut later", "Document it")]
-    listed = offered(item(ASKING, PROSE, kind="question", form="text"))
-    return listed | {
-        "asked": [{"text": PROSE, "several": False, "words": "instead", "choices": choices}],
-        "of_older_node": False,
-    }
+    listed = item(ASKING, PROSE, kind="question", form="text")
+    return listed | {"asked": [{"text": PROSE, "several": False, "words": "instead", "choices": choices}]}
 
 
 async def show(app: Any, view: str, shown: dict[str, Any]) -> None:
@@ -94,7 +90,7 @@ async def test_a_request_that_came_behind_a_dialog_has_its_first_second_afterwar
 @on_asyncio
 async def test_any_action_of_an_item_has_a_number_and_is_in_the_menu(view: str, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(answers, "SETTLE_S", 0)
-    listed = offered(item(ASKING, "ls"))
+    listed = item(ASKING, "ls")
     send = {"answer": "allow", "lasting": 1}
     listed["actions"].append(
         listed["actions"][0] | {"do": "new", "label": "Accept edits for this session", "send": send}

@@ -1,4 +1,4 @@
-"""``init --purge`` deletes only what HiveMesh made."""
+"""A purge deletes only what HiveMesh made."""
 
 from __future__ import annotations
 

@@ -1,12 +1,9 @@
-"""``init --purge`` leaves what exists nowhere else outside the home, where plain git can use it."""
+"""What exists nowhere else is saved outside the home, where plain git can use it."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
-from mesh.base.errors import OurFault
 from node.base.git.bare import make_bare, set_work_tree
 from node.base.home.paths import find_home
 from node.machines.upkeep import rescue
@@ -47,10 +44,11 @@ def test_trees_and_set_aside_work_are_usable_after_a_purge(tmp_path: Path):
     assert copy is not None
     assert [one.name for one in only_copies(home)] == [f"task-{TASK}", f"undo-{copy.id}"]
 
-    places: list[Path] = []
-    assert purge_home(home, places.append) == []
-    [place] = places
-    assert (place.parent, place.stat().st_mode & 0o777, (tmp_path / "home").exists()) == (tmp_path, 0o700, False)
+    (place := tmp_path / "saved").mkdir()
+    for one in only_copies(home):
+        rescue.rescue_one(home, one, place / one.name)
+    assert purge_home(home) == []
+    assert not (tmp_path / "home").exists()
     assert [git(place / f"task-{TASK}/tree", *words) for words in (["status", "-s"], ["show", "HEAD:a"])] == [
         "?? new",
         "one",
@@ -61,14 +59,3 @@ def test_trees_and_set_aside_work_are_usable_after_a_purge(tmp_path: Path):
     git(shop, "gc", "-q", "--prune=now")
     git(shop, "fetch", "-q", str(next(place.glob("*/*.bundle"))), "refs/*:refs/rescued/*")
     assert git(shop, "rev-parse", "refs/rescued/heads/lost") == commit
-
-
-def test_the_home_stays_if_its_work_cannot_be_moved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    def fail(*_: object) -> None:
-        raise PermissionError(13, "Permission denied")
-
-    write(tmp_path / "home", {"mesh.db": "", f"tasks/{TASK}/tree/a": "work\n"})
-    monkeypatch.setattr(rescue.shutil, "move", fail)
-    with pytest.raises(OurFault, match="so the home stays"):
-        purge_home(find_home(str(tmp_path / "home"), {}))
-    assert (tmp_path / f"home/tasks/{TASK}/tree/a").exists()

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.base.home.paths import find_home
-from node.machines.upkeep.rescue import list_only_copies, rescue
+from node.machines.upkeep.rescue import list_only_copies, rescue_one
 from node.tasks.worker.workspace import lifecycle
 from node.undo.store import list_copies
 from tests.fakes.overlays import until
@@ -85,6 +85,7 @@ async def test_eviction_age_a_crash_and_a_purge_lose_none(tmp_path: Path, monkey
         assert "hivemesh undo" in tasks.context.warnings()[0]
     assert sorted(one["out/model"] for one in copies(two).values()) == ["a", "b", "d"]
     home = find_home(str(two.mini.folder), {})
-    place = rescue(home, list_only_copies(home, [home.repos_dir]))
-    assert place is not None
+    place = tmp_path / "saved"
+    for one in list_only_copies(home, [home.repos_dir]):
+        rescue_one(home, one, place / one.name)
     assert [one.read_text() for one in place.glob("*/files/**/*") if one.is_file()] == ["c"]

@@ -21,13 +21,6 @@ from node.cli.commands.help.texts import all_texts, arguments_at, children, find
 from node.cli.parser import ArgumentParser, GlobalOptions, shown_options
 from tests.fakes.commands import ROOT, call_here
 
-RELEASED_PAGES = (
-    "two-machines team outsider cluster cli jobs pull_requests sessions terminals tui record dashboard move profile "
-    "spend hold interrupts mail claims health hooks tools delegating rules hive gate review prompts model claude-code "
-    "notices http phone sharing index search server access migrating operating macos scale metrics limits threats "
-    "glossary"
-)
-
 
 @pytest.fixture(autouse=True)
 def parsers_made_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -124,15 +117,13 @@ def test_a_mistyped_command_gets_the_nearest_one(line, hint):
     assert (code, json.loads(out)["error"]["hint"].partition("; else ")[0]) == (2, hint)
 
 
-def test_a_released_name_of_a_page_prints_the_page_with_its_subject(tmp_path):
-    for name in RELEASED_PAGES.split():
-        assert call_here(tmp_path, "help", name).out == find_page(name).read_text(), name
+def test_a_name_outside_the_manual_is_no_page():
     assert find_page("../README") is None
 
 
 def test_the_usual_terms_lead_to_their_pages():
-    found = [find_page(name).stem for name in ("notifications", "tui", "memory", "problems", "glossary")]
-    assert found == ["screens-and-notices", "screens-and-notices", "memory", "troubleshooting", "glossary"]
+    found = [find_page(name).stem for name in ("notifications", "memory", "problems", "glossary")]
+    assert found == ["screens-and-notices", "memory", "troubleshooting", "glossary"]
 
 
 @pytest.mark.parametrize(
