@@ -69,7 +69,6 @@ from node.machines.feature import EVENTS, INTRODUCTIONS, MACHINE_TRUST, MACHINES
 from node.machines.hole_punch import HOLE_PUNCH
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION, UNCLAIMED
 from node.machines.mesh import MESH, open_mesh
-from node.machines.migrate_rights import migrate_rights
 from node.machines.port_mapping.feature import PORT_MAPPING
 from node.machines.query_server.feature import QUERY_SERVER, SERVER_SETUP
 from node.machines.space.feature import ENDED_SESSIONS, SPACE
@@ -77,6 +76,7 @@ from node.machines.ssh.feature import PIPES, SSH_ROUTES
 from node.machines.trust import own_admins, own_keys
 from node.machines.update.feature import UPDATES
 from node.machines.upkeep.feature import UPKEEP
+from node.migrations.start import migrate_home
 from node.sessions.feature import CALLERS, DELIVERY, FLEET, SAY, SESSION_DETAILS, SHARE_TABLE, SHARES, WATCHER
 from node.sessions.record.feature import RECORD
 from node.sessions.search.feature import SEARCH
@@ -264,7 +264,7 @@ async def open_node(
             node.live.members = lambda: [node.replica.me, *node.replica.members()]
             node.live.admins = lambda: own_admins(node.replica)
             node.live.own_keys = lambda: own_keys(node.replica)
-            await migrate_rights(node)
+            await migrate_home(node)
             mesh = node.get(MESH)
             # The links start last, so that every channel and record finds its feature.
             async with node.open(FEATURES), trio.open_nursery() as nursery:

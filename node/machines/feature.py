@@ -22,9 +22,8 @@ from node.machines.handlers import MachineHandlers
 from node.machines.introductions import Introductions
 from node.machines.invite_answers import InviteAnswers
 from node.machines.joint_introductions import JointIntroductions
-from node.machines.managed import Managed, open_note
+from node.machines.managed import MANAGED_NOTE, Managed
 from node.machines.mesh import MESH
-from node.machines.migrate_rights import migrate_notes
 from node.machines.node_handlers import NodeHandlers
 from node.machines.other_versions import OtherVersions
 from node.machines.pool.load import report_load
@@ -109,9 +108,7 @@ POOL: Feature[object] = Feature(
 
 
 async def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
-    note = open_note(node)
-    await migrate_notes(node, note)
-    managed = Managed(node, note)
+    managed = Managed(node, node.get(MANAGED_NOTE))
     await managed.review()  # Before any link, and before `join --managed` can set it for the new fleet.
     node.live.write_on_reload(managed.update_note)
     node.wrap(replies.CONFIG_SET, managed.confirm)

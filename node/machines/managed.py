@@ -15,7 +15,7 @@ from mesh.base.errors import MeshError, OurFault
 from mesh.records.kinds import EXPULSION
 from node.base import replies
 from node.base.config.settings import unset_setting
-from node.base.features import Node
+from node.base.features import Feature, Node
 from node.base.messages.inbox import PROBLEM
 from node.base.operations.call import Call
 from node.base.operations.server import HandlerOf
@@ -47,6 +47,9 @@ class ManagedNote:
 
     membership: str = ""
     is_doubtful: bool = False
+
+
+MANAGED_NOTE: Feature[StateFile[ManagedNote | None]] = Feature("the note of managed", None)
 
 
 class Managed:

@@ -31,6 +31,7 @@ from node.tasks.requester.notifier import Notifier
 from node.tasks.result_handlers import EditGate
 from node.tasks.service import Tasks, open_tasks
 from node.tasks.space.declined import drop_everywhere
+from node.tasks.state.context import RefStores
 from node.tasks.state.task import Task
 
 SUBMITTING = {
@@ -106,11 +107,13 @@ def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Tasks]
         clock=read_clock,
         entropy=secrets.token_bytes,
         explain_absence=node.explain_absence,
+        stores=node.get(REF_STORES),
         ended=node.get(NOTIFIER).notify,
         entered=partial(_record_state, node.journal, node.replica),
     )
 
 
+REF_STORES: Feature[RefStores] = Feature("the ref stores", None)
 TASKS: Feature[Tasks] = Feature("tasks", _open)
 
 

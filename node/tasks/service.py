@@ -74,7 +74,7 @@ from node.tasks.requester.tracker import TaskTracker
 from node.tasks.space.keeper import SpaceKeeper
 from node.tasks.space.notices import why_task_is_gone
 from node.tasks.state.clusters import ClusterTable
-from node.tasks.state.context import TaskContext
+from node.tasks.state.context import RefStores, TaskContext
 from node.tasks.state.events import CancelAsked
 from node.tasks.state.lease import DAY_MS
 from node.tasks.state.output_reader import READ_BYTES, LogReader, Piece, log_end
@@ -522,6 +522,7 @@ async def open_tasks(
     entered: Callable[[Task, str], None] = lambda task, state: None,
     add_line: Callable[[str, int], Awaitable[None]],
     brakes: StartConditions | None = None,
+    stores: RefStores | None = None,
     explain_absence: Callable[[NodeId], Check | None] = lambda _: None,
     questions: NodeQuestions | None = None,
 ) -> AsyncIterator[Tasks]:
@@ -552,6 +553,7 @@ async def open_tasks(
         entered: Called for each state that a task has entered.
         add_line: Inserts a line into this machine's policy, at an index from 0, and applies it.
         brakes: Reasons for which tasks wait; with None every task waits until those of the context are set ready.
+        stores: What the users of ref stores share.
         explain_absence: Returns why there is no link to a machine, and the mend.
         questions: Asks a person in the inbox.
 
@@ -599,6 +601,7 @@ async def open_tasks(
         clusters=ClusterTable(folder.with_name("clusters")),
         brakes=brakes,
         space=space,
+        stores=stores or RefStores(),
         explain_absence=explain_absence,
         questions=questions,
     )

@@ -283,7 +283,9 @@ MANY: dict[str, Any] = {
     "answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
     "hive.status": {"lessons": 1, "owners": ["ana"]},
     "hive.lessons": [LESSON, {**LESSON, "score": None}],
-    "hive.show": LESSON | {"machines": [], "people": [], "examples": [], "warnings": []},
+    "hive.show": LESSON
+    | {"machines": [], "people": [], "examples": [], "warnings": []}
+    | {"mass_max": 8, "half_life_ms": 86_400_000},
     "hive.learn": {"observations": 3},
     "hive.forget": {"lesson": "les-1"},
     "access.grant": GRANT,

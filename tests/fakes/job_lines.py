@@ -14,6 +14,7 @@ from node.jobs.branch.base import take_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.state.actions import Inspect, Merge, MoveLine
 from node.jobs.state.events import Done, Inspected, Merged
+from node.migrations.refs import take_over_refs
 from node.tasks.state.context import RefStores
 from tests.fakes.trees import ENVIRON, git
 
@@ -35,7 +36,7 @@ def make_context(folder: Path):
         undo_dir=folder / "undo",
         environment=environ,
         entropy=os.urandom,
-        stores=RefStores(),
+        stores=RefStores(take_over=take_over_refs),
         times=SimpleNamespace(git_s=120),
         now_ms=lambda: int(time.time() * 1000),
         own_git=Git(environ, time_limit_s=120, trusted_home=True),

@@ -27,7 +27,7 @@ from node.base.system.wheel import build_wheel
 from tests.effort import soak_only
 from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
-from tests.process.nodes import PROGRAM, Node, open_network, until
+from tests.process.nodes import PROGRAM, Node, open_network, repository, until
 from tests.process.ssh_host import SshHost
 from tests.released.installation import RELEASED, V0_1_0, Installation, chosen, version_of
 from tests.released.updates import (
@@ -432,7 +432,7 @@ def test_the_version_is_later_than_every_released_one(wheel: Path) -> None:
 
 @pytest.mark.parametrize("wheel", chosen(*RELEASED[1:]), ids=lambda wheel: wheel.parent.name)
 def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path) -> None:
-    """The released code checks, tries and installs the checkout's wheel; its task and its rules last through that."""
+    """The released code checks, tries and installs the checkout's wheel; its tasks and its rules last through that."""
     with open_network(tmp_path) as network, ThreadPoolExecutor() as threads:
         installed = Installation(tmp_path / "installed", wheel)
         mini = installed.given_to(network.node("mini"))
@@ -445,9 +445,14 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
         mini.run("rule", "add", 'deny command="git push --force*"')
         pair = Pair(network, laptop, mini, installed.packages / "hivemesh")
         packages = installed.packages / "hivemesh/packages"
-        task, verdicts = begin_task(pair, tmp_path), []
+        task, verdicts, shop = begin_task(pair, tmp_path), [], repository(laptop)
+        script = f"touch {tmp_path}/begun; until [ -e {tmp_path}/end ]; do sleep 0.1; done; echo done; echo new > made"
+        meanwhile = laptop.ask("run", "mini", "--detach", "--", "sh", "-c", script, cwd=shop)["task"]
+        until("it runs", (tmp_path / "begun").exists)
         try:
             laptop.end()
+            (tmp_path / "end").touch()
+            until("the old machine has finished it", lambda: mini.ask("task", meanwhile)["state"] == "done")
             laptop.program, laptop.environ = PROGRAM, environ
             until("they are linked", partial(laptop.up().sees, mini))
             update = threads.submit(laptop.run, "--json", "machine", "update", "mini", timeout_s=WAIT_S)
@@ -459,6 +464,10 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
             end_task(pair, tmp_path, task)
         finally:
             (tmp_path / "go").touch()
+            (tmp_path / "end").touch()
+        laptop.run("wait", meanwhile)
+        laptop.run("apply", meanwhile, cwd=shop)
+        assert (laptop.run("logs", meanwhile).out, (shop / "made").read_text()) == ("done\n", "new\n")
         (updated,) = json.loads(update.result().out)["machines"]
         assert (updated["from"].partition("+")[0], updated["state"]) == (version_of(wheel), "updated")
         now = until("mini answers", lambda: status(mini))

@@ -248,7 +248,7 @@ def mac_folders(own: str) -> tuple[str, str]:
     """Return the folder in which the first releases made a home on macOS, and the usual one, given the user's folder.
 
     Tasks run below the home at their real paths, and the space in the first one breaks Makefiles
-    (``node.machines.upkeep.relocate``).
+    (``node.migrations.relocate``).
     """
     return os.path.join(own, "Library", "Application Support", "hivemesh"), os.path.join(
         own, ".local", "share", "hivemesh"

@@ -36,6 +36,7 @@ _KEY = "side, requester, task, attempt"
 _LATER_ROWS = {
     # A task that ended is final, whichever of the two knows of it. Replacing a task deletes its transitions.
     # A job's later state is the one that fits its tasks and refs; replacing a job deletes its other rows.
+    # A clone has one answer, whose row begins with 45 bytes that name the clone. A later no must replace a yes.
     "tasks.db": f"""
         INSERT OR REPLACE INTO main.task SELECT * FROM later.task
             WHERE final OR terminal <> x'' OR ({_KEY}) NOT IN (SELECT {_KEY} FROM main.task);
@@ -43,6 +44,8 @@ _LATER_ROWS = {
         INSERT OR REPLACE INTO main.job SELECT * FROM later.job;
         INSERT INTO main.job_action SELECT * FROM later.job_action ORDER BY rowid;
         INSERT INTO main.job_task SELECT * FROM later.job_task;
+        DELETE FROM main.agreed_setup WHERE substr(id, 1, 13) = CAST('clone answer ' AS BLOB)
+            AND substr(id, 1, 45) IN (SELECT substr(id, 1, 45) FROM later.agreed_setup);
         INSERT OR IGNORE INTO main.agreed_setup SELECT * FROM later.agreed_setup;
         INSERT OR REPLACE INTO main.hold SELECT theirs.* FROM later.hold AS theirs LEFT JOIN main.hold AS ours USING (id)
             WHERE ours.id IS NULL OR (theirs.round, theirs.ended) > (ours.round, ours.ended);

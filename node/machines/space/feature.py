@@ -55,13 +55,6 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
 
         await run_moves(node)
 
-    def select_own(refs: dict[str, str]) -> dict[str, str]:
-        from node.machines.uninstall.inventory import select_own_refs  # slow to import
-
-        return select_own_refs(node.home, refs)
-
-    if node.home.one_folder:  # It may be a short trial beside the person's real home.
-        tasks.context.stores.select_own = select_own
     if not IS_TRIAL:
         nursery.keep_running("the move of refs out of clones", move_refs)
     node.wrap(replies.STATUS, status)

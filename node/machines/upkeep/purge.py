@@ -16,13 +16,12 @@ from mesh.base.errors import OurFault, Refused
 from node.base.home import damaged
 from node.base.home.files import DATABASES, FILES
 from node.base.home.lock import lock_holder, lock_home
-from node.base.home.paths import EXPORTS_FOLDER, TOKEN_FILE, Home
+from node.base.home.paths import EXPORTS_FOLDER, TOKEN_FILE, Home, mac_folders
 from node.base.home.preflight import stopping_file
 from node.base.system.disk import TEMPORARY_PATTERN
 from node.base.system.processes import start_time
 from node.base.system.remove import remove_entry, remove_folder
 from node.limits.checkpoints.store import NAME_PATTERN
-from node.machines.upkeep.relocate import old_link
 from node.machines.upkeep.rescue import OnlyCopy, list_only_copies
 from node.tasks.launcher.executor_handle import has_executor, read_executor_process
 from node.tasks.launcher.kill import ROUND_S, kill_processes
@@ -95,7 +94,13 @@ def own_paths(home: Home) -> list[Path]:
         paths += _own_part(
             Path(home.data_dir, name), f"{_declared('data', name)}|{pattern}" if home.one_folder else _ANY
         )
-    return sorted([*paths, *filter(None, [old_link(home)])])
+    return sorted([*paths, *filter(None, [_old_link(home)])])
+
+
+def _old_link(home: Home) -> Path | None:
+    """Return the link that :mod:`node.migrations.relocate` has left for a home; None if there is none."""
+    first, usual = mac_folders(os.path.normpath(os.path.join(home.data_dir, "..", "..", "..")))
+    return Path(first) if home.data_dir == usual and os.path.islink(first) and os.readlink(first) == usual else None
 
 
 def _declared(folder: str, below: str = "") -> str:

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 from weakref import WeakValueDictionary
 
 import trio
@@ -127,11 +128,11 @@ class RefStores:
 
     Attributes:
         locks: One for each git folder.
-        select_own: Picks this home's refs from those in a clone, which another home may use too.
+        take_over: Moves the refs that a store's clone still has into it; returns False if they must stay.
     """
 
     locks: defaultdict[Path, trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
-    select_own: Callable[[dict[str, str]], dict[str, str]] = dict
+    take_over: Callable[[Any], Awaitable[bool]] | None = None
 
 
 @dataclass(frozen=True, slots=True)

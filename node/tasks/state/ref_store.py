@@ -24,7 +24,6 @@ from node.base.git.bare import make_bare, quoted, read_alternates
 from node.base.git.command import Git, GitFailed
 from node.base.git.unpack import TAKE_CONFIG
 from node.base.projects.work_tree import WorkTree
-from node.base.system.build import IS_TRIAL
 from node.base.system.disk import replace_file
 from node.base.system.files import read_plain
 from node.base.system.remove import remove_folder
@@ -172,23 +171,6 @@ class RefStore:
         with suppress(OSError):  # A read-only clone is still found by its path.
             _write_if_changed(self.clone / LINK, self.git_dir.parent.name.encode())
 
-    async def take_over(self, refs: dict[str, str]) -> None:
-        """Move refs from the clone into the store. They are deleted only when the store has all that they reach."""
-        git, stored = self.context.own_git, await self.read(REFS)
-        moved = {ref: commit for ref, commit in refs.items() if stored.get(ref, commit) == commit}
-        # A name that is taken, and the entries of a reflog, get refs of their own.
-        logged = await git.run(["rev-list", "--walk-reflogs", "--stdin"], git_dir=self.clone, feed=_lines(refs))
-        others = {*refs.values(), *logged.decode().split()}.difference(moved.values())
-        moved |= {f"{REFS}earlier/{commit}": commit for commit in others}
-        await self.change(f"update {ref} {commit}" for ref, commit in moved.items())
-        # A partial clone lacks objects itself.
-        check, feed = ["rev-list", "--objects", "--quiet", "--missing=print", "--stdin"], _lines(moved.values())
-        there = await self.context.isolated_git.run(check, git_dir=self.git_dir, feed=feed)
-        if there and set(there.split()) - set((await git.run(check, git_dir=self.clone, feed=feed)).split()):
-            raise OurFault(f"the copy of the refs of {self.clone} in {self.git_dir} is incomplete, so they stay")
-        await trio.to_thread.run_sync(os.sync)
-        await change_refs(git, self.clone, (f"delete {ref} {commit}" for ref, commit in refs.items()))
-
 
 def locate_store(context: TaskContext, top: Path, git: Git | None = None) -> RefStore:
     """Find the store of a work tree.
@@ -213,15 +195,9 @@ def locate_store(context: TaskContext, top: Path, git: Git | None = None) -> Ref
 async def open_store(context: TaskContext, top: Path, git: Git | None = None) -> RefStore:
     """Find a store as :func:`locate_store` does, and move the refs into it that are still in the clone."""
     store = locate_store(context, top, git)
-    clone = store.clone
-    if store.git_dir == clone:
-        return store
-    async with context.stores.locks[clone]:
-        refs = await read_refs(context.own_git, clone, REFS)
-        if refs and IS_TRIAL:  # The old version must find them if the update is taken back.
-            return RefStore(context, clone, clone)
-        if refs and (own := await trio.to_thread.run_sync(context.stores.select_own, refs)):
-            await store.take_over(own)
+    take_over = context.stores.take_over
+    if take_over is not None and store.git_dir != store.clone and not await take_over(store):
+        return RefStore(context, store.clone, store.clone)
     return store
 
 
@@ -239,7 +215,7 @@ async def _tidy(git: Git, git_dir: Path, *, is_needed: bool) -> None:
     if not refs and not is_needed:
         await remove_folder(git_dir.parent)
         return
-    state = content_id(_lines(refs.values()), size=16)
+    state = content_id(as_lines(refs.values()), size=16)
     if not is_needed and read_plain(git_dir / _TIDIED, 16) != state:
         await git.run(["gc", "--quiet", "--prune=now"], git_dir=git_dir, config={"repack.writeBitmaps": "false"})
         (git_dir / _TIDIED).write_bytes(state)
@@ -249,10 +225,10 @@ async def _copy(git: Git, source: Path, into: Path, commits: Iterable[str]) -> N
     """Give a repository the objects of some commits that it lacks, as one pack."""
     borrowed = {"GIT_ALTERNATE_OBJECT_DIRECTORIES": os.fsdecode(quoted(source / "objects"))}
     listing = ["rev-list", "--objects", "--no-object-names", "--missing=allow-any", "--stdin", "--not", "--all"]
-    ids = await git.run(listing, git_dir=into, env=borrowed, feed=_lines(commits), stdout_bytes_max=LISTED_BYTES_MAX)
+    ids = await git.run(listing, git_dir=into, env=borrowed, feed=as_lines(commits), stdout_bytes_max=LISTED_BYTES_MAX)
     if missing := await _find_missing(git, into, ids):
         packing = ["pack-objects", "--delta-base-offset", "-q", str(into / "objects" / "pack" / "pack")]
-        await git.run(packing, git_dir=into, env=borrowed, config=TAKE_CONFIG, feed=_lines(missing))
+        await git.run(packing, git_dir=into, env=borrowed, config=TAKE_CONFIG, feed=as_lines(missing))
 
 
 async def _find_missing(git: Git, git_dir: Path, ids: bytes) -> list[str]:
@@ -263,7 +239,8 @@ async def _find_missing(git: Git, git_dir: Path, ids: bytes) -> list[str]:
     return [line.split(" ")[0] for line in known.decode().splitlines() if line.endswith(" missing")]
 
 
-def _lines(words: Iterable[str]) -> bytes:
+def as_lines(words: Iterable[str]) -> bytes:
+    """Write the input of a git command that reads one name a line."""
     return os.fsencode("".join(f"{word}\n" for word in words))
 
 

@@ -263,7 +263,7 @@ def _be_node(
     with lock_home(home):
         finish_restore(home)
         if DARWIN:
-            from node.machines.upkeep.relocate import relocate
+            from node.migrations.relocate import relocate
 
             home, obstacles = relocate(home, console.environ.get("HOME") or os.path.expanduser("~"))
             warnings += obstacles

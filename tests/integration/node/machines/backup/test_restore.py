@@ -517,3 +517,18 @@ def test_later_settings_and_carried_files_are_set_aside_and_come_back(home: Home
     assert (home.config_file.read_text(), home.prices_file.exists()) == ("# old\n", False)
     assert set(undo(home.undo_dir).files) == set(later)
     assert {name: (top / name).read_text() for name in later} == later
+
+
+def test_a_clones_answer_since_the_backup_replaces_the_one_in_it(home: Home, file: Path) -> None:
+    def answer(text: bytes) -> bytes:
+        row = b"clone answer " + bytes(32) + text
+        sql(home, "tasks.db", lambda connection: connection.execute("DELETE FROM agreed_setup"))
+        sql(home, "tasks.db", lambda connection: connection.execute("INSERT INTO agreed_setup VALUES (?)", (row,)))
+        return row
+
+    answer(b"earlier")
+    back_up(home, file)
+    later = answer(b"later")
+    restore(home, file)
+    rows = sql(home, "tasks.db", lambda connection: connection.execute("SELECT id FROM agreed_setup").fetchall())
+    assert rows == [(later,)]

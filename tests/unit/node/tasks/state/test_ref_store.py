@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shutil
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from mesh.base.errors import MeshError
-from node.tasks.state import ref_store
+from node.base.home.paths import find_home
+from node.migrations.refs import take_over_refs
 from node.tasks.state.ref_store import open_store, tidy_stores
 from tests.fakes.job_lines import make_context
 from tests.fakes.ref_stores import store_of, stored_refs
@@ -87,9 +89,9 @@ async def test_refs_stay_in_the_clone_during_a_trial_and_if_they_are_another_hom
     context, commit = make_context(tmp_path), snapshot(top, "only")
     git(top, "update-ref", REF, commit)
     with monkeypatch.context() as patch:
-        patch.setattr(ref_store, "IS_TRIAL", True)
+        patch.setattr("node.migrations.refs.IS_TRIAL", True)
         assert await (await open_store(context, top)).read(REF) == {REF: commit}
-    context.stores.select_own = lambda _: {}
+    context.stores.take_over = partial(take_over_refs, home=find_home(str(tmp_path / "other"), {}))
     assert await (await open_store(context, top)).read(REF) == {}
     assert (git(top, "rev-parse", REF), (tmp_path / "results").exists()) == (commit, False)
 

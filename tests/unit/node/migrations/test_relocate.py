@@ -11,7 +11,7 @@ import pytest
 
 from node.base.home.paths import find_home, mac_folders
 from node.machines.upkeep.purge import purge_home
-from node.machines.upkeep.relocate import relocate
+from node.migrations.relocate import relocate
 
 
 @pytest.fixture

@@ -41,12 +41,6 @@ def relocate(home: Home, own: str) -> tuple[Home, list[str]]:
     ]
 
 
-def old_link(home: Home) -> Path | None:
-    """Return the link that :func:`relocate` has left for a home; None if there is none."""
-    first, usual = mac_folders(os.path.normpath(os.path.join(home.data_dir, "..", "..", "..")))
-    return Path(first) if home.data_dir == usual and os.path.islink(first) and os.readlink(first) == usual else None
-
-
 def _move(first: str, usual: str) -> None:
     Path(usual).parent.mkdir(parents=True, exist_ok=True)
     os.rename(first, usual)
