@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 def differs(one: str, other: str) -> bool:
-    """Return whether two identities are known to be of different repositories; an older machine states none.
+    """Return whether two identities are known to be of different repositories; an empty one is unknown.
 
     Files that were copied to another machine and committed anew there are not known to be another project.
     """

@@ -107,9 +107,7 @@ class TaskHandlers:
         return await self._begin(call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None)
 
     async def run_with_input(self, call: Call) -> replies.Task:
-        """Run a command whose input the caller sends with ``input``; otherwise like ``run``. An older node does not
-        know this operation.
-        """
+        """Run a command whose input the caller sends with ``input``; otherwise like ``run``."""
         return await self._begin(
             call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None, takes_input=True
         )
@@ -172,7 +170,7 @@ class TaskHandlers:
         """
         self._check_member()
         rules = call.texts("allow", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
-        # Not "yes", which is refused to agents: released versions let them type `say --yes`, to no effect.
+        # Not "yes", which is refused to agents: their `say --yes` has no effect.
         has_agreed = call.flag("send_anyway") and call.agent is None
         notes: list[str] = []
         follow_up = FollowUp(

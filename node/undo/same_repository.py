@@ -15,7 +15,7 @@ class SameRepository:
 
     Args:
         project: Its name.
-        identity: Its marks; empty for a folder without git, or if an older machine asks.
+        identity: Its marks; empty for a folder without git.
         known: The identity and the name of each repository that this machine has seen.
     """
 

@@ -10,7 +10,6 @@ import importlib
 import inspect
 import pkgutil
 import re
-import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
@@ -24,12 +23,10 @@ from node.base.command_names import GLOBAL_OPTIONS, shown_spelling
 from node.base.config.settings import SETTINGS
 from node.cli.client import NodeError
 from node.cli.commands import COMMANDS, command_parser
-from node.cli.commands.help.pages import find_page
 from node.cli.commands.help.screens import help_text
 from node.cli.commands.help.texts import all_texts, find_command
 from node.cli.parser import ArgumentParser, shown_options
 from tests.reference.pages import BLOCKS, generated, quantity
-from tests.released.installation import RELEASED, V0_3_0, version_of
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -354,17 +351,6 @@ def test_pages_have_lower_case_names_in_four_folders():
 def test_the_index_names_every_page():
     linked = {DOCS / target for target in re.findall(r"\]\(([^)#]+)", read("README.md"))}
     assert not {*DOCS.glob("*/*.md"), DOCS / "internals/decisions"} - linked
-
-
-@pytest.mark.parametrize("wheel", RELEASED[RELEASED.index(V0_3_0) :], ids=version_of)
-def test_help_finds_each_page_of_a_release(wheel: Path):
-    """0.2.0 had a fixed list of names instead, which the unit tests of the help repeat."""
-    with zipfile.ZipFile(wheel) as archive:
-        pages = re.findall(r"(?m)/docs/([a-z]+)/([a-z0-9-]+)\.md$", "\n".join(archive.namelist()))
-    assert len(pages) > 50, "the search itself is broken"
-    for folder, name in pages:
-        assert find_page(name), name
-        assert find_page(f"{folder}/{name}"), f"{folder}/{name}"
 
 
 def test_each_later_release_in_the_changelog_begins_with_the_upgrade():

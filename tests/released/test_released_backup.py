@@ -22,12 +22,12 @@ def test_a_backup_is_restored_with_its_fleet_tasks_rules_and_rights(tmp_path: Pa
         laptop, mini = (released.given_to(network.node(name)) for name in ("laptop", "mini"))
         network.pair(laptop.up(), mini.up("--runs", "mine"))
         laptop.run("run", "--yes", "mini", "--", "sh", "-c", "exit 7", cwd=repository(laptop), code=7)
-        mini.run("rules", "add", RULE)
+        mini.run("rule", "add", RULE)
         mini.run("config", "set", "runs", "mine")
         fields = ("task", "state", "exit_code", "argv", "created_at", "ended_at")
-        (task,) = mini.ask("tasks", "--all")
+        (task,) = mini.ask("task", "list", "--all")
         before = {"id": mini.id, "task": {name: task[name] for name in fields}}
-        mini.run("backup", file, **SEALED)
+        mini.run("self", "backup", file, **SEALED)
         mini.end()
 
         new = network.node("new-mini")

@@ -452,7 +452,7 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
         try:
             laptop.end()
             (tmp_path / "end").touch()
-            until("the old machine has finished it", lambda: mini.ask("task", meanwhile)["state"] == "done")
+            until("the old machine has finished it", lambda: mini.ask("task", "show", meanwhile)["state"] == "done")
             laptop.program, laptop.environ = PROGRAM, environ
             until("they are linked", partial(laptop.up().sees, mini))
             update = threads.submit(laptop.run, "--json", "machine", "update", "mini", timeout_s=WAIT_S)

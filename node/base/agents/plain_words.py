@@ -1,6 +1,6 @@
 """Rewords for a person what HiveMesh has written for a model.
 
-Transcripts and older machines have only those sentences, so they are recognised here. Words that are not known stay.
+Transcripts have only those sentences, so they are recognised here. Words that are not known stay.
 """
 
 from __future__ import annotations

@@ -52,7 +52,7 @@ class OutputCopy:
         folder: The folder in which that task started, where its patterns begin.
         replaced_files: Unused.
         older_id: Id of the copy with the versions that these files replace; else empty.
-        until_ms: The end of its term; 0 from versions before 0.7.0.
+        until_ms: The end of its term.
     """
 
     id: _Word
@@ -85,7 +85,7 @@ class LeftOutput:
         early_ms: The time from which lack of space will delete some of these files; 0 if they fit.
         drops_older: Lack of space is about to delete older versions of output.
         deleted: What was deleted since the task's end.
-        until_ms: The time until which ``tree`` can be fetched at least; 0 from versions before 0.7.0.
+        until_ms: The time until which ``tree`` can be fetched at least.
     """
 
     tree: LeftPaths

@@ -30,7 +30,7 @@ class Entry:
         agent: Name of the agent, or ``task``.
         slot: Number of the quarter of an hour since 1970.
         unpriced: A price is missing, so the cost is at least ``micro``.
-        high: Then the cost with the highest known prices in place of the missing ones; 0 from an older version.
+        high: Then the cost with the highest known prices in place of the missing ones.
     """
 
     agent: _Name

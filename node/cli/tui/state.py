@@ -66,7 +66,7 @@ class FleetState:
     has_just_started: bool = False
 
     def take_status(self, status: replies.Status) -> None:
-        """Keep the parts of ``status`` that change; an older node lacks them."""
+        """Keep the parts of ``status`` that change."""
         self.warnings = status.get("warnings", [])
         self.project_names = status.get("project_names", {})
         self.has_just_started = "node" in status and status["node"].get("uptime_s", _FIRST_SCAN_S) < _FIRST_SCAN_S

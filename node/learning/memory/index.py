@@ -1,4 +1,4 @@
-"""The index ``MEMORY.md`` as one entry for each line, in the form that version 0.3.0 reads. No I/O."""
+"""The index ``MEMORY.md`` as one entry for each line. No I/O."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def _place(lines: list[tuple[str, list[Entry]]], new: Entry, removed: Collection
             place, repeat = own.place, own.repeat
         else:
             if (following := next(iter(fixed), None)) is None:
-                # By the time, so that version 0.3.0 does not interleave the lines which two machines append.
+                # By the time, so that the lines which two machines append are not interleaved.
                 place = max(last[0] + _GAP, new.at_ms << 20)
             else:
                 place = last[0] + max(1, (fixed[following].place - last[0]) // (following - at + 1))

@@ -2,7 +2,7 @@
 
 An edit removes the entries that its file showed, and adds new ones. So it cannot remove a text that its author has not
 seen, and the union of two machines' sets is their merge, in any order (an observed-remove set). Where both
-have edited one file, :func:`combine` adds the merge of its texts as one more edit, which version 0.3.0 takes too.
+have edited one file, :func:`combine` adds the merge of its texts as one more edit.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ DEPTH_MAX = 8
 MERGES_MAX = 8
 """Merges of a note without an edit between them; then it gets a conflict copy, so that the machines come to rest."""
 _SLASH = "\N{DIVISION SLASH}"
-"""Stands for ``/`` in an entry's name. Version 0.3.0 refuses a path, but keeps and passes on such a file."""
+"""Stands for ``/`` in an entry's name."""
 _INDEX_COPY = re.compile(r"MEMORY\.conflict-[0-9a-f]{6}\.md")
 
 Layout = dict[str, tuple[Entry, ...]]

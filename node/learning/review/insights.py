@@ -149,9 +149,9 @@ def context_blowouts(
 
 
 def skipped_hooks(danger: str, rules: Iterable[str]) -> Iterator[Insight]:
-    """Name the rule that denies ``--no-verify``, as the setting ``danger = deny`` did in version 0.2.0."""
+    """Name the rule that denies ``--no-verify``, which the setting ``danger = deny`` lets pass."""
     if danger == "deny" and not any("no-verify" in rule for rule in rules):
-        text = "Since version 0.3.0, `danger = deny` lets agents skip git's hooks with --no-verify. To deny that:"
+        text = "`danger = deny` lets agents skip git's hooks with --no-verify. To deny that:"
         yield Insight("skipped_hooks", "", None, text, ("rule", "add", NO_VERIFY_LINE))
 
 
