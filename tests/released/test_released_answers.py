@@ -9,6 +9,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import trio
+
+from node.migrations.clone_answers import migrate_clone_answers
 from node.tasks.requester.clone_answer import asked_id, load_answer
 from node.tasks.requester.file_rule import Kind, Use, goes
 from tests.unit.node.tasks.test_file_rule import MACHINES
@@ -71,6 +74,15 @@ print(json.dumps([trio.run(case, random.Random(seed)) for seed in range(300)]))
 """
 
 
+class Rows(set[bytes]):
+    def agreed_setups(self, start: bytes) -> list[bytes]:
+        return sorted(row for row in self if start <= row < start + b"\xff")
+
+    async def replace_agreed_setups(self, old: list[bytes], new: list[bytes]) -> None:
+        self.difference_update(old)
+        self.update(new)
+
+
 def test_the_answers_of_all_releases_keep_their_meaning_and_give_agents_nothing(tmp_path: Path):
     members = [MACHINES["mini"], MACHINES["tower"]]
     program = f"import sys; sys.path.insert(0, {str(WHEEL / 'hivemesh/packages')!r})\n{RELEASE}"
@@ -78,8 +90,9 @@ def test_the_answers_of_all_releases_keep_their_meaning_and_give_agents_nothing(
     cases = json.loads(subprocess.check_output([sys.executable, "-c", program], input=given, text=True, cwd=tmp_path))
     clone: Any = SimpleNamespace(objects="/src/shop/.git/objects", repository_id=b"shop")
     for texts, expected in cases:
-        rows = sorted(map(bytes.fromhex, texts))
-        store: Any = SimpleNamespace(agreed_setups=lambda start, rows=rows: [r for r in rows if r.startswith(start)])
+        store: Any = Rows(map(bytes.fromhex, texts))
+        trio.run(migrate_clone_answers, store)
+        assert all(row.startswith((b"clone answer ", b"clone named ")) for row in store)
         answer = load_answer(store, clone)
         assert {
             "options": [answer.install, answer.keep_dirty, answer.as_me, answer.auto],

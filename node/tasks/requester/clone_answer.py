@@ -9,19 +9,16 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager, suppress
 from copy import deepcopy
 from dataclasses import asdict, dataclass, field
-from typing import Annotated
 
-from mesh.base.codec import Count, Size, added_later, decode_untrusted
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from mesh.base.names import TaskId, base32
 from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository
-from node.base.messages.access import Ports
 from node.tasks.requester.ignored_secrets import is_log
 from node.tasks.state.context import TaskContext
 from node.tasks.state.store import TaskStore
@@ -30,8 +27,6 @@ from node.tasks.state.task import REQUESTED, Key
 NAMED_MAX = 50_000
 """Paths of a clone of which it is stored that a note has named them."""
 BUILD_NO, BUILD_YES, BUILD_DESPITE_DENIAL = "n", "y", "d"
-_EARLIER_ROWS = ("yes", "no", "options", "later", "send", "asked", "folder", "declined", "kept", "builds")
-"""The kinds of rows in which releases up to 0.9.0 stored the parts of an answer."""
 
 
 @dataclass(slots=True)
@@ -104,11 +99,22 @@ def asked_id(path: str) -> str:
 
 def load_answer(store: TaskStore, repository: Repository) -> CloneAnswer:
     """Read a clone's answer."""
-    clone = _clone_id(repository)
+    return read_answer(store, _clone_id(repository)) or CloneAnswer()
+
+
+def read_answer(store: TaskStore, clone: bytes) -> CloneAnswer | None:
+    """Read the answer of the clone with an id; None if none was ever stored."""
     if rows := _rows(store, "answer", clone):
         fields = json.loads(rows[0])
         return CloneAnswer(**fields | {name: Machines(**fields[name]) for name in ("folder", "agents_folder")})
-    return from_earlier_rows({kind: _rows(store, kind, clone) for kind in _EARLIER_ROWS})
+    return None
+
+
+async def write_answer(store: TaskStore, clone: bytes, answer: CloneAnswer, replaced: Collection[bytes] = ()) -> None:
+    """Commit the answer of the clone with an id, and delete some other rows with it."""
+    start = _start("answer", clone)
+    old = [*store.agreed_setups(start), *replaced]
+    await store.replace_agreed_setups(old, [start + json.dumps(asdict(answer)).encode()])
 
 
 @asynccontextmanager
@@ -123,8 +129,7 @@ async def changing_answer(
         if forgets:
             answer = CloneAnswer(kept=answer.kept)
         yield answer
-        old = [row for kind in ("answer", *_EARLIER_ROWS) for row in store.agreed_setups(_start(kind, clone))]
-        await store.replace_agreed_setups(old, [_start("answer", clone) + json.dumps(asdict(answer)).encode()])
+        await write_answer(store, clone, answer)
     if context.questions is not None and (answer.folder, answer.agents_folder) != before:
         context.questions.withdraw(inbox_key(repository))
 
@@ -138,43 +143,6 @@ async def after_no(context: TaskContext, repository: Repository, paths: Collecti
     """Refuse the waiting tasks and delete the sent copies that a no concerns; returns notes for the person."""
     drop = context.space.drop_declined
     return await drop(repository, paths) if drop else []
-
-
-@dataclass(frozen=True, slots=True)
-class _EarlierOptions:
-    keep_dirty: bool = False
-    as_me: bool = False
-    paths: Annotated[tuple[Annotated[bytes, Size(0, 16 << 10)], ...], Count(32)] = ()
-    ports: Ports = ()
-    auto: bool = added_later(False)
-
-
-def from_earlier_rows(rows: Mapping[str, list[bytes]]) -> CloneAnswer:
-    """Convert the rows of earlier releases, by their kind and without their start. No yes gets wider."""
-
-    def texts(kind: str) -> list[str]:
-        return [os.fsdecode(row[1:]) for row in rows[kind]]
-
-    answer = CloneAnswer(paths=texts("send"), declined=texts("declined"), kept=texts("kept"))
-    answer.asked = [row[1:].hex() for row in rows["asked"]]
-    answer.builds = {text[1:]: text[0] for text in texts("builds")}
-    answer.folder = Machines([base32(row[1:]) for row in rows["folder"] if len(row) > 3], b":no" in rows["folder"])
-    options = _EarlierOptions()
-    if rows["yes"] and rows["options"]:
-        options = decode_untrusted(_EarlierOptions, rows["options"][0], bytes_max=32 << 10)
-    if rows["yes"] or rows["no"]:
-        answer.install = bool(rows["yes"])
-        answer.keep_dirty = options.keep_dirty
-        answer.ports = list(options.ports)
-        answer.paths = list(dict.fromkeys([*map(os.fsdecode, options.paths), *answer.paths]))
-    # Without the bare row, the first answer was also the one about these two options.
-    is_decided = answer.install is not None and b"" not in rows["later"]
-    for name in ("as_me", "auto"):
-        if getattr(options, name) or f"{name}=1" in texts("later"):
-            setattr(answer, name, True)
-        elif is_decided or f"{name}=0" in texts("later"):
-            setattr(answer, name, False)
-    return answer
 
 
 async def first_named(store: TaskStore, repository: Repository, topic: str, names: Collection[str]) -> list[str]:

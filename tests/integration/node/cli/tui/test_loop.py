@@ -41,7 +41,7 @@ def refusal(reason: str, text: str) -> NodeError:
 
 def test_all_that_is_counted_stands_first_under_the_names_that_people_gave():
     pushing, moved = row("push", "your_turn"), row("claude-2", title="Round the prices")
-    plan = item(pushing, "plan", kind="gate", session=None, what="Approve the plan")
+    plan = item(pushing, "Approve the plan", kind="gate", session=None, what="a job waits")
     step = task("make check", job="xlt2awkztlowabcd", step="notes", title="Write the notes")
     state = state_of(moved, pushing, inbox=(item(pushing, "git push -f"), plan), tasks=(step, task("fmt", "done")))
     state.ready = [ready("job", "j1", "Rate limit"), ready("result", "task-fmt", "fmt")]
