@@ -17,6 +17,7 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 from typing import Any, Protocol
 
+from mesh.base.text import decode
 from node.base.agents.config_secrets import has_secret, without_tokens
 from node.base.agents.denials import Pairs
 from node.base.messages.agent_config import (
@@ -175,7 +176,7 @@ class Collector:
 
     def text(self, path: str) -> str:
         """Read instructions; empty if there are none, or if they must not go to the worker."""
-        text = decoded(self.read(path) or b"")
+        text = decode(self.read(path) or b"")
         if text.strip() and not (self.origin.is_own or self.files.is_sent(path)):
             self.leave_out(PERSONAL)
             return ""
@@ -204,7 +205,7 @@ class Collector:
 
     def settings(self, path: str) -> dict[str, Any]:
         """Read a JSON or TOML file; empty if it is missing or invalid."""
-        text = decoded(self.read(path) or b"")
+        text = decode(self.read(path) or b"")
         found = parse_table(text, is_toml=path.endswith(".toml")) if text.strip() else {}
         if found is None:
             self.leave_out("the invalid", self.shown(path))
@@ -351,11 +352,6 @@ class ConfigFormat:
     for_gate: Callable[[Sequence[str]], list[Pairs]] = lambda denials: []
     unreadable_paths: Callable[[Sequence[str]], list[str]] = lambda denials: []
     is_offline: Callable[[Collector], bool] = lambda found: False
-
-
-def decoded(data: bytes) -> str:
-    """Decode a file, with or without a byte order mark."""
-    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
 
 
 def parse_table(text: str, *, is_toml: bool = False) -> dict[str, Any] | None:

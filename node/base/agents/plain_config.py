@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from node.base.agents.config import Collector, ConfigFormat, Installation, Target, decoded, table
+from mesh.base.text import decode
+from node.base.agents.config import Collector, ConfigFormat, Installation, Target, table
 from node.base.agents.denials import as_rules
 from node.base.agents.parts.plugin import at, parse_settings
 from node.base.agents.registry import hook_of
@@ -136,7 +137,7 @@ class PlainConfig:
 
 
 def _parse(found: Collector, path: str) -> dict[str, Any]:
-    text = decoded(found.read(path) or b"")
+    text = decode(found.read(path) or b"")
     settings = parse_settings(text.encode()) if text.strip() else {}
     if not isinstance(settings, dict):
         found.leave_out("the invalid", found.shown(path))

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Protocol
 
+from mesh.base.text import decode
 from node.base.agents.price_list import DATED, FAST_PCT, LINES, LONG, PREMIUM, US_PCT, WEB_SEARCH_MICRO
 
 _DATE = re.compile(r"[-@]20[0-9]{2}-?[0-9]{2}-?[0-9]{2}\Z")
@@ -263,7 +264,7 @@ def parse_prices_untrusted(data: bytes, base: PriceTable) -> tuple[PriceTable, l
         ]
     own: dict[str, Prices] = {}
     doubted, wrong = set(), []
-    for number, line in enumerate(data.decode("utf-8-sig", "replace").splitlines(), 1):
+    for number, line in enumerate(decode(data).splitlines(), 1):
         if not (words := line.partition("#")[0].split()):
             continue
         model = words[0] if _MODEL.fullmatch(words[0]) else EVERY_MODEL

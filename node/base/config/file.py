@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 import tomllib
 import unicodedata
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Damaged, Refused, Usage, write_fault
+from mesh.base.text import text_of
 from node.base.agents.roles import flat_keys
 from node.base.system.disk import make_folders, replace_file
 
@@ -150,7 +150,10 @@ def _edit(
     data, keys = _read_bytes(path), ", ".join(changes)
     if expected_hash not in (None, _hash(data)):
         raise FileChanged(path)
-    _flat(path, text := _decoded(path, data))
+    text = text_of(data, str(path))
+    if b"\r\n" in data:
+        text = text.replace("\n", "\r\n")  # An edit keeps the file's line ends.
+    _flat(path, text)
     try:
         document = tomlkit.parse(text)
         for key, change in changes.items():
@@ -212,16 +215,6 @@ def _read_bytes(path: Path) -> bytes:
     return data
 
 
-def _decoded(path: Path, data: bytes) -> str:
-    try:
-        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
-    except UnicodeDecodeError:
-        raise Usage(
-            f"{path} is not UTF-8 text", hint="fix the file, or move it away to start with the defaults"
-        ) from None
-    return re.sub("\r(?!\n)", "\n", text)
-
-
 def lookalike_in(line: str) -> str:
     """Name the typographic quotation mark or no-break space in a line of TOML, outside its values; else empty."""
     lookalike = re.match(r"[^#\"']*?([\u2018-\u201f\xab\xbb\xa0])", line)
@@ -253,18 +246,18 @@ def read_keys(path: Path) -> dict[str, object]:
         Usage: The file is too large, not UTF-8, or not valid TOML.
         Damaged: The file cannot be read.
     """
-    return _flat(path, _decoded(path, _read_bytes(path)))
+    return _flat(path, text_of(_read_bytes(path), str(path)))
 
 
 def read_text(path: Path) -> str:
     """Read a settings file without parsing it; raises as :func:`read_keys` does."""
-    return _decoded(path, _read_bytes(path))
+    return text_of(_read_bytes(path), str(path))
 
 
 def read_version(path: Path) -> tuple[dict[str, object], str]:
     """Read the file as :func:`read_keys` does, and give the SHA-256 of the same bytes too."""
     data = _read_bytes(path)
-    return _flat(path, _decoded(path, data)), _hash(data)
+    return _flat(path, text_of(data, str(path))), _hash(data)
 
 
 def _flat(path: Path, text: str) -> dict[str, object]:

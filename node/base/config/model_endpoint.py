@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import ipaddress
 import os
 import re
@@ -10,6 +9,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from mesh.base.errors import OurFault, Usage
+from mesh.base.text import decode
 
 KEY_BYTES_MAX = 8192
 """Size of the key's file; a larger one is refused."""
@@ -93,9 +93,7 @@ def read_key(path: str, setting: str = "brain.key_file") -> str:
             data = file.read(KEY_BYTES_MAX + 1) or b""
     except OSError as error:
         raise OurFault(f"the file in {setting} cannot be read: {error.strerror}") from None
-    key = data.decode(
-        "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig", "replace"
-    ).strip()
+    key = decode(data).strip()
     if len(data) > KEY_BYTES_MAX or not re.fullmatch(r"[!-~]+", key):
         raise OurFault(f"the file in {setting} must hold only the key, as one word of ASCII")
     return key

@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from mesh.base.text import NotText, text_of
 from node.jobs.plan.checks import PARTS_MAX, STEPS_MAX
 from node.jobs.plan.errors import PlanError, quoted
 from node.jobs.plan.grammar import parse_plan_untrusted
@@ -105,9 +106,9 @@ def parse_document_untrusted(data: bytes, *, is_spec: bool) -> str:
     if len(data) > DOCUMENT_BYTES_MAX:
         raise PlanError([f"the document has more than {DOCUMENT_BYTES_MAX // 1024} KiB"])
     try:
-        text = data.decode("utf-8-sig").replace("\r\n", "\n").strip()
-    except UnicodeDecodeError:
-        raise PlanError(["the document is not UTF-8 text"]) from None
+        text = text_of(data, "the document").strip()
+    except NotText as error:
+        raise PlanError([error.message]) from None
     if not text:
         raise PlanError(["the document is empty"])
     if is_spec and not 0 < len(requirements_of(text)) <= STEPS_MAX:

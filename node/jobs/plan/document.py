@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 import re
 import tomllib
@@ -12,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.printable import one_line
+from mesh.base.text import NotText, text_of
 from node.base.config.file import lookalike_in
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, PlanError, Problem, quoted
 
@@ -67,11 +67,9 @@ def read_document_untrusted(data: bytes, source: str) -> Document:
     if len(data) > DOCUMENT_BYTES_MAX:
         raise PlanError([f"{source}: the file is larger than {DOCUMENT_BYTES_MAX // 1024} KiB; make it shorter"])
     try:
-        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise PlanError([f"{source}:{line}: this is not UTF-8 text; save the file as UTF-8"]) from None
-    text = text.replace("\r\n", "\n").replace("\r", "\n")
+        text = text_of(data, source)
+    except NotText as error:
+        raise PlanError([f"{source}:{error.line}: this is not UTF-8 text; save the file as UTF-8"]) from None
     is_json = source.lower().endswith(".json") or _JSON_START.match(text) is not None
     _refuse_depth(text, source)
     try:

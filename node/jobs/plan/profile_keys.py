@@ -14,6 +14,7 @@ from typing import Any, Literal, NamedTuple
 from msgspec.structs import replace
 
 from mesh.base.errors import Usage
+from mesh.base.text import text_of
 from node.base.agents.roles import ROLES, check_field, flat_keys, split_key
 from node.base.config.task_environment import why_never_sent
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX
@@ -233,7 +234,7 @@ def parse_profile_untrusted(data: bytes) -> tuple[Profile, str]:
     if len(data) > PROFILE_BYTES_MAX:
         raise Usage(f"profile.toml is larger than {PROFILE_BYTES_MAX} bytes")
     try:
-        table = tomllib.loads(data.decode("utf-8-sig"))
+        table = tomllib.loads(text_of(data, "profile.toml"))
     except (ValueError, RecursionError) as error:
         raise Usage(f"profile.toml is not valid TOML: {str(error)[:200]}") from None
     if list(table) == ["profile"] and isinstance(table["profile"], dict):

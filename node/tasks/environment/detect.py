@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from mesh.base.text import decode
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX, INSTALL_FOLDER_BYTES_MAX, INSTALLS_MAX, Install
 from node.tasks.environment.installers import INSTALLERS, NODE, PYTHON
-from node.tasks.environment.tree_files import decode
 
 READ = ("pyproject.toml", "package.json", "yarn.lock", "setup.py", "setup.cfg")
 """Files whose contents refine a command."""

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from mesh.base.text import decode
 from node.base.config.sandbox_paths import is_below
 from node.base.messages.place import Versions
 from node.base.messages.tasks import SETUP_PATH, TaskSpec, program_words
@@ -16,7 +17,7 @@ from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import tools_for, upwards
 from node.tasks.environment.installers import MISE_FILES, NODE, PYTHON
 from node.tasks.environment.packages import language_of
-from node.tasks.environment.tree_files import decode, list_names, read_linked
+from node.tasks.environment.tree_files import list_names, read_linked
 from node.tasks.environment.user_shell import UserShell
 from node.tasks.launcher.bwrap import is_system
 

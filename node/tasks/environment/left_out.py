@@ -6,11 +6,11 @@ import posixpath
 from collections.abc import Callable, Iterator
 
 from mesh.base.printable import escaped_exactly
+from mesh.base.text import decode
 from node.base.messages.auto_setup import Install
 from node.base.messages.tasks import SETUP_PATH
 from node.tasks.environment.detect import parse_toml, upwards
 from node.tasks.environment.installers import INSTALLERS, PYTHON
-from node.tasks.environment.tree_files import decode
 
 _CONDA = ("conda", "mamba", "micromamba")
 _OTHER_MANIFESTS = {

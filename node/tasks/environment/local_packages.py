@@ -14,10 +14,11 @@ from dataclasses import dataclass
 from posixpath import basename, dirname, join, normpath
 from urllib.parse import unquote
 
+from mesh.base.text import decode
 from node.base.system.files import read_inner
 from node.tasks.environment.detect import parse_json, parse_toml, table, upwards
 from node.tasks.environment.installers import NODE, PYTHON
-from node.tasks.environment.tree_files import decode, list_names, read_linked, resolve
+from node.tasks.environment.tree_files import list_names, read_linked, resolve
 
 METADATA_BYTES_MAX = 64 << 20
 """Bytes read of an installer's list of packages or files."""

@@ -16,11 +16,12 @@ from typing import Annotated
 import msgspec
 
 from mesh.base.codec import Malformed
+from mesh.base.text import decode
 from node.base.messages.auto_setup import Install
 from node.base.system.files import inner_place, read_inner
 from node.tasks.environment.detect import parse_json, parse_toml, table
 from node.tasks.environment.installers import INSTALLERS, NODE
-from node.tasks.environment.tree_files import decode, list_names, read_link
+from node.tasks.environment.tree_files import list_names, read_link
 
 LIST_S_MAX = 10
 """Seconds for listing the packages of one install; after them, a note says that none is compared."""

@@ -8,9 +8,9 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from mesh.base.text import decode
 from node.tasks.environment.detect import parse_json, parse_toml, table, upwards
 from node.tasks.environment.installers import MISE_FILES, NODE, PYTHON
-from node.tasks.environment.tree_files import decode
 
 _SHARED = (".tool-versions", *MISE_FILES)
 PIN_FILES = {PYTHON: (".python-version", *_SHARED), NODE: (".nvmrc", ".node-version", "package.json", *_SHARED)}

@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from urllib.parse import quote, unquote, urlsplit
 
+from mesh.base.text import decode
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import parse_toml, table
 from node.tasks.environment.local_mirrors import show_mirror
@@ -149,7 +150,7 @@ def read_registries(own: Mapping[str, str], hidden: Collection[str] = ()) -> Reg
 
 
 def _text(*parts: str) -> str:
-    return (read_plain(os.path.join(*parts), SETTINGS_BYTES_MAX, follow=True) or b"").decode("utf-8-sig", "replace")
+    return decode(read_plain(os.path.join(*parts), SETTINGS_BYTES_MAX, follow=True) or b"")
 
 
 def _pairs(text: str, separator: str = "=") -> dict[str, str]:

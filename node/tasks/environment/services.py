@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from node.tasks.environment.tree_files import decode
+from mesh.base.text import decode
 
 SERVICE_PORTS = {
     "postgres": 5432,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 from contextlib import suppress
 
@@ -10,13 +9,6 @@ from node.base.system.files import inner_place, read_inner
 
 LINKS_MAX = 40
 """Links that are followed for one path, as on Linux."""
-
-
-def decode(data: bytes) -> str:
-    """Decode UTF-8, or UTF-16 with its mark, which PowerShell writes."""
-    return data.decode(
-        "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig", "replace"
-    )
 
 
 def read_link(tree: int, path: str) -> str:

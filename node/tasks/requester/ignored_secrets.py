@@ -7,6 +7,7 @@ import re
 
 from mesh.base.known_secrets import REGISTRY_SETTINGS, TEMPLATE_ENDINGS, is_home_secret, is_secret_name
 from mesh.base.secret_scan.find import Confidence, find_secrets
+from mesh.base.text import as_utf8
 from node.base.git.untracked import is_script_of_secrets, looks_secret
 from node.tasks.state.ignored_files import private_names
 
@@ -59,10 +60,9 @@ def is_trace(name: str, content: bytes) -> bool:
 
 def has_private_content(name: str, content: bytes, *, is_built: bool) -> bool:
     """Search a file for a database's header, a key, a token and, unless a build wrote it, a password."""
-    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
-        content = content.decode("utf-16", "replace").encode()
     if content.startswith(_DATABASE_STARTS):
         return True
+    content = as_utf8(content)
     if b"\0" in content[:4096]:
         return False
     only_tokens = is_built or name.endswith(TEMPLATE_ENDINGS)

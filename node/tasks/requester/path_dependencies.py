@@ -12,13 +12,13 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.text import decode
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git
 from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import EXTRA_FILES_MAX, EXTRA_PATH_BYTES_MAX
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml, upwards
-from node.tasks.environment.tree_files import decode
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.ignored_here import OfferedPath, list_files
 

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from mesh.base.secret_scan.find import Confidence, find_secrets
+from mesh.base.text import as_utf8
 from node.base.system.files import read_plain
 from node.tasks.requester.ignored_here import SETTINGS_FORMATS
 from node.tasks.requester.ignored_secrets import SETTINGS_BYTES_MAX, is_log
@@ -39,12 +40,9 @@ def has_values(path: str, size_bytes: int, *, is_generated: bool) -> bool:
 
 def read_values(place: str, size_bytes: int) -> set[bytes]:
     """Return the values of a text file, or of a link's target. It blocks."""
-    content = read_plain(place, size_bytes, follow=True) or b""
-    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
-        content = content.decode("utf-16", "replace").encode()
+    content = as_utf8(read_plain(place, size_bytes, follow=True) or b"")
     if b"\0" in content:
         return set()
-    content = content.removeprefix(b"\xef\xbb\xbf")
     matches = (match for pattern in _VALUES for match in pattern.finditer(content))
     texts = {match[match.lastindex or 0].strip() for match in matches}
     values = {text for text in texts if len(text) >= LONG_BYTES}

@@ -8,11 +8,12 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from mesh.base.text import decode
 from node.base.git.command import Git
 from node.base.git.snapshot import SNAPSHOT_MESSAGE
 from node.base.system.files import opened_folder
 from node.tasks.environment.local_packages import METADATA_BYTES_MAX, VERSION_FROM_GIT
-from node.tasks.environment.tree_files import decode, read_linked
+from node.tasks.environment.tree_files import read_linked
 
 _MANIFESTS = (b"pyproject.toml", b"setup.py", b"setup.cfg")
 _COMMIT_BYTES_MAX = 16 << 20

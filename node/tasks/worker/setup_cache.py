@@ -34,6 +34,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
+from mesh.base.text import decode
 from node.base.config.project_names import names_of
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
@@ -54,7 +55,7 @@ from node.base.system.processes import LINUX
 from node.base.system.remove import remove_parts
 from node.tasks.environment.installers import INSTALLERS, is_input
 from node.tasks.environment.local_packages import ChangedTree
-from node.tasks.environment.tree_files import decode, read_linked, resolve
+from node.tasks.environment.tree_files import read_linked, resolve
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.extra_files import ignore_pattern, place_extra_files, placed_in_tree, siblings_digest

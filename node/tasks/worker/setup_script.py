@@ -12,11 +12,11 @@ import re
 import shlex
 from collections.abc import Iterable, Sequence
 
+from mesh.base.text import decode
 from node.base.git.bare import object_id
 from node.base.messages.auto_setup import Install
 from node.base.operations.protocol import INSTALL_FAILED
 from node.tasks.environment.installers import INSTALLERS
-from node.tasks.environment.tree_files import decode
 from node.tasks.worker.install_outcomes import name_of
 
 SETUP_BYTES_MAX = 64 << 10

@@ -18,6 +18,7 @@ from pathlib import Path
 from posixpath import basename, dirname, join, normpath, splitext
 
 from mesh.base.printable import escaped_exactly
+from mesh.base.text import decode
 from node.base.git.command import split_paths
 from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.messages.auto_setup import Install
@@ -27,7 +28,7 @@ from node.tasks.environment.detect import MAKE_VENV, upwards
 from node.tasks.environment.installers import INSTALLERS, PYTHON, is_input
 from node.tasks.environment.local_packages import COMPILED, METADATA_BYTES_MAX, ChangedTree, StalePackage, find_stale
 from node.tasks.environment.packages import language_of
-from node.tasks.environment.tree_files import decode, list_names, read_linked
+from node.tasks.environment.tree_files import list_names, read_linked
 from node.tasks.worker.install_outcomes import FAILED, Outcomes, format_outcomes, parse_outcomes_untrusted
 from node.tasks.worker.setup_script import OUTCOMES, RECORD, ignored_files, lock_files
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import trio
 
+from mesh.base.text import as_utf8
 from node.base.messages.extra_files import some_paths
 from node.base.projects.work_tree import WorkTree
 from node.base.system.files import opened_folder, read_plain
@@ -50,11 +51,9 @@ async def copy_included(git: CheckoutGit, source: WorkTree, target: Path) -> tup
 
 async def list_included(git: CheckoutGit, source: WorkTree, patterns: bytes) -> list[str]:
     """List the ignored files of a checkout that the content of such a file selects."""
-    if patterns[:2] in (b"\xff\xfe", b"\xfe\xff"):  # As Windows PowerShell writes it; git would match nothing.
-        patterns = patterns.decode("utf-16", errors="replace").encode()
     async with git.open_private(source) as private:
         copy = private.folder / "include"
-        copy.write_bytes(b"\n".join(patterns.splitlines()))
+        copy.write_bytes(b"\n".join(as_utf8(patterns).splitlines()))
         selected = await private.paths(*_UNTRACKED, "--ignored", f"--exclude-from={copy}")
         not_ignored = set(await private.paths(*_UNTRACKED, "--exclude-standard"))
     return [os.fsdecode(name) for name in selected if name not in not_ignored]

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
+from mesh.base.text import decode
 from node.base.agents.claude.install import COPIES, INDEX, PLAIN_SETTINGS, is_definition
 from node.base.agents.claude.managed import MANAGED_FOLDERS
 from node.base.agents.claude.markdown import (
@@ -20,7 +21,7 @@ from node.base.agents.claude.markdown import (
     split_front_matter,
 )
 from node.base.agents.claude.permissions import escaped, portable_rules
-from node.base.agents.config import Collector, decoded, folders_down_to, is_within, table, texts, typed
+from node.base.agents.config import Collector, folders_down_to, is_within, table, texts, typed
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
 IMPORT_DEPTH_MAX = 5
@@ -172,7 +173,7 @@ def _note_active_parts(found: Collector, file: ConfigFile, name: str) -> None:
     """Record what the worker will take out of a file."""
     if not is_definition(file.name):
         return
-    entries, body = split_front_matter(decoded(file.data))
+    entries, body = split_front_matter(decode(file.data))
     for key, lines in (entries or {}).items():
         if key in IGNORED_KEYS or is_kept(key, lines, is_auto=False):
             continue

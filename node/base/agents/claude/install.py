@@ -9,18 +9,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from mesh.base.errors import Refused
+from mesh.base.text import decode
 from node.base.agents.claude.markdown import make_passive
 from node.base.agents.claude.permissions import escaped, placed_rules
-from node.base.agents.config import (
-    Installation,
-    Target,
-    decoded,
-    parse_table,
-    texts,
-    typed,
-    usable_hooks,
-    usable_servers,
-)
+from node.base.agents.config import Installation, Target, parse_table, texts, typed, usable_hooks, usable_servers
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
 INDEX, COPIES = ".claude/CLAUDE.md", ".claude/instructions"
@@ -95,7 +87,7 @@ def _checked_files(config: AgentConfig, target: Target) -> Iterator[ConfigFile]:
         elif not target.is_own or not _DEFINITIONS.fullmatch(one.name) or one.name.lower().startswith(_HOOKS_PLUGIN):
             continue
         elif is_definition(one.name):
-            yield replace(one, data=make_passive(decoded(one.data), is_file, is_auto=target.is_auto).encode())
+            yield replace(one, data=make_passive(decode(one.data), is_file, is_auto=target.is_auto).encode())
         else:
             yield one
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import posixpath
 from typing import Any
 
+from mesh.base.text import decode
 from node.base.agents.codex.install import INSTRUCTIONS, PLAIN_SETTINGS, ROLE_KEYS, SKILL_ROOTS, SYSTEM_PROMPT
 from node.base.agents.codex.profiles import denied_paths
 from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
-from node.base.agents.config import SKILL_FILE, Collector, decoded, is_within, listed, table, texts, typed
+from node.base.agents.config import SKILL_FILE, Collector, is_within, listed, table, texts, typed
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
 _NAMES = ("AGENTS.override.md", "AGENTS.md")
@@ -43,7 +44,7 @@ def _rules(found: Collector, decision: str) -> list[str]:
     lines = []
     for folder in ("/etc/codex", *_folders(found)):
         for path in (f"{folder}/rules/{name}" for name in found.names_in(f"{folder}/rules") if name.endswith(".rules")):
-            rules, is_complete = read_rules(decoded(found.read(path) or b""))
+            rules, is_complete = read_rules(decode(found.read(path) or b""))
             lines += rules[decision]
             if not is_complete:
                 found.leave_out("the computed or invalid rules of", found.shown(path))
@@ -114,7 +115,7 @@ def _add_instructions(found: Collector, settings: dict[str, Any]) -> None:
             one for one in more if "/" not in one and (one.endswith(".md") or found.files.is_sent(f"{level}/{one}"))
         ]
         if data := _first_text(found, level, (*_NAMES, *more)).encode()[: max(0, left_bytes)]:
-            parts.append(decoded(data))
+            parts.append(decode(data))
             left_bytes -= len(data)
     both = _first_text(found, found.origin.folder, _NAMES).strip(), "\n\n".join(parts)
     if text := "\n\n--- project-doc ---\n\n".join(filter(None, both)):

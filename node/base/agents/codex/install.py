@@ -12,13 +12,13 @@ from typing import Any
 import tomlkit
 
 from mesh.base.errors import Refused
+from mesh.base.text import decode
 from node.base.agents.codex.profiles import DENIED_PATH
 from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
 from node.base.agents.config import (
     SKILL_FILE,
     Installation,
     Target,
-    decoded,
     folders_down_to,
     listed,
     parse_table,
@@ -83,7 +83,7 @@ def _checked_files(config: AgentConfig, target: Target) -> Iterator[ConfigFile]:
         elif one.name == SYSTEM_PROMPT or _PASSIVE.fullmatch(one.name):
             yield one
         elif posixpath.dirname(one.name) == _ROLES:
-            yield replace(one, data=_toml(typed(parse_table(decoded(one.data), is_toml=True) or {}, ROLE_KEYS)))
+            yield replace(one, data=_toml(typed(parse_table(decode(one.data), is_toml=True) or {}, ROLE_KEYS)))
 
 
 def _disabled_skills(received: Mapping[str, Any], target: Target) -> Iterator[dict[str, str]]:

@@ -7,6 +7,7 @@ from collections import Counter
 from datetime import UTC, datetime
 
 from mesh.base.errors import MeshError, Usage
+from mesh.base.text import text_of
 from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.messages.prompt import PROMPT_BYTES_MAX
@@ -231,10 +232,7 @@ def read_text(words: Sequence[str], arguments: argparse.Namespace, console: Cons
             f"the text is longer than {PROMPT_BYTES_MAX} bytes",
             hint="write it to a file in this tree, and name the file in the text",
         )
-    try:
-        text = data.decode("utf-8-sig").strip()
-    except UnicodeDecodeError as error:
-        raise Usage(f"the text is not valid UTF-8, at byte {error.start}") from None
+    text = text_of(data, "the text").strip()
     if not text:
         raise Usage("the text is empty")
     return text

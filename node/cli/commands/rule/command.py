@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from mesh.base.text import text_of
 from node.base.agents.registry import NAMES, refusal
 from node.base.config.file import read_keys
 from node.base.config.gate_rules import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
@@ -356,10 +357,7 @@ def _read_lines(console: Console) -> list[str]:
     data = (sys.stdin.buffer.readline if sys.stdin.isatty() else sys.stdin.buffer.read)(LINE_BYTES_MAX + 1)
     if len(data) > LINE_BYTES_MAX:
         raise Usage(f"standard input has more than {LINE_BYTES_MAX} bytes", hint="add the lines in parts")
-    try:
-        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
-    except UnicodeDecodeError:
-        raise Usage("standard input is not UTF-8 text") from None
+    text = text_of(data, "standard input")
     lines = [line.strip() for line in text.splitlines() if line.strip()[:1] not in ("", "#")]
     if not lines:
         raise Usage("standard input has no line")

@@ -4,10 +4,10 @@ other users see.
 
 from __future__ import annotations
 
-import codecs
 import sys
 
 from mesh.base.errors import Usage
+from mesh.base.text import decode
 from node.cli.console import Console
 
 VARIABLE = "HIVEMESH_PASSPHRASE"
@@ -23,9 +23,7 @@ def first_line_untrusted(data: bytes) -> str:
     Raises:
         Usage: It is too long, or not text.
     """
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = data.decode("utf-16" if is_wide else "utf-8-sig", "replace")
-    line = text.lstrip().replace("\r", "\n").partition("\n")[0].strip()
+    line = decode(data).lstrip().replace("\r", "\n").partition("\n")[0].strip()
     if len(line.encode()) > BYTES_MAX or "\ufffd" in line or "\0" in line:
         raise Usage(
             f"a passphrase is one line of at most {BYTES_MAX} bytes in UTF-8",

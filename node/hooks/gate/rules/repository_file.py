@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 import tomllib
 from typing import Any
 
 from mesh.base.printable import escaped
+from mesh.base.text import NotText, decode, text_of
 from node.base.config.gate_rules import (
     LINE_CHARS_MAX,
     LINES_MAX,
@@ -35,7 +35,13 @@ def parse_file_untrusted(name: str, data: bytes) -> Parsed:
         ``{file, line, text, why}``.
     """
     found = _File(name)
-    text = _decoded(data).replace("\r\n", "\n").replace("\r", "\n").rstrip("\x1a")
+    try:
+        text = text_of(data, "it")
+    except NotText as error:
+        # The broken line makes every change ask, and the lines that can be read still deny.
+        found.note("broken", error.line, "", "this is not UTF-8 text; save the file as UTF-8")
+        text = text_of(decode(data).encode(), "it")
+    text = text.rstrip("\x1a")
     if name.endswith(".toml"):
         found.read_policy(text)
     else:
@@ -44,24 +50,13 @@ def parse_file_untrusted(name: str, data: bytes) -> Parsed:
     return found.parsed
 
 
-def _decoded(data: bytes) -> str:
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return data.decode("utf-16", "replace")
-    if b"\0" in data[:2] and b"\0" in data[2:4]:
-        return data.decode("utf-16-le" if data[0] else "utf-16-be", "replace")
-    try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError:
-        return data.removeprefix(codecs.BOM_UTF8).decode("cp1252", "replace")
-
-
 class _File:
     def __init__(self, name: str) -> None:
         self.name = name
         self.parsed: Parsed = {"rules": [], "ignored": [], "broken": []}
         self.lines = 0
 
-    def _note(self, kind: str, number: int, text: str, why: str) -> None:
+    def note(self, kind: str, number: int, text: str, why: str) -> None:
         if len(self.parsed[kind]) < NOTES_MAX:
             self.parsed[kind].append(
                 {"file": self.name, "line": number, "text": escaped(masked(text[:200])), "why": why}
@@ -72,19 +67,19 @@ class _File:
             return
         self.lines += 1
         if self.lines > LINES_MAX:
-            self._note("broken", number, "", f"the file has more than {LINES_MAX} rules")
+            self.note("broken", number, "", f"the file has more than {LINES_MAX} rules")
         elif re.match(r"""(?i)limit\s[^#]*?(?<=\s)then=(?!["']?(ask|pause)["']?(\s|\Z))""", line[:LINE_CHARS_MAX]):
-            self._note("ignored", number, line, _ONLY_CAUTION)
+            self.note("ignored", number, line, _ONLY_CAUTION)
         elif why := _IGNORED.get(line.split(None, 1)[0].lower()):
-            self._note("ignored", number, line, why)
+            self.note("ignored", number, line, why)
         else:
             try:
                 rule = parse_rule_untrusted(line).compiled(f"{self.name}:{number}")
             except InvalidRule as error:
-                self._note(invalid, number, line, error.why)
+                self.note(invalid, number, line, error.why)
             else:
                 if rule.get("then") in ("stop", "end"):  # Quotes can hide it from the pattern above.
-                    self._note("ignored", number, line, _ONLY_CAUTION)
+                    self.note("ignored", number, line, _ONLY_CAUTION)
                 else:
                     self.parsed["rules"].append({**rule, "file": self.name, "line": number})
 
@@ -105,7 +100,7 @@ class _File:
             if denials and not skipped:
                 return
             place = re.search(r"at line (\d{1,9}), column \d+\)\Z", str(error))
-            self._note("broken", int(place[1]) if place else text.rstrip().count("\n") + 1, "", "it is not valid TOML")
+            self.note("broken", int(place[1]) if place else text.rstrip().count("\n") + 1, "", "it is not valid TOML")
             return
         for section, table in tables.items():
             entries = table.items() if section.lower() == "deny" and isinstance(table, dict) else [(section, None)]
@@ -113,7 +108,7 @@ class _File:
                 if values is not None and key.lower() in ("commands", "tools"):
                     self._read_denials(text, key, values if isinstance(values, list) else [values])
                 elif len(self.parsed["ignored"]) < NOTES_MAX:
-                    self._note("ignored", _line_of(text, key), key, "only commands and tools under [deny] count")
+                    self.note("ignored", _line_of(text, key), key, "only commands and tools under [deny] count")
 
     def _read_denials(self, text: str, key: str, values: list[object]) -> None:
         # claudectl cuts a list at every comma, also inside quotes.
@@ -128,7 +123,7 @@ class _File:
                 )
                 self.read_line(_line_of(text, f'"{value}"', f"'{value}'", key), line, invalid="ignored")
             else:
-                self._note("broken", _line_of(text, key), key, f"{key} must be a list of texts")
+                self.note("broken", _line_of(text, key), key, f"{key} must be a list of texts")
 
 
 def _line_of(text: str, *spellings: str) -> int:

@@ -10,10 +10,10 @@ import re
 import shlex
 from typing import NamedTuple
 
+from mesh.base.text import decode
 from node.jobs.plan.profile_keys import TEXT_CHARS_MAX
 from node.jobs.profile.detect.files import Files
 from node.tasks.environment.detect import parse_json, table
-from node.tasks.environment.tree_files import decode
 
 
 class Runner(NamedTuple):

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import NamedTuple
 
+from mesh.base.text import decode
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import ITEMS_MAX
 from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, skipped_tests
@@ -17,7 +18,6 @@ from node.jobs.profile.detect.instructions import stated_tests
 from node.jobs.profile.detect.linters import find_linters, tools_of, without_venv
 from node.tasks.environment.detect import parse_json, table
 from node.tasks.environment.installers import INSTALLERS, LOCKS
-from node.tasks.environment.tree_files import decode
 
 FROM_CI_MAX = 3
 """Commands of CI files that are tried as the check; further ones are ignored."""

@@ -11,10 +11,10 @@ from itertools import islice
 from typing import NamedTuple
 
 from mesh.base.printable import one_line
+from mesh.base.text import decode
 from node.jobs.profile.detect.ci_script import VARIABLES_MAX, Shell, read_script
 from node.jobs.profile.detect.ci_values import Reference, Unreadable, Value, first_text, list_of, mapping_of
 from node.jobs.profile.detect.files import FILE_BYTES_MAX
-from node.tasks.environment.tree_files import decode
 
 SCRIPTS_MAX = 500
 """Steps or jobs that are read of one file; a profile names a file with more."""

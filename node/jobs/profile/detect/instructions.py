@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from mesh.base.text import decode
 from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, commands_of
 from node.jobs.profile.detect.ci_script import Shell
-from node.tasks.environment.tree_files import decode
 
 SNIPPETS_MAX = 200
 """Pieces of code about tests that are read of one file; further ones are ignored."""

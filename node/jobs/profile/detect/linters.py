@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from mesh.base.text import decode
 from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINTER, is_linter
 from node.jobs.profile.detect.files import Files
 from node.tasks.environment.detect import parse_json, parse_toml, table
-from node.tasks.environment.tree_files import decode
 
 _OF_HOOKS = {
     "ruff": "ruff check --no-fix .",

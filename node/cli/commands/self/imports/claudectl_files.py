@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from hive.knowledge.by_hand import Statement
 from hive.unit import CLASSES, NOT_TYPED
 from mesh.base.errors import Usage
+from mesh.base.text import as_utf8
 from node.base.agents.config import table
 from node.base.agents.pricing import PRICES, parse_prices_untrusted
 
@@ -18,7 +19,6 @@ FILE_BYTES_MAX = 8 << 20
 """Bytes of a file of lessons; a longer one is skipped."""
 UNITS_MAX = 2_000
 """Entries of such a file; one with more is skipped."""
-_UTF_16 = (b"\xff\xfe", b"\xfe\xff")
 _VERDICTS = {"approve": "approve", "auto_execute": "approve", "deny": "deny"}
 _TEXTS = {"insight": "suggestion", "promoted_rule": "rule"}
 _OTHERS = {
@@ -79,7 +79,7 @@ def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
     """
     if len(data) > FILE_BYTES_MAX:
         raise Usage(f"it is longer than {FILE_BYTES_MAX} bytes")
-    data = data.decode("utf-16", "replace").encode() if data.startswith(_UTF_16) else data
+    data = as_utf8(data)
     whole = _json(data)
     if isinstance(whole, dict) and isinstance(patterns := whole.get("patterns"), list):
         scope = {"type": "project", "value": project} if project else {}
