@@ -122,7 +122,9 @@ class Proxy:
 
 
 PROXY: ContextVar[Proxy | None] = ContextVar("proxy", default=None)
-"""The proxy for all links and joins of a node, which sets it when it opens."""
+"""The proxy for all links, joins and ``https://`` URLs of a node, which sets it when it opens."""
+PLAIN_PROXY: ContextVar[Proxy | None] = ContextVar("plain_proxy", default=None)
+"""The node's proxy for ``http://`` URLs."""
 
 
 def read_proxy(*environs: Mapping[str, str], scheme: str = "https") -> Proxy | None:

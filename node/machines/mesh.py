@@ -20,7 +20,7 @@ from mesh.base.errors import Damaged, OurFault, PortTaken
 from mesh.base.names import NodeId, base32, clean_name
 from mesh.join.forwarder import JoinForwarder
 from mesh.join.invite_issuer import InviteIssuer
-from mesh.link.http_proxy import PROXY, read_proxy
+from mesh.link.http_proxy import PLAIN_PROXY, PROXY, read_proxy
 from mesh.link.link import Link
 from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
 from mesh.overlay.overlay import HeldLink, Overlay
@@ -212,6 +212,7 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
     """
     settings, started = live.current, read_clock()
     PROXY.set(read_proxy(os.environ, load_proxy(home)))
+    PLAIN_PROXY.set(read_proxy(os.environ, load_proxy(home), scheme="http"))
     identity, database = _identity(home, settings)
     with closes(database), _open_stores(home, database) as (databases, grants):
         mark = RestoreMarkFile(home.mark_file, base32(identity.node_id), stamped_databases(home))

@@ -264,12 +264,12 @@ class Notices:
                 if kind == "webhook":
                     await post(target, content.webhook_body(notice, self._link()), "application/json")
                 elif kind == "ntfy":
-                    click = [f"Click: {link}"] if (link := self._link()) else []
+                    click = {"Click": link} if (link := self._link()) else {}
                     await post(
                         target,
                         content.outside_text(notice).encode(errors="replace"),
                         "text/plain; charset=utf-8",
-                        *click,
+                        click,
                     )
                 elif kind == "run":
                     await run_command(target, self._environ | content.variables(notice))

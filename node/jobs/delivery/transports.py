@@ -14,9 +14,8 @@ import trio
 from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.config.model_endpoint import read_key
 from node.base.git.command import feed_all
-from node.inbox.notices.post import open_request
+from node.base.system.http_client import open_response, read_body
 from node.jobs.delivery.replies import REPLY_BYTES_MAX
-from node.learning.model.client import ResponseReader
 
 REQUEST_S = 60.0
 """Time in which a forge must answer."""
@@ -62,16 +61,14 @@ class Http:
     async def request(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
         """Return the status and the body of the reply; raises a ``MeshError`` if there is none."""
         token = await read_token(self._token_file)
-        headers = ["Content-Type: application/json", "Accept-Encoding: identity", f"Authorization: token {token}"]
-        reader = ResponseReader(REPLY_BYTES_MAX)
+        headers = {"Content-Type": "application/json", "Accept-Encoding": "identity", "Authorization": f"token {token}"}
         with trio.move_on_after(REQUEST_S):
             try:
-                async with open_request(f"{self._url}/api/v1/{path}", headers, body, method) as stream:
-                    while not reader.feed_untrusted(bytes(await stream.receive_some(65_536))):
-                        pass
+                async with open_response(method, f"{self._url}/api/v1/{path}", headers, body) as response:
+                    reply = await read_body(response, REPLY_BYTES_MAX)
             except OurFault as error:
                 raise Unreachable(f"{self._url} cannot be reached: {error.message}") from None
-            return reader.status, bytes(reader.body).replace(token.encode(), b"[token]")
+            return response.status, reply.replace(token.encode(), b"[token]")
         raise Unreachable(f"{self._url} did not answer within {REQUEST_S:g} s")
 
 

@@ -7,12 +7,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-import h11
 import trio
 
 from mesh.base.errors import MeshError, PeerFault
 from node.base.config.model_endpoint import Endpoint, read_key
-from node.inbox.notices.post import open_request
+from node.base.system.http_client import open_response, read_body
 from node.learning.model.chat import Question, Reply, parse_models_untrusted, parse_reply_untrusted, request_body
 
 REPLY_BYTES_MAX = 1 << 20
@@ -89,48 +88,10 @@ def _accepted(status: int, body: bytes) -> bytes:
 
 
 async def _exchange(endpoint: Endpoint, path: str, body: bytes | None) -> tuple[int, bytes]:
-    headers = ["Content-Type: application/json", "Accept-Encoding: identity"]
+    headers = {"Content-Type": "application/json", "Accept-Encoding": "identity"}
     if endpoint.key_file:
-        headers.append(
-            "Authorization: Bearer "
-            f"{await trio.to_thread.run_sync(read_key, endpoint.key_file, abandon_on_cancel=True)}"
-        )
-    reader = ResponseReader()
-    async with open_request(f"{endpoint.url}/{path}", headers, body) as stream:
-        while not reader.feed_untrusted(bytes(await stream.receive_some(4096))):
-            pass
-    return reader.status, bytes(reader.body)
-
-
-class ResponseReader:
-    """Parser of one HTTP response."""
-
-    def __init__(self, bytes_max: int = REPLY_BYTES_MAX) -> None:
-        self._bytes_max = bytes_max
-        self._http = h11.Connection(h11.CLIENT)
-        # h11 reads a response only after a request.
-        self._http.send(h11.Request(method="GET", target="/", headers=[("Host", "")]))
-        self._size_bytes = 0
-        self.status, self.body = 0, bytearray()
-
-    def feed_untrusted(self, piece: bytes) -> bool:
-        """Take the next bytes, or none at the connection's end; returns whether the response is complete.
-
-        Raises:
-            PeerFault: It is too large, cut off, or not HTTP.
-        """
-        self._size_bytes += len(piece)
-        if self._size_bytes > self._bytes_max:
-            raise PeerFault("the server's reply is too large")
-        self._http.receive_data(piece)
-        try:
-            while (event := self._http.next_event()) is not h11.NEED_DATA:
-                if isinstance(event, h11.Response):
-                    self.status = event.status_code
-                elif isinstance(event, h11.Data):
-                    self.body += event.data
-                elif not isinstance(event, h11.InformationalResponse):
-                    return True
-        except (h11.ProtocolError, ValueError):
-            raise PeerFault("the server's reply is cut off or not HTTP") from None
-        return False
+        key = await trio.to_thread.run_sync(read_key, endpoint.key_file, abandon_on_cancel=True)
+        headers["Authorization"] = f"Bearer {key}"
+    method = "GET" if body is None else "POST"
+    async with open_response(method, f"{endpoint.url}/{path}", headers, body, direct=True) as response:
+        return response.status, await read_body(response, REPLY_BYTES_MAX)

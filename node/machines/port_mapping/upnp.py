@@ -11,14 +11,14 @@ from ipaddress import IPv4Address
 from typing import Any
 from urllib.parse import urlsplit
 
-import h11
 import trio
 from async_upnp_client.client import UpnpRequester, UpnpService
 from async_upnp_client.client_factory import UpnpFactory
 from async_upnp_client.const import HttpRequest, HttpResponse
 from async_upnp_client.exceptions import UpnpActionError, UpnpError
 
-from mesh.base.errors import Refused
+from mesh.base.errors import OurFault, PeerFault, Refused
+from node.base.system.http_client import open_response, read_body
 from node.machines.port_mapping.gateway import Gateway, Lease
 from node.machines.port_mapping.pcp import NO_OUTER_ADDRESS
 
@@ -41,24 +41,10 @@ class _Requester(UpnpRequester):
         url, body = urlsplit(http_request.url), (http_request.body or "").encode()
         if (url.scheme, url.hostname) != ("http", self._host):
             raise Refused("its UPnP leads to another device")
-        headers = {**http_request.headers, "Host": url.netloc, "Content-Length": str(len(body))}
-        target = (url.path or "/") + (f"?{url.query}" if url.query else "")
-        http = h11.Connection(h11.CLIENT)
-        head = http.send(h11.Request(method=http_request.method, target=target, headers=list(headers.items())))
-        status, answer, left = 0, b"", ANSWER_BYTES_MAX
-        async with await trio.open_tcp_stream(self._host, url.port or 80) as stream:
-            await stream.send_all(head + body)
-            while not isinstance(event := http.next_event(), h11.EndOfMessage):
-                if isinstance(event, h11.Response):
-                    status = event.status_code
-                elif isinstance(event, h11.Data):
-                    answer += event.data
-                elif event is h11.NEED_DATA and left:
-                    http.receive_data(data := await stream.receive_some(left))
-                    left -= len(data)
-                else:
-                    raise Refused("its UPnP answer is too long or malformed")
-        return HttpResponse(status, {}, answer.decode(errors="replace"))
+        headers = {name: value for name, value in http_request.headers.items() if name.lower() != "host"}
+        async with open_response(http_request.method, http_request.url, headers, body or None, direct=True) as response:
+            answer = await read_body(response, ANSWER_BYTES_MAX)
+        return HttpResponse(response.status, {}, answer.decode(errors="replace"))
 
 
 @contextmanager
@@ -69,10 +55,10 @@ def _translate_errors() -> Iterator[None]:
     except UpnpActionError as error:
         known = {_NOT_AUTHORIZED: "not allowed", _CONFLICT: "no free port"}
         raise Refused(known.get(error.error_code or 0, f"UPnP error {error.error_code}")) from None
-    except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+    except (OurFault, trio.TooSlowError):
         raise Refused("its UPnP service does not answer") from None
-    except (UpnpError, h11.ProtocolError, LookupError, RecursionError, SyntaxError, TypeError, ValueError):
-        raise Refused("its UPnP answer is malformed") from None
+    except (UpnpError, PeerFault, LookupError, RecursionError, SyntaxError, TypeError, ValueError):
+        raise Refused("its UPnP answer is too long or malformed") from None
 
 
 class Upnp:

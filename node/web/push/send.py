@@ -6,7 +6,6 @@ import base64
 import re
 import socket
 import time
-from contextlib import suppress
 from typing import NamedTuple
 
 import http_ece
@@ -15,11 +14,12 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from py_vapid import Vapid02
 
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.printable import one_line
 from node.base.config.egress_rules import is_public
+from node.base.system.http_client import open_response, read_body
 from node.base.system.retry_after import retry_after_ms_untrusted
-from node.inbox.notices.post import POST_S, open_request, status_untrusted
+from node.inbox.notices.post import POST_S
 from node.web.push.subscription import Subscription, decode_key
 
 REPLY_BYTES_MAX = 16_384
@@ -93,39 +93,32 @@ async def send(subscription: Subscription, key: str, message: bytes, life_s: int
     # The same for a whole hour, so that it does not betray this machine's clock.
     expires_s = int(time.time()) // 3_600 * 3_600 + SIGNATURE_S
     claims = {"aud": f"https://{subscription.host}", "sub": CONTACT, "exp": expires_s}
-    headers = [
-        f"Authorization: {Vapid02.from_pem(key.encode()).sign(claims)['Authorization']}",
-        "Content-Type: application/octet-stream",
-        "Content-Encoding: aes128gcm",
-        f"TTL: {life_s}",
-        "Urgency: high",
-    ]
-    reply = b""
-    with trio.move_on_after(POST_S):
-        async with open_request(subscription.endpoint, headers, body, addresses=addresses) as stream:
-            while b"\r\n\r\n" not in reply and len(reply) < REPLY_BYTES_MAX and (piece := await stream.receive_some()):
-                reply += piece
-            if reply and status_untrusted(reply) >= 400:  # Apple names its reason only in the body.
-                with suppress(trio.BrokenResourceError), trio.move_on_after(BODY_S):
-                    while len(reply) < REPLY_BYTES_MAX and (piece := await stream.receive_some()):
-                        reply += piece
-    if not reply:
+    headers = {
+        "Authorization": Vapid02.from_pem(key.encode()).sign(claims)["Authorization"],
+        "Content-Type": "application/octet-stream",
+        "Content-Encoding": "aes128gcm",
+        "TTL": str(life_s),
+        "Urgency": "high",
+    }
+    response, refusal = None, b""
+    try:
+        with trio.move_on_after(POST_S):
+            async with open_response("POST", subscription.endpoint, headers, body, addresses=addresses) as response:
+                if response.status >= 400:  # Apple names its reason only in the body.
+                    with trio.move_on_after(BODY_S):
+                        refusal = await read_body(response, REPLY_BYTES_MAX)
+    except MeshError:
+        if response is None:  # Otherwise only the body failed, and the status still counts.
+            raise
+    if response is None:
         raise OurFault("the push service did not answer")
-    return reply_untrusted(reply, time.time())
+    retry_after = next((value for name, value in response.headers if name.lower() == b"retry-after"), b"0")
+    return reply_untrusted(response.status, retry_after, refusal, time.time())
 
 
-def reply_untrusted(data: bytes, now_s: float) -> Reply:
-    """Read the start of a reply; ``Retry-After`` can be seconds or a date.
-
-    Raises:
-        OurFault: It is not HTTP.
-    """
-    head, _, body = data.partition(b"\r\n\r\n")
-    if re.search(rb"(?im)^transfer-encoding: *chunked", head):
-        body = re.sub(rb"(?:\A|\r\n)[0-9a-fA-F]+\r\n", b"", body)
+def reply_untrusted(status: int, retry_after: bytes, body: bytes, now_s: float) -> Reply:
+    """Read a reply; ``Retry-After`` can be seconds or a date."""
     # A service may quote the subscription's address, whose long words are secret.
-    reason = re.sub(r"[\w%=+-]{32,}", "…", body[:REPLY_BYTES_MAX].decode(errors="replace"))
-    found = re.search(rb"(?im)^retry-after:([^\r\n]{1,64})", head)
-    value = found[1].decode("ascii", "replace").strip() if found else "0"
-    pause_s = retry_after_ms_untrusted(value, round(1000 * now_s)) / 1000
-    return Reply(status_untrusted(data), min(pause_s, RETRY_AFTER_S_MAX), one_line(reason, REASON_CHARS_MAX))
+    reason = re.sub(r"[\w%=+-]{32,}", "…", body.decode(errors="replace"))
+    pause_s = retry_after_ms_untrusted(retry_after[:64].decode("ascii", "replace"), round(1000 * now_s)) / 1000
+    return Reply(status, min(pause_s, RETRY_AFTER_S_MAX), one_line(reason, REASON_CHARS_MAX))

@@ -9,12 +9,11 @@ from urllib.parse import urlsplit
 from hypothesis import strategies as st
 
 from hive.knowledge.by_hand import evidence_of
-from mesh.base.errors import OurFault, Usage
+from mesh.base.errors import Usage
 from node.cli.commands.self.imports.claudectl_files import lessons_untrusted
 from node.hooks.gate.rules.claudectl_file import parse_lines_untrusted
 from node.hooks.gate.rules.claudectl_import import convert_untrusted
 from node.inbox.notices.notices import sent_untrusted
-from node.inbox.notices.post import status_untrusted
 from node.web.push.send import RETRY_AFTER_S_MAX, reply_untrusted
 from node.web.push.subscription import subscription_untrusted
 from tests.fakes.push_service import KEYS
@@ -58,11 +57,6 @@ def take_lessons(data: bytes) -> None:
                 evidence_of(old.statement, 1_800_000_000_000)
 
 
-def take_reply(data: bytes) -> None:
-    with suppress(OurFault):
-        assert 0 <= status_untrusted(data) <= 999
-
-
 def take_lines(data: bytes) -> None:
     keys = parse_lines_untrusted(data.decode(errors="replace"))[0]
     with suppress(Usage):
@@ -70,8 +64,7 @@ def take_lines(data: bytes) -> None:
 
 
 def take_push_reply(data: bytes) -> None:
-    with suppress(OurFault):
-        assert 0 <= reply_untrusted(data, 1.8e9).retry_after_s <= RETRY_AFTER_S_MAX
+    assert 0 <= reply_untrusted(429, data, data, 1.8e9).retry_after_s <= RETRY_AFTER_S_MAX
 
 
 def take_subscription(data: bytes) -> None:
@@ -82,9 +75,7 @@ def take_subscription(data: bytes) -> None:
 
 
 NOTICES = {
-    "node.web.push.send.reply_untrusted": Target(
-        take_push_reply, (b"HTTP/1.1 429 Wait\r\nRetry-After: Fri, 15 Jan 2027 08:01:00 GMT\r\n\r\n",)
-    ),
+    "node.web.push.send.reply_untrusted": Target(take_push_reply, (b"Fri, 15 Jan 2027 08:01:00 GMT",)),
     "node.web.push.subscription.subscription_untrusted": Target(
         take_subscription, (f"https://push.example.test/a {KEYS['p256dh']} {KEYS['auth']}".encode(),)
     ),
@@ -110,5 +101,4 @@ NOTICES = {
         ),
     ),
     "node.inbox.notices.notices.sent_untrusted": Target(sent_untrusted, (b'{"line session":[1800000000000,2]}',)),
-    "node.inbox.notices.post.status_untrusted": Target(take_reply, (b"HTTP/1.1 200 OK\r\n\r\n",)),
 }

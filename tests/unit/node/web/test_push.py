@@ -35,7 +35,7 @@ def test_a_malformed_subscription_is_refused(wrong):
     ("value", "pause_s"), [(b"120", 120), (b"Fri, 15 Jan 2027 08:01:00 GMT", 60), (b"soon", 0), (b"9" * 40, 86_400)]
 )
 def test_retry_after_is_seconds_or_a_date(value, pause_s):
-    assert reply_untrusted(b"HTTP/1.1 429 Wait\r\nretry-after: %s\r\n\r\n" % value, 1.8e9) == (429, pause_s, "")
+    assert reply_untrusted(429, value, b"", 1.8e9) == (429, pause_s, "")
 
 
 @pytest.mark.parametrize("char", ["", '"', "😀", "\ud800"])
@@ -44,15 +44,11 @@ def test_all_messages_have_one_size(char):
 
 
 @pytest.mark.parametrize(
-    ("rest", "reason"),
-    [
-        (b'\r\n{"reason":"BadJwtToken"}', '{"reason":"BadJwtToken"}'),
-        (b"Transfer-Encoding: chunked\r\n\r\n4\r\nbad \r\n3\r\nkey\r\n0\r\n\r\n", "bad key"),
-        (b"\r\nno \x1b/push/" + b"secret" * 9, "no /push/…"),
-    ],
+    ("body", "reason"),
+    [(b'{"reason":"BadJwtToken"}', '{"reason":"BadJwtToken"}'), (b"no \x1b/push/" + b"secret" * 9, "no /push/…")],
 )
-def test_the_reason_of_a_refusal_is_kept_without_the_address(rest, reason):
-    assert reply_untrusted(b"HTTP/1.1 403 No\r\n" + rest, 0).reason == reason
+def test_the_reason_of_a_refusal_is_kept_without_the_address(body, reason):
+    assert reply_untrusted(403, b"0", body, 0).reason == reason
 
 
 def test_a_notification_begins_with_the_command():

@@ -128,9 +128,17 @@ def test_claudectls_policy_is_read(gate):
 
 
 def test_files_are_read_as_people_save_them(gate):
-    for encoding in ("utf-8-sig", "utf-16", "utf-16-be", "cp1252"):
+    for encoding in ("utf-8-sig", "utf-16", "utf-16-be"):
         gate.write('# café\r\n\r\n\tDENY\tCommand=a say="café" # why\r\n'.encode(encoding))
         assert gate.check("a", remember=False)["reason"].endswith("«café»")
+
+
+def test_a_file_in_another_encoding_fails_closed(gate):
+    gate.write("deny command=a\n# café\n".encode("cp1252"))
+    assert (gate.verdict("a"), gate.verdict("make")) == ("deny", "ask")
+    assert [(note["line"], note["why"]) for note in listed(gate)["broken"]] == [
+        (2, "this is not UTF-8 text; save the file as UTF-8")
+    ]
 
 
 @pytest.mark.parametrize(

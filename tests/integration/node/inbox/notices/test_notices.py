@@ -12,6 +12,8 @@ import trio
 
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import OurFault, Refused
+from mesh.link.http_proxy import PLAIN_PROXY, PROXY, Proxy
+from node.base.system.http_client import open_response
 from node.base.system.processes import stat_fields
 from node.inbox.notices import command, content, notices, post
 from tests.fakes.webhook import open_webhook
@@ -112,7 +114,7 @@ async def test_no_error_names_the_url_and_no_redirect_is_followed(monkeypatch):
         for start, cause in (
             (f"{url}/307", "status 307; redirects are not followed"),
             (f"{url}/500", "status 500"),
-            (f"{url}/garbage", "not answer in HTTP"),
+            (f"{url}/garbage", "not HTTP"),
             (f"http://127.0.0.1:{closed.getsockname()[1]}", "Connection refused"),
             (f"{url}SECRET", "invalid host or port"),
             ("http://[SECRET", "invalid host or port"),
@@ -123,6 +125,26 @@ async def test_no_error_names_the_url_and_no_redirect_is_followed(monkeypatch):
                 await post.post(f"{start}/SECRET", b"x", "text/plain")
             assert not [part for part in ("SECRET", "127.0") if part in caught.value.message]
     assert "/moved" not in [one.path for one in posted]
+
+
+async def test_a_proxy_is_obeyed_except_for_private_and_pinned_addresses(caplog):
+    caplog.set_level("DEBUG")
+    with open_webhook() as (url, posted), open_webhook() as (proxy, proxied):
+        PLAIN_PROXY.set(Proxy(proxy.replace("//", "//ana:p%40ss@")))
+        await post.post("http://hooks.example.test/SECRET", b"public", "text/plain")
+        await post.post(url, b"private", "text/plain")
+        named = url.replace("127.0.0.1", "hooks.example.test")
+        async with open_response("POST", named, {}, b"pinned", addresses=["127.0.0.1"]) as response:
+            assert response.status == 200
+        PROXY.set(Proxy(proxy))
+        with pytest.raises(OurFault, match=r"^the proxy answered with status 501$"):  # It knows no CONNECT.
+            await post.post("https://hooks.example.test/SECRET", b"tunnelled", "text/plain")
+    assert [(one.path, one.body, one.headers["Proxy-Authorization"]) for one in proxied] == [
+        ("http://hooks.example.test/SECRET", b"public", "Basic YW5hOnBAc3M=")
+    ]
+    assert [one.body for one in posted] == [b"private", b"pinned"]
+    assert posted[1].headers["Host"] == named.removeprefix("http://")
+    assert not [word for word in ("SECRET", "example.test") if word in caplog.text]
 
 
 async def test_https_needs_a_trusted_certificate(tmp_path, monkeypatch):
@@ -138,4 +160,8 @@ async def test_https_needs_a_trusted_certificate(tmp_path, monkeypatch):
             await post.post(url, b"first", "text/plain")
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert"))
         await post.post(url, b"second", "text/plain")
+        # The certificate must fit the URL's host, not the pinned address.
+        with pytest.raises(OurFault, match="certificate is not trusted"):
+            async with open_response("POST", url.replace("127.0.0.1", "a.test"), {}, b"", addresses=["127.0.0.1"]):
+                pass
     assert [one.body for one in posted] == [b"second"]

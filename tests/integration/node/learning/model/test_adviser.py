@@ -207,7 +207,7 @@ async def test_a_key_comes_from_a_private_file_and_bad_replies_are_no_answer(
     replies = {
         "redirects": response(b"x", 307),
         "valid key": response(b"SECRET", 401),
-        "too large": response(bytes(client.REPLY_BYTES_MAX)),
+        "too large": response(bytes(client.REPLY_BYTES_MAX + 1)),
     }
     replies |= {
         "cut off": response(completion())[:-9],
