@@ -10,12 +10,12 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import astuple, dataclass, field, replace
-from fnmatch import fnmatchcase
 from pathlib import Path
 from posixpath import basename, dirname, join, normpath, splitext
+from unicodedata import normalize
 
 from mesh.base.printable import escaped_exactly
 from mesh.base.text import decode
@@ -115,10 +115,10 @@ def find_changed_input(
         at: As for :func:`find_stale`.
         installed: As for :func:`find_stale`.
     """
-    ignored = ignored_files(script)
-    tree = replace(tree, changed=[path for path in tree.changed if not _matches(path, ignored)])
+    is_ignored = _matcher(ignored_files(script))
+    tree = replace(tree, changed=[path for path in tree.changed if not is_ignored(path)])
     names = re.findall(r"[\w./-]+", decode(script)) if read is None else os.fsdecode(read).split("\0")
-    used, declared = set(map(normpath, names)), lock_files(script)
+    used, is_declared = set(map(normpath, names)), _matcher(lock_files(script))
     # Where it read all files of a kind, it would also read a new one.
     unread = {
         _kind(path) for path in tree.files if path not in used and path not in tree.added and path not in tree.links
@@ -127,7 +127,7 @@ def find_changed_input(
     folders = {folder for folder, _ in whole} - {above for folder, _ in unread for above in upwards(folder)}
     for path in tree.changed:
         is_unseen = path in tree.added or path in tree.links
-        if path in used or _matches(path, declared):
+        if path in used or is_declared(path):
             return path
         if is_unseen and (_kind(path) in whole or not folders.isdisjoint(upwards(path))):
             return path
@@ -139,8 +139,14 @@ def _kind(path: str) -> tuple[str, str]:
     return dirname(path), splitext(path)[1]
 
 
-def _matches(path: str, patterns: Iterable[bytes]) -> bool:
-    return any(fnmatchcase(above, normpath(os.fsdecode(one))) for one in patterns for above in upwards(path))
+def _matcher(names: Iterable[bytes]) -> Callable[[str], bool]:
+    """Read names as git reads patterns, from the top of the tree; one that starts with a star matches in any folder."""
+    from query.indexing.ignore_files import parse_pattern_untrusted
+
+    texts = (normpath(os.fsdecode(name)) for name in names)
+    lines = (text if text.startswith("*") else f"/{text}" for text in texts)
+    patterns = list(filter(None, map(parse_pattern_untrusted, lines)))
+    return lambda path: any(pattern.matches(tuple(normalize("NFC", path).split("/"))) for pattern in patterns)
 
 
 def find_changed_manifest(before: bytes, now: bytes) -> str:
