@@ -64,6 +64,18 @@ def size(count: int | None) -> str:
     return str(count)
 
 
+def duration(seconds: float, units: int = 2) -> str:
+    """Format a duration as users type it: ``7s``, ``3m07s``, ``2h``. It is cut after some units; four keep it exact."""
+    rest = max(0, int(seconds))
+    lengths = [(length, unit) for length, unit in ((86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")) if length <= rest]
+    text = ""
+    for length, unit in lengths[:units]:
+        count, rest = divmod(rest, length)
+        if count:
+            text += f"{count:02}{unit}" if text else f"{count}{unit}"
+    return text or "0s"
+
+
 def counted(count: int, one: str) -> str:
     """Format a number with its noun: ``1 machine``, ``3 machines``."""
     return f"{count} {one}" if count == 1 else f"{count} {one}s"

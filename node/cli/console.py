@@ -9,7 +9,7 @@ import sys
 
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import counted as counted
-from mesh.base.printable import escaped
+from mesh.base.printable import duration, escaped
 from mesh.base.printable import size as size
 from node.base.home.paths import find_home
 
@@ -74,13 +74,7 @@ def shown(text: object) -> str:
 
 def age(seconds: float | None) -> str:
     """Format a duration in its largest unit: ``12s``, ``5m``, ``3h``, ``2d``; unknown is a dash."""
-    if seconds is None:
-        return "-"
-    whole = max(0, int(seconds))
-    for length, unit in ((86_400, "d"), (3_600, "h"), (60, "m")):
-        if whole >= length:
-            return f"{whole // length}{unit}"
-    return f"{whole}s"
+    return "-" if seconds is None else duration(seconds, 1)
 
 
 def dollars(usd: float, *, at_least: bool = False) -> str:

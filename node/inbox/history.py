@@ -7,7 +7,7 @@ from collections.abc import Callable
 from mesh.base.errors import Refused
 from mesh.base.names import base32
 from mesh.base.ports import Member
-from node.base.config.policy_rules import duration_text
+from mesh.base.printable import duration
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DECISION, PROPOSAL, SCREEN
 from node.base.messages.tasks import AnswerBody, WaitingBody
@@ -72,7 +72,7 @@ def answer_fields(answer: AnswerBody, answerer: Member) -> dict[str, object]:
 def ago(passed_ms: int) -> str:
     """Format the time since an answer."""
     passed_s = max(1, passed_ms // 1000)
-    return f"{duration_text(passed_s if passed_s < 120 else passed_s // 60 * 60)} ago"
+    return f"{duration(passed_s, 1)} ago"
 
 
 async def late_answer(journal: Journal, request: bytes, now_ms: Callable[[], int]) -> Refused | None:

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
-from mesh.base.printable import first_few
+from mesh.base.printable import duration, first_few
 from mesh.discovery.interfaces import LocalAddress, choose_networks, is_bridge
 from mesh.link.address import endpoint_of
 from mesh.link.connector import may_be_denied
@@ -52,12 +52,6 @@ what replaces them.
 """
 
 
-def span(ms: float) -> str:
-    """Format the size of a difference between clocks."""
-    minutes = abs(ms) / 60_000
-    return f"{minutes:.0f} min" if minutes < 90 else f"{minutes / 60:.1f} h"
-
-
 def judge_clocks(leads: Mapping[str, Lead], platform: str) -> list[Check]:
     """Say whose clock is wrong; the majority is taken to be right.
 
@@ -84,7 +78,8 @@ def judge_clocks(leads: Mapping[str, Lead], platform: str) -> list[Check]:
 
 
 def _apart(lead: Lead) -> str:
-    return f"{'' if lead.measured else 'at least '}{span(lead.ms)} {'ahead of' if lead.ms > 0 else 'behind'}"
+    span = duration(60 * round(abs(lead.ms) / 60_000))
+    return f"{'' if lead.measured else 'at least '}{span} {'ahead of' if lead.ms > 0 else 'behind'}"
 
 
 @dataclass(frozen=True, slots=True)

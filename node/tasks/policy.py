@@ -13,8 +13,9 @@ import shlex
 from dataclasses import dataclass
 
 from mesh.base.ports import Member
+from mesh.base.printable import duration
 from node.base.agents.catalog import keeps_budget
-from node.base.config.policy_rules import NO_CAPS, PolicyRule, TaskCaps, duration_text, person_text, write_line
+from node.base.config.policy_rules import NO_CAPS, PolicyRule, TaskCaps, person_text, write_line
 from node.base.config.run_settings import RunSettings
 from node.base.config.task_environment import denied_variable
 from node.base.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec, choice_in, has_setup
@@ -279,7 +280,7 @@ def _decide_run(
     most_s = verdict.caps.limit_s(settings.own_timeout_s if requester.mine else settings.timeout_s)
     if spec.has_chosen_timeout and spec.timeout_s > most_s and not by_agent:
         source = "its policy" if most_s == verdict.caps.timeout_s else "tasks.timeout_s"
-        most = duration_text(most_s)
+        most = duration(most_s)
         return Deny(TOO_LONG, f"{me.name} ends tasks after {most}; use --timeout {most}, or raise {source} there")
     return _check_task(settings, me, spec, verdict.caps, sandbox) or verdict
 

@@ -24,6 +24,7 @@ from hypercorn.typing import ASGIReceiveCallable, ASGISendCallable, ASGISendEven
 from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException
 
+from mesh.base.printable import duration
 from query.access.grants import Permit
 from query.search.question import BadQuestion
 from query.server import page
@@ -293,9 +294,7 @@ def _arguments(route: Route, request: _Request, in_path: dict[str, str]) -> dict
 
 
 def _wait_text(outcome: TryLater) -> str:
-    wait_s = outcome.retry_after_s
-    size, unit = (1, "s") if wait_s < 120 else (60, "min") if wait_s < 7200 else (3600, "h")
-    return f"{outcome.message}; try again in {-(-wait_s // size)} {unit}"
+    return f"{outcome.message}; try again in {duration(outcome.retry_after_s)}"
 
 
 def _problem(status: int, detail: str, headers: dict[str, str] | None = None) -> _Reply:

@@ -22,6 +22,7 @@ from mesh.base.codec import Range, Size
 from mesh.base.errors import Usage
 from mesh.base.names import ID_BYTES, OwnerId, base32, typed_project, unbase32
 from mesh.base.ports import Member
+from mesh.base.printable import duration
 from mesh.base.quantities import parse_duration_s, plain_usd
 from mesh.records.certificates import nobody
 from node.base.config.gate_rules import quoted
@@ -129,14 +130,6 @@ class PolicyRule:
         )
 
 
-def duration_text(seconds: int) -> str:
-    """Format a duration as users type it, in the largest unit that fits: ``90s``, ``2h``."""
-    unit, size = next(
-        (unit, size) for unit, size in (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)) if seconds % size == 0
-    )
-    return f"{seconds // size}{unit}"
-
-
 def person_text(name: str, owner: OwnerId) -> str:
     """Format a person as name and id, ``ben~`` and the whole id, readable for users and unique for this machine."""
     return f"{name}~{base32(owner)}"
@@ -155,7 +148,7 @@ def write_line(
     """
     words = [("owner", person), *narrowing]
     words += [("sandbox", "required")] * caps.sandbox + [("network", caps.network)] * bool(caps.network)
-    words += [("timeout", duration_text(caps.timeout_s))] * bool(caps.timeout_s)
+    words += [("timeout", duration(caps.timeout_s, 4))] * bool(caps.timeout_s)
     words += [("cost_usd", f"{caps.cost_cents / 100:.2f}")] * bool(caps.cost_cents) + [
         ("lend_key", "yes")
     ] * caps.lend_key

@@ -14,7 +14,7 @@ from itertools import accumulate
 
 from mesh.base.errors import Refused
 from mesh.base.known_secrets import is_home_secret, is_secret_name
-from mesh.base.printable import escaped_exactly, first_few
+from mesh.base.printable import escaped_exactly, first_few, size
 from node.base.operations.questions import NO_ANSWERS, YES, Answers, Question
 
 UNTRACKED_FILES_MAX = 50
@@ -84,10 +84,6 @@ class ReportedFiles:
         return found
 
 
-def _size(count_bytes: int) -> str:
-    return f"{count_bytes / 1e6:.1f} MB" if count_bytes >= 100_000 else f"{count_bytes} bytes"
-
-
 def looks_secret(path: str) -> bool:
     """Return whether a file or a directory above it has a name that is typical for secrets."""
     if is_home_secret(path):
@@ -144,7 +140,7 @@ def check_untracked(
         totals = accumulate((file.size_bytes for file in by_size), operator.sub, initial=total)
         _confirm(
             answers,
-            f"{len(files)} untracked files ({_size(total)}) would be sent; "
+            f"{len(files)} untracked files ({size(total)}B) would be sent; "
             f"the largest is {escaped_exactly(by_size[0].path)}",
             hint,
             ["all", *(file.path for file in files)],

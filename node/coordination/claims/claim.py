@@ -9,7 +9,7 @@ from typing import Literal
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused
 from mesh.base.names import base32
-from mesh.base.printable import escaped
+from mesh.base.printable import duration, escaped
 from node.base.agents.registry import find_hook
 from node.base.operations.caller import ProcessKey
 from node.coordination.claims.paths import overlaps
@@ -124,15 +124,11 @@ def holder_name(party: Party) -> str:
     return escaped(f"{who} on {party.name}")
 
 
-def duration(span_ms: int) -> str:
-    """Write a duration in its largest sensible unit."""
-    seconds = max(0, span_ms // 1000)
-    return f"{seconds} s" if seconds < 60 else f"{seconds // 60} min" if seconds < 7200 else f"{seconds // 3600} h"
-
-
 def refusal(claim: Claim, path: str, now_ms: int) -> Refused:
     """Build the error for a path that somebody else holds."""
-    message = f"{escaped(path)} is held by {holder_name(claim.holder)} for {duration(now_ms - claim.since_ms)}"
+    message = (
+        f"{escaped(path)} is held by {holder_name(claim.holder)} for {duration((now_ms - claim.since_ms) / 1000, 1)}"
+    )
     return Refused(message, reason="claimed", hint="to wait for your turn, add --wait 10m")
 
 

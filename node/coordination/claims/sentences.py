@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from mesh.base.printable import first_few
-from node.coordination.claims.claim import Claim, duration, holder_name
+from mesh.base.printable import duration, first_few
+from node.coordination.claims.claim import Claim, holder_name
 from node.coordination.claims.soft_claim_table import TOUCH_MS
 from node.coordination.roles.proven_caller import Party
 from node.hooks.gate.decide import quoted
@@ -28,10 +28,8 @@ def held(found: Sequence[tuple[Claim, str]], writer: Party, now_ms: int, *, asks
     """Explain why a write asks, or is denied, by the first of the claims against it."""
     claim, path = found[0]
     how = "held exclusively" if claim.mode == "exclusive" else "held"
-    text = (
-        f"the file {quoted(path)} is {how} by {holder_name(claim.holder)} for {duration(now_ms - claim.since_ms)} "
-        f"(claim {claim.id})."
-    )
+    held = duration((now_ms - claim.since_ms) / 1000, 1)
+    text = f"the file {quoted(path)} is {how} by {holder_name(claim.holder)} for {held} (claim {claim.id})."
     if more := len({other for _, other in found} - {path}):
         text += f" So {'is 1 more path' if more == 1 else f'are {more} more paths'} of this call."
     text += " If you allow it, the holder is told." if asks else f" {_QUEUE}"
@@ -63,7 +61,7 @@ def taken_over(found: Sequence[tuple[Claim, str]], now_ms: int) -> str:
     """Write the line about files that another session changed lately, and is not changing now."""
     claim = found[0][0]
     paths = [path for other, path in found if other.holder == claim.holder]
-    ago = duration(now_ms - (claim.expires_ms - TOUCH_MS))
+    ago = duration((now_ms - (claim.expires_ms - TOUCH_MS)) / 1000, 1)
     return f"HiveMesh: {holder_name(claim.holder)} changed {_paths(paths)} {ago} ago. You may go on; mind its changes."
 
 

@@ -7,6 +7,8 @@ import statistics
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from mesh.base.printable import duration
+
 SAMPLES_MIN = 5
 """Merged steps of a class below which its time is unknown."""
 SAMPLES_MAX = 50
@@ -94,19 +96,9 @@ def estimate_text(found: Estimate | None) -> str:
     """Word an estimate for a gate; empty while there is none."""
     if found is None:
         return ""
-    low, high = _rounded(found.low_s), _rounded(found.high_s)
+    low, high = (duration(end_s if end_s < 90 else round(end_s / 60) * 60) for end_s in (found.low_s, found.high_s))
     return (
         "Estimate: "
         + (f"about {low}" if low == high else f"{low} to {high}")
         + (f", about ${found.cost_usd:.2f}" if found.cost_usd else "")
-    )
-
-
-def _rounded(seconds: int) -> str:
-    return (
-        f"{seconds} s"
-        if seconds < 90
-        else f"{round(seconds / 60)} min"
-        if seconds < 5400
-        else f"{seconds / 3600:.1f} h"
     )

@@ -12,8 +12,8 @@ from msgspec import structs
 
 from mesh.base.errors import MeshError, explained
 from mesh.base.names import base32
+from mesh.base.printable import duration
 from node.base.config.model_endpoint import Endpoint
-from node.base.config.policy_rules import duration_text
 from node.base.messages.auto_setup import Install
 from node.base.messages.steps import StepSpec
 from node.base.messages.tasks import KIND_RUN, STATES, AskCapacity, TaskReport
@@ -177,7 +177,7 @@ class Work:
         ):
             return ""
         return (
-            f"this machine has heard of none of your others for {duration_text(alone_s)}, "
+            f"this machine has heard of none of your others for {duration(alone_s)}, "
             "and could miss a hold (jobs.alone_s)"
         )
 

@@ -17,8 +17,7 @@ from typing import Literal
 import trio
 
 from mesh.base.errors import Refused, Unreachable
-from mesh.base.printable import one_line
-from node.base.config.policy_rules import duration_text
+from mesh.base.printable import duration, one_line
 from node.base.system.files import opened_inner
 from node.base.system.open_at import open_file, read_file
 from node.base.system.remove import remove_parts
@@ -96,7 +95,7 @@ async def _time_to_ask_s(context: TaskContext, engine: Engine, task: Task) -> in
 
 def cut_text(time_s: int, wanted_s: int) -> str:
     """Say that a task's time is cut."""
-    return f"the time limit is {duration_text(time_s)}, not {duration_text(wanted_s)}: the partition allows no more"
+    return f"the time limit is {duration(time_s)}, not {duration(wanted_s)}: the partition allows no more"
 
 
 async def issue(context: TaskContext, task: Task, job: JobSpec) -> None:

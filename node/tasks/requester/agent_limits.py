@@ -18,8 +18,8 @@ import trio
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import TaskId
+from mesh.base.printable import duration
 from node.base.agents.catalog import keeps_budget
-from node.base.config.policy_rules import duration_text
 from node.base.messages.agents import AgentSpec
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent, ProcessKey
 from node.tasks.agent.conversations import earlier_usage
@@ -153,7 +153,7 @@ def limits_note(task: Task) -> str:
         f" and ${task.spec.agent.budget_cents / 100:.2f}" if task.spec.agent and task.spec.agent.budget_cents else ""
     )
     network = ", and only package sources, since its session is offline" if task.spec.access.offline else ""
-    return f"limits of this task, because an agent started it: {duration_text(task.spec.timeout_s)}{budget}{network}"
+    return f"limits of this task, because an agent started it: {duration(task.spec.timeout_s)}{budget}{network}"
 
 
 def _refusal(message: str) -> Refused:

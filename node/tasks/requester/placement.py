@@ -16,6 +16,7 @@ import trio
 from mesh.base.errors import PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import Member
+from mesh.base.printable import duration
 from node.base.agents.catalog import TASK_AGENTS
 from node.base.git.repository import find_repository
 from node.base.messages.access import DEFAULT_ACCESS, Access
@@ -503,8 +504,9 @@ class Placement:
             return why_away(member, "it", self._context.directory.me)
         if member.state not in ("live", "stale") and not member.linked:
             seen_ms = member.last_seen_ms
-            minutes = None if seen_ms is None else max(0, self._context.now_ms() - seen_ms) // 60_000
-            return "unreachable" if minutes is None else f"unreachable, last seen {minutes} min ago"
+            if seen_ms is None:
+                return "unreachable"
+            return f"unreachable, last seen {duration((self._context.now_ms() - seen_ms) / 1000, 1)} ago"
         return ""
 
 

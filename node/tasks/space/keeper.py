@@ -16,7 +16,7 @@ import trio
 from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, size
 from node.base.messages.output import LeftOutput
 from node.base.storage.disk_budget import (
     CACHES,
@@ -219,7 +219,7 @@ class SpaceKeeper:
             of_kind = [item for item in items if item.kind == kind]
             if total_bytes(of_kind) >= LARGE_BYTES:
                 largest = max(of_kind, key=lambda item: item.size_bytes)
-                found.append((f"{words} take {_size(total_bytes(of_kind))}", command.format(largest.id[:12])))
+                found.append((f"{words} take {size(total_bytes(of_kind))}B", command.format(largest.id[:12])))
         return found
 
     async def _next_plan(self, tried: set[tuple[str, str]]) -> list[Deletion]:
@@ -346,7 +346,7 @@ class SpaceKeeper:
         early = [item for item, reason in stored if reason in (OVER_BOUND, OVER_BUDGET)]
         if outputs := [item for item in early if item.kind == OUTPUT and item.worth >= OLDER]:
             context.space.news = (
-                f"for lack of space, {context.directory.me.name} deleted {_size(total_bytes(outputs))} of old output "
+                f"for lack of space, {context.directory.me.name} deleted {size(total_bytes(outputs))}B of old output "
                 "that was saved for undo; the list: hivemesh self disk --deleted. "
             )
 
@@ -424,12 +424,12 @@ class SpaceKeeper:
             return None
         counted_bytes = totals.used_bytes - totals.at_work_bytes if self._limits().budget_bytes else totals.sole_bytes
         if counted_bytes > totals.budget_bytes:
-            limit = f"its budget of {_size(totals.budget_bytes)}"
+            limit = f"its budget of {size(totals.budget_bytes)}B"
         elif totals.used_bytes > max(totals.room_bytes, FEW_BYTES):
-            limit = f"a disk with {_size(totals.free_bytes)} free has room for"
+            limit = f"a disk with {size(totals.free_bytes)}B free has room for"
         else:
             return None
-        found = f"HiveMesh stores {_size(totals.used_bytes)} that it may not delete yet, more than {limit}"
+        found = f"HiveMesh stores {size(totals.used_bytes)}B that it may not delete yet, more than {limit}"
         return found, f"hivemesh self disk --free {totals.largest}" if totals.largest else "hivemesh self disk"
 
 
@@ -457,12 +457,6 @@ def _deleted_sentence(entries: Sequence[Deleted]) -> str:
     place = f" in {escaped_exactly(largest.project)[:40]}" if largest.project else ""
     count = "1 old copy was" if len(entries) == 1 else f"{len(entries)} old copies were"
     return (
-        f"{count} deleted for space ({_size(sum(entry.size_bytes for entry in entries))}), such as {example}{place}; "
+        f"{count} deleted for space ({size(sum(entry.size_bytes for entry in entries))}B), such as {example}{place}; "
         "all of them: hivemesh self disk --deleted"
     )
-
-
-def _size(size_bytes: int) -> str:
-    if size_bytes >= 10**9:
-        return f"{size_bytes / 10**9:.1f} GB"
-    return f"{size_bytes / 10**6:.0f} MB" if size_bytes >= 10**6 else f"{size_bytes / 10**3:.0f} kB"

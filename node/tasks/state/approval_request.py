@@ -22,8 +22,8 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import base32, suffix
 from mesh.base.ports import Member
-from mesh.base.printable import escaped_exactly, truncate
-from node.base.config.policy_rules import NO_CAPS, NONE, duration_text, person_text, write_line
+from mesh.base.printable import duration, escaped_exactly, truncate
+from node.base.config.policy_rules import NO_CAPS, NONE, person_text, write_line
 from node.base.messages.tasks import (
     NO_LIMIT_S,
     SHOWN_BYTES_MAX,
@@ -198,7 +198,7 @@ def _limits(task: Task, sandbox: str) -> str:
     limit_s = task.caps.limit_s(task.spec.wanted_s)
     if limit_s == NO_LIMIT_S or (task.spec.terminal is not None and not task.agent_depth):
         return f", with no time limit, {sandbox_text}"
-    return f", for up to {duration_text(limit_s)}, {sandbox_text}"
+    return f", for up to {duration(limit_s)}, {sandbox_text}"
 
 
 def policy_line(task: Task, requester: Member, allowed: bool, *, sandboxed: bool, network: str) -> str:

@@ -13,8 +13,8 @@ from functools import partial
 
 import trio
 
+from mesh.base.printable import duration
 from node.base.config.egress_rules import OFFLINE_MARK, REFUSED_MARK, UPSTREAM_MARK, is_place
-from node.base.config.policy_rules import duration_text
 from node.base.config.sandbox_paths import is_below, refused_path
 from node.base.messages.tasks import has_setup, program_words
 from node.base.system.open_at import read_file
@@ -139,10 +139,10 @@ def _time_hint(context: TaskContext, task: Task) -> str:
     limit_s = context.limit_s(task)
     if limit_s < task.spec.wanted_s:
         source = "the policy" if limit_s == task.caps.timeout_s else "tasks.timeout_s"
-        return f"{source} there sets it to {duration_text(limit_s)}. "
+        return f"{source} there sets it to {duration(limit_s)}. "
     if task.spec.step or task.agent_depth:
         return ""
-    return f"it was {duration_text(limit_s)}; --timeout changes it. "
+    return f"it was {duration(limit_s)}; --timeout changes it. "
 
 
 def _is_trial(task: Task) -> bool:

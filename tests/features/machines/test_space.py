@@ -159,7 +159,7 @@ def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works
     until("it is put back", lambda: workspaces(mini, "lowered"))
     assert mini.ask("config", "set", "disk.bytes_max", "15MB", "--yes")["applied"]
     until(
-        "status warns", lambda: any("more than its budget of 15 MB" in line for line in mini.ask("status")["warnings"])
+        "status warns", lambda: any("more than its budget of 15MB" in line for line in mini.ask("status")["warnings"])
     )
     until("no cache is left", lambda: not list(mini.home.glob("repos/*/*.[wg]*")))
     [check] = [row for row in mini.ask("doctor", code=None) if row["check"] == "budget"]

@@ -188,8 +188,8 @@ def test_a_full_disk_names_ended_terminals_and_kept_trees(pair: Pair, monkeypatc
         patch.setattr(shutil, "disk_usage", lambda path: full if Path(path).is_relative_to(mini.home) else usage(path))
         refusal = pair.run("true", code=125)["detail"]
         for text in (refusal, mini.run("doctor").out):
-            assert "ended terminals take 5 MB" in text
-            assert "kept trees and unapplied results take 2 MB" in text
+            assert re.search(r"ended terminals take 5\.\dMB", text)
+            assert re.search(r"kept trees and unapplied results take 2\.\dMB", text)
         full = full._replace(free=0)
         assert "is full" in laptop.fault("terminal", "remove", terminal, code=5)["message"]
     for command in re.findall(r"for the largest: hivemesh ([^;]*)", refusal):

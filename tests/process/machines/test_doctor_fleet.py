@@ -61,15 +61,15 @@ def test_a_clock_that_is_off_by_minutes(network: Network):
     set_clock(mini, 90)
     assert clock_rows(laptop) == []
     set_clock(mini, 180)
-    assert "sudo " in soon_named(laptop, "clock", "the clock of mini is 3 min ahead of this machine's")["mend"]
-    until("mini sees it too", lambda: clock_rows(mini) == ["the clock of laptop is 3 min behind this machine's"])
+    assert "sudo " in soon_named(laptop, "clock", "the clock of mini is 3m ahead of this machine's")["mend"]
+    until("mini sees it too", lambda: clock_rows(mini) == ["the clock of laptop is 3m behind this machine's"])
     set_clock(mini, 0)
     until("the clocks agree", lambda: not clock_rows(laptop))
 
 
 def test_the_majority_says_whose_clock_is_wrong(network: Network):
     laptop, mini, _ = fleet(network, "laptop", "mini", "tower")
-    for error_s, said in ((-4 * 60, "4 min behind"), (-DAY_S, "24.0 h behind"), (20 * 60, "20 min ahead of")):
+    for error_s, said in ((-4 * 60, "4m behind"), (-DAY_S, "1d behind"), (20 * 60, "20m ahead of")):
         set_clock(mini, error_s)
         soon_named(mini, "clock", f"this machine's clock is {said} laptop, tower")
         assert soon_named(laptop, "clock", f"the clock of mini is {said} this")["mend"].startswith("on that machine: ")
@@ -78,7 +78,7 @@ def test_the_majority_says_whose_clock_is_wrong(network: Network):
 
 
 @pytest.mark.parametrize(
-    ("error_s", "said"), [(240, "4 min ahead of"), (-240, "4 min behind"), (3600, "ahead of"), (-3600, "behind")]
+    ("error_s", "said"), [(240, "4m ahead of"), (-240, "4m behind"), (3600, "ahead of"), (-3600, "behind")]
 )
 def test_the_clock_of_a_released_machine_is_read_from_its_presence(network: Network, error_s: int, said: str):
     laptop, mini = patient(network, "laptop"), patient(network, "mini")

@@ -10,6 +10,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Any
 
+from mesh.base.printable import duration
 from node.base import replies
 from node.base.operations.protocol import FINAL, NOTE
 from node.cli.commands.run.parts_view import (
@@ -24,7 +25,7 @@ from node.cli.commands.run.parts_view import (
 from node.cli.console import Console, columns_of, counted, shown
 from node.cli.shared.tasks import task_report
 from node.cli.shared.tasks.left_output import output_lines
-from node.cli.shared.tasks.status_line import NO_FILES, LiveLine, elapsed
+from node.cli.shared.tasks.status_line import NO_FILES, LiveLine
 from node.cli.table import Column, table_lines
 from node.cli.text_width import width_of
 
@@ -101,7 +102,7 @@ class ScheduleView(PartsView):
             for number, part in enumerate(self.parts, 1)
             if part["task"] and part["task"]["state"] not in FINAL
         ]
-        return f"{text}  {elapsed(self._elapsed_s)}  {', '.join(running)}"
+        return f"{text}  {duration(self._elapsed_s)}  {', '.join(running)}"
 
     def end_schedule(self, result: Mapping[str, Any], *, tree: object) -> int:
         """Print how the run ended, and return its exit code."""
@@ -122,7 +123,7 @@ class ScheduleView(PartsView):
         for note in dict.fromkeys(note for part in self.parts if part["task"] for note in _notes(part, tree)):
             console.note(note)
         rows = [
-            (machine.get("label", machine["name"]), machine["parts"], machine["failed"], elapsed(machine["busy_s"]))
+            (machine.get("label", machine["name"]), machine["parts"], machine["failed"], duration(machine["busy_s"]))
             for machine in machines
         ]
         # On stderr, since stdout belongs to the command.
@@ -186,7 +187,7 @@ class ScheduleView(PartsView):
         of_all = f"of {counted(len(self.parts), 'part')}"
         missing = [number for number, part in enumerate(self.parts, 1) if is_missing(part)]
         if done == len(self.parts):
-            self._console.note(f"{done} {of_all} done in {elapsed(self._elapsed_s)}")
+            self._console.note(f"{done} {of_all} done in {duration(self._elapsed_s)}")
         elif not missing:
             self._console.warn(f"hivemesh: {failed} {of_all} failed")
         elif stopped:

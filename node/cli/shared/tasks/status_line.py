@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 
+from mesh.base.printable import duration
 from node.cli.console import Console, age, counted, shown, size
 from node.cli.text_width import width_of
 
@@ -38,7 +39,7 @@ def status_text(event: Mapping[str, object], name: str, install_line: str = "") 
         parts = [shown(name), "the agent waits for an answer"]
     seconds = _number(event, "elapsed_s")
     if seconds is not None:
-        parts.append(elapsed(seconds))
+        parts.append(duration(seconds))
     if is_installing:
         parts.append(shown(install_line))
     elif steps := _number(event, "steps"):
@@ -60,13 +61,6 @@ NO_FILES = (
 )
 UNHEARD_S = 10
 """Seconds for which a worker must be unreachable before it is shown."""
-
-
-def elapsed(seconds: int) -> str:
-    """Format a running time with two units: ``7s``, ``3m07s``, ``2h04m``."""
-    if seconds < 60:
-        return f"{seconds}s"
-    return f"{seconds // 60}m{seconds % 60:02}s" if seconds < 3600 else f"{seconds // 3600}h{seconds % 3600 // 60:02}m"
 
 
 def _number(event: Mapping[str, object], name: str) -> int | None:

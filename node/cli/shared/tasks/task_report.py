@@ -6,13 +6,14 @@ import shlex
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
+from mesh.base.printable import duration
 from node.base import replies
 from node.base.operations.protocol import NOTE
 from node.base.operations.task_command import split_shard, why_moved
 from node.cli.console import age, counted, dollars, size
 from node.cli.shared.tasks.left_output import output_lines
 from node.cli.shared.tasks.sent_paths import sent_lines
-from node.cli.shared.tasks.status_line import UNHEARD_S, elapsed
+from node.cli.shared.tasks.status_line import UNHEARD_S
 from node.cli.table import Column
 
 WHAT_CHARS_MAX = 300
@@ -84,7 +85,7 @@ def took(task: replies.Task, now: datetime) -> str | None:
     if began is None:
         return None
     ended = _read(task.get("ended_at")) or now
-    return elapsed(max(0, int((ended - began).total_seconds())))
+    return duration((ended - began).total_seconds())
 
 
 def what(task: replies.Task) -> str:
@@ -187,7 +188,7 @@ def details(
         ("applied in", str(task.get("applied_in") or "")),
         ("artifacts", str(task.get("artifacts_in") or "")),
         *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
-        ("timeout", elapsed(limit_s) if (limit_s := task.get("limit_s") or task.get("timeout_s")) else ""),
+        ("timeout", duration(limit_s) if (limit_s := task.get("limit_s") or task.get("timeout_s")) else ""),
         *_further_files(task),
         ("not sent", ", ".join(f"{one['path']} ({one['why']})" for one in task.get("not_sent", ()))),
         ("access", _access(task)),
@@ -264,7 +265,7 @@ def _span(seconds: float) -> str:
     """Format the time between two transitions, which is negative if the clocks of two machines differ."""
     if seconds < 0:
         return "(different clocks)"
-    return f"+{seconds:.3f}s" if seconds < 60 else f"+{elapsed(int(seconds))}"
+    return f"+{seconds:.3f}s" if seconds < 60 else f"+{duration(seconds)}"
 
 
 def _last_at(task: replies.Task) -> datetime | None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from mesh.base.errors import Refused
-from mesh.base.printable import escaped
-from node.coordination.claims.claim import duration, holder_name
+from mesh.base.printable import duration, escaped
+from node.coordination.claims.claim import holder_name
 from node.coordination.claims.exclusive.held_periods import HeldPeriod
 from node.coordination.claims.exclusive.index import PathIndex
 from node.coordination.claims.exclusive.view import ExclusiveClaim
@@ -26,7 +26,7 @@ def held_refusal(claims: Iterable[ExclusiveClaim], paths: Sequence[str], is_own:
     for claim, path in _touching((one for one in claims if one.state == "held" and not is_own(one)), paths):
         message = (
             f"the result changes {escaped(path)}, which is held exclusively by {holder_name(claim.holder)} for "
-            f"{duration(now_ms - claim.since_ms)}"
+            f"{duration((now_ms - claim.since_ms) / 1000, 1)}"
         )
         return Refused(message, reason="claimed", hint=f"wait for its end, or end it: hivemesh claim remove {claim.id}")
     return None

@@ -14,12 +14,12 @@ import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable
 from mesh.base.names import NodeId, base32
-from mesh.base.printable import escaped
+from mesh.base.printable import duration, escaped
 from mesh.records.kinds import ACCEPTANCE, KEEPER
 from node.base.messages.keeper import CLOSED, FULL, Answer, Note
 from node.base.supervisor import open_supervisor
 from node.base.wakeup import Wakeup
-from node.coordination.claims.claim import REPOSITORY_CLAIMS_MAX, Claim, duration, holder_name, refusal
+from node.coordination.claims.claim import REPOSITORY_CLAIMS_MAX, Claim, holder_name, refusal
 from node.coordination.claims.exclusive.core import Abandon, Core, Learned, Nominate, Refresh, Release, Take
 from node.coordination.claims.exclusive.holder import ANSWER_MS
 from node.coordination.claims.exclusive.records import KeeperRecords
@@ -107,7 +107,7 @@ class Exclusive:
         if answer.verdict == CLOSED:
             message = (
                 f"the keeper of {escaped(wanted.project)} is new, and grants nothing while earlier claims may last: "
-                f"up to {duration(answer.closed_ms)}"
+                f"up to {duration(answer.closed_ms / 1000)}"
             )
             return Refused(
                 message, reason="new_keeper", hint="to wait for your turn, add --wait 10m; or use --mode soft"
@@ -161,7 +161,7 @@ class Exclusive:
         if not await runner.wait_until(
             lambda: all(one.id != claim.id for one in self.listed(claim.repository)), ANSWER_MS / 1000
         ):
-            left = duration(claim.expires_ms - runner.around.clock().wall_ms)
+            left = duration((claim.expires_ms - runner.around.clock().wall_ms) / 1000, 1)
             raise Unreachable(
                 f"{claim.holder.name} has not confirmed, so the claim stays; it is not renewed, and has {left} left",
                 hint="see hivemesh claim list",

@@ -39,11 +39,11 @@ MINI = Member(
     [
         ([], []),
         ([1.5, -1.5], []),
-        ([3], ["the clock of a is 3 min ahead of this machine's; on the machine whose `date` is wrong"]),
-        ([0, -5], ["the clock of b is 5 min behind this machine's; on that machine"]),
-        ([120, 120], ["this machine's clock is 2.0 h behind a, b; sudo timedatectl set-ntp true"]),
-        ([-4, -4, -4, 0], ["this machine's clock is 4 min ahead of a, b, c; sudo timedatectl set-ntp true"]),
-        ([4, 4, 0, 0], [f"the clock of {name} is 4 min ahead of this machine's; on that machine" for name in "ab"]),
+        ([3], ["the clock of a is 3m ahead of this machine's; on the machine whose `date` is wrong"]),
+        ([0, -5], ["the clock of b is 5m behind this machine's; on that machine"]),
+        ([120, 120], ["this machine's clock is 2h behind a, b; sudo timedatectl set-ntp true"]),
+        ([-4, -4, -4, 0], ["this machine's clock is 4m ahead of a, b, c; sudo timedatectl set-ntp true"]),
+        ([4, 4, 0, 0], [f"the clock of {name} is 4m ahead of this machine's; on that machine" for name in "ab"]),
     ],
 )
 def test_the_majority_of_clocks_is_right(minutes: list[float], said: list[str]):

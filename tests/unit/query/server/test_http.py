@@ -104,4 +104,4 @@ async def test_a_valid_token_gets_429_or_400_with_a_reason():
 async def test_the_page_says_how_long_to_wait():
     _, response, body = await call(TryLater(30_000, "used up"), path="/p/p", data=b"token=t&question=boil")
     assert (response.status_code, response.headers["retry-after"]) == (429, "30000")
-    assert b"Used up; try again in 9 h." in body
+    assert b"Used up; try again in 8h20m." in body

@@ -61,7 +61,7 @@ def test_time_left_is_the_critical_path_or_the_work_for_each_slot() -> None:
     assert left(a, Remaining("h", "hub")) is None
     assert left(*(Remaining(str(n), "S", [str(n + 1)]) for n in range(200))) == Estimate(4000, 6000, 8000, 100)
     assert (estimate_text(Estimate(40, 200, 600, 1.5)), estimate_text(None)) == (
-        "Estimate: 40 s to 10 min, about $1.50",
+        "Estimate: 40s to 10m, about $1.50",
         "",
     )
 

@@ -30,7 +30,7 @@ def test_the_default_route_with_the_lowest_metric_counts():
     ("host", "answer", "said"),
     [
         ("localhost", OK, "another device"),
-        ("127.0.0.1", b"", "malformed"),
+        ("127.0.0.1", b"", "does not answer"),
         ("127.0.0.1", OK + b"<root", "malformed"),
         ("127.0.0.1", OK + b'<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>', "malformed"),
         ("127.0.0.1", b"HTTP/1.1 302 Found\r\nLocation: /\r\n\r\n", "malformed"),

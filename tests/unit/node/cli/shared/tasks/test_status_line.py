@@ -6,8 +6,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from mesh.base.printable import duration
+from mesh.base.quantities import parse_duration_s
 from node.cli.console import Console
-from node.cli.shared.tasks.status_line import LiveLine, elapsed, status_text
+from node.cli.shared.tasks.status_line import LiveLine, status_text
 
 
 @pytest.mark.parametrize(
@@ -27,7 +29,7 @@ from node.cli.shared.tasks.status_line import LiveLine, elapsed, status_text
         ({"state": "accepted", "ahead": 3, "elapsed_s": 61}, "mini  queued behind 3  1m01s"),
         (
             {"state": "running", "elapsed_s": 3600, "unheard_s": 125},
-            "mini  running  1h00m  unreachable for 2m; the task continues",
+            "mini  running  1h  unreachable for 2m; the task continues",
         ),
         ({"state": "running", "steps": 3, "output_bytes": 9_700, "cost_usd": 0.5}, "mini  running  3 steps  $0.50"),
         ({}, "mini"),
@@ -55,7 +57,8 @@ def test_whatever_the_event_holds_it_is_one_line(event: dict[str, object], name:
 
 
 def test_spans_can_be_watched():
-    assert [elapsed(s) for s in (0, 59, 60, 3599, 3600, 90_000)] == ["0s", "59s", "1m00s", "59m59s", "1h00m", "25h00m"]
+    assert [duration(s) for s in (-1, 59, 60, 3599, 3601, 90_000)] == ["0s", "59s", "1m", "59m59s", "1h", "1d01h"]
+    assert all(parse_duration_s(duration(s, 4)) == s for s in range(1, 200_000, 997))
 
 
 def test_without_terminals_nothing_is_drawn(capsys: pytest.CaptureFixture[str]):

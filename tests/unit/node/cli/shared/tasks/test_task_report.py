@@ -93,7 +93,7 @@ def test_the_details_have_every_transition_with_its_time_and_the_reasons():
     told = dict(lines[:-4])
     assert told["reason"] == "interrupted: its supervisor is gone"
     assert told["output"].startswith("1.5kB")
-    assert told["timeout"] == "2h00m"
+    assert told["timeout"] == "2h"
     assert [head for head, _ in lines[-4:]] == ["transitions", "", "", ""]
     assert [line.split()[2] for _, line in lines[-4:]] == [name for name, _ in hops]
     assert [line.split()[3:] for _, line in lines[-4:]] == [[], ["+0.250s"], ["+1.750s"], ["(different", "clocks)"]]
