@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import stat
 import time
-from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -52,6 +51,9 @@ _READ_BYTES = 16 * CHUNK_BYTES_MAX
 _TICK_MS = 10
 """The times of files lag the clock by up to this."""
 
+Found = dict[bytes, tuple[int, os.stat_result, bool]]
+"""By path: the open tree that has a file, the file's state, and whether a later task wrote its content."""
+
 
 @dataclass(frozen=True, slots=True)
 class FileSender:
@@ -96,18 +98,18 @@ class FileSender:
                 raise Refused(f"more than {FILES_MAX} files match; name fewer", reason="too_large")
             deleted = task.left.deleted if task.left else None
             if deleted and name:
-                _refuse_later_versions(task, deleted, found)
+                _refuse_later_versions(deleted, found)
             # Without mounts of its own, a sandbox could make a hard link to a file that it may not read.
             trusts_links = task.spec.access.as_me or not context.probe.found.is_seatbelt
             left_out = 0
             shared = set() if trusts_links else await run_sync(self._shared_in_copies, task, name)
-            for path, (top, listed) in sorted(found.items()):
+            for path, (top, listed, is_newer) in sorted(found.items()):
                 is_own = trusts_links or listed.st_nlink == 1 or listed.st_ino in shared
                 is_plain = stat.S_ISREG(listed.st_mode) and is_own
                 if (task.spec.agent or not name) and is_secret_name(os.path.basename(os.fsdecode(path))):
                     left_out += 1
                 elif is_plain and len(path) <= PATH_BYTES_MAX and not any(map(is_git_name, path.split(b"/"))):
-                    await _send_file(conversation, top, path, listed, task)
+                    await _send_file(conversation, top, path, listed, task, is_newer)
                 else:
                     left_out += 1
             return FilesEnd(left_out, deleted=deleted)
@@ -121,16 +123,18 @@ class FileSender:
                 inodes |= {state.st_ino for state in states.values()}
         return inodes
 
-    def _find(
-        self, stack: ExitStack, task: Task, name: str, patterns: list[str]
-    ) -> dict[bytes, tuple[int, os.stat_result]]:
-        """Return open tree and state of each match. Of several versions, the one nearest to the task counts."""
-        found: dict[bytes, tuple[int, os.stat_result]] = {}
+    def _find(self, stack: ExitStack, task: Task, name: str, patterns: list[str]) -> Found:
+        """Find the matches. Of several versions, the one nearest to the task counts."""
+        found: Found = {}
         for tree, sent in self.trees(task, name):
             matches = find_matches(tree, patterns, sent.union(self.context.settings.carry))
             if new := [path for path in matches if os.fsencode(path) not in found]:
                 top = stack.enter_context(opened_folder(tree))  # The next task may rename it.
-                found |= {os.fsencode(path): (top, matches[path]) for path in new}
+                # A later task may have written the same content again.
+                is_copy = tree.is_relative_to(self.context.undo_dir)
+                written = read_manifest(read_copy(str(tree.parent))).get("written", {}) if is_copy else {}
+                for path in new:
+                    found[os.fsencode(path)] = top, matches[path], is_later(matches[path], task, written.get(path, 0))
         return found
 
     def trees(self, task: Task, name: str) -> list[tuple[Path, set[str]]]:
@@ -157,21 +161,19 @@ class FileSender:
         return [*trees, (place / "tree", sent_paths(place)), (in_use / "tree", sent_paths(in_use / WORKSPACE))]
 
 
-def _refuse_later_versions(
-    task: Task, deleted: DeletedOutput, files: Mapping[bytes, tuple[int, os.stat_result]]
-) -> None:
+def _refuse_later_versions(deleted: DeletedOutput, files: Found) -> None:
     """Refuse to send a later task's file in place of one that was deleted."""
     named = {file.path for file in deleted.paths.largest}
-    for path, (_, status) in files.items():
-        if path in named or (is_later(status, task) and deleted.paths.more):
+    for path, (_, _, is_newer) in files.items():
+        if path in named or (is_newer and deleted.paths.more):
             name = escaped_exactly(os.fsdecode(path))[-60:]
             advice = f"the {name} that is there is a later task's; apply that task, or name other files"
             raise Refused(f"this task's {deleted_words(deleted)}; {advice}", reason="no_result")
 
 
-def is_later(file: os.stat_result, task: Task) -> bool:
+def is_later(file: os.stat_result, task: Task, written_ms: int = 0) -> bool:
     """Check whether a file was written after a task's end, and so by another task."""
-    return task.final and file.st_mtime_ns // 1_000_000 > (task.ended_ms or 0)
+    return task.final and (written_ms or file.st_mtime_ns // 1_000_000) > (task.ended_ms or 0)
 
 
 def _age_if_older_ms(file: os.stat_result, task: Task) -> int:
@@ -183,12 +185,13 @@ def _age_if_older_ms(file: os.stat_result, task: Task) -> int:
     return 0 if written_ms >= started_ms or is_placed else max(1, time.time_ns() // 1_000_000 - written_ms)
 
 
-async def _send_file(conversation: Conversation, top: int, path: bytes, listed: os.stat_result, task: Task) -> None:
+async def _send_file(
+    conversation: Conversation, top: int, path: bytes, listed: os.stat_result, task: Task, is_newer: bool
+) -> None:
     changed = Refused(f"a task is writing {escaped_exactly(os.fsdecode(path))}; try again after it", reason="moved")
     with inner_place(top, path) as (at, name), os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file:
         if not os.path.samestat(listed, os.fstat(file.fileno())):
             raise changed
-        is_newer = is_later(listed, task)
         is_program = bool(listed.st_mode & stat.S_IXUSR)
         await conversation.send(FileStart(path, listed.st_size, is_program, is_newer, _age_if_older_ms(listed, task)))
         left_bytes = listed.st_size
