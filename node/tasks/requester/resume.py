@@ -44,6 +44,7 @@ from node.tasks.requester.tree_consent import check_strangers
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request
 from node.tasks.state.context import TaskContext
+from node.tasks.state.ref_store import locate_store
 from node.tasks.state.task import REQUESTED, Key, Task
 
 _OWN_TREE = "the agent continues on its own files, without your later edits"
@@ -321,6 +322,8 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
             hint="start a new task with hivemesh delegate",
         )
     try:
+        if tip:  # The clone has no ref to it, so `git gc` may have deleted it there.
+            await locate_store(context, repository.top, context.own_git_of(before)).lend([tip])
         make_bare(folder / "sent", sha256=repository.sha256, alternates=[repository.objects])
         cut_history(folder / "sent", before.spec.boundary)
         copy_objects(sent_tree(context, before), folder / "sent")

@@ -144,6 +144,7 @@ async def test_what_was_left_out_stays_out_of_retries_later_turns_and_results(tm
         p.works.context.mirror_of(task).mark_damaged()
         assert seen(p, await p.asks.wait_final((await p.asks.retry(task.key)).key)) == seen(p, task)
 
+        git(p.shop, "gc", "-q", "--prune=now")
         tip = await _prepare_tree(context, task, tmp_path / "next")
         with (tmp_path / "pack").open("wb") as pack:
             await write_pack(GIT, tmp_path / "next" / "sent", tip, pack.fileno())
