@@ -45,7 +45,7 @@ _FOLDERS_OF_INIT = {
     "gate": (
         r"heard-\w+|decisions\.jsonl|idle\.lock"
         r"|(last-settings|lost-settings-\w+)\.toml(\.\d+\.part)?|repositories|sessions|marks|moves|unsaved(-asked)?"
-        r"|requests|uncounted|undone"
+        r"|carried|requests|uncounted|undone"
     ),
     "undo": "|".join(
         (undo_store.NAME_PATTERN, undo_store.PART_PATTERN, undo_store.SEEN_PATTERN, undo_store.SNAPSHOTS_PATTERN)
@@ -75,9 +75,9 @@ _FOLDERS_OF_NODE = {
     "mail": r"[a-z2-7]+\.txt",
     "put": r"[0-9a-f]{8}",
     EXPORTS_FOLDER: r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
-    "index": rf".+({_DATABASE}|\.(head|outside|vectors)(\.\d+\.new)?)",
+    "index": rf".+({_DATABASE}|\.(checked|head|outside|vectors)(\.\d+\.new)?)",
     "index-models": r"\.?(tokenizer\.json|(model_quantized|cross_encoder)\.onnx)(\.\d+\.new)?",
-    "index-private": r".+\.(ledger|follow|branch|ignores|approvals|lock|incoming|on-host|pem)(\.\d+\.new)?",
+    "index-private": r".+\.(ledger|follow|branch|drift|ignores|approvals|lock|incoming|on-host|pem)(\.\d+\.new)?",
 }
 
 
