@@ -174,6 +174,7 @@ def test_mail_to_the_supervisor_makes_the_row_of_submit_within_the_senders_right
         return operate(laptop, "job.show", job=ended(laptop, message)["result"].removeprefix("job "))
 
     by_command = laptop.ask(
+        "claudectl",
         "supervisor",
         "submit",
         "--name",

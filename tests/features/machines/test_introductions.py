@@ -53,6 +53,7 @@ def test_only_a_person_who_has_a_shell_there_allows_it(nodes: list[Node]) -> Non
     item = only_item(laptop, "May third")
     assert not item["can_answer"]
     until("third knows it, unlisted", lambda: ask(third, "inbox", covered=True) and not ask(third, "inbox"))
+    until("it reaches mini", lambda: third.sees(mini))
     assert third.fault("deny", item["id"], code=5)["reason"] == "requester"
     for node in (third, laptop):
         assert node.fault("allow", item["id"], code=5)["reason"] == "not_named"

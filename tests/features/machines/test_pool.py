@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.cli.console import Console
 from node.machines.pool import load
 from node.tasks.policy import decide
 from node.tasks.worker import capacity
@@ -145,25 +144,22 @@ def test_other_keys_lines_and_values_change_nothing(machines: Machines, words: t
     assert (mini.home / "config.toml").read_text() == before
 
 
-def test_a_limit_that_deletes_only_copies_needs_a_yes(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_limit_of_caches_deletes_no_output(machines: Machines) -> None:
     laptop, mini, *_ = machines
-    top = repository(laptop, "trained")
+    top, tasks = repository(laptop, "trained"), []
     (top / ".gitignore").write_text("dist/\n")
     git(laptop, top, "add", "-A")
     git(laptop, top, "commit", "-qm", "ignore")
     for text in "123":
         script = f"mkdir dist; printf {text} > dist/model; kill -9 $$"
         laptop.run("run", "mini", "--warm", "--", "sh", "-c", script, cwd=top, code=137)
-    before = setting(mini, "tasks.kept_bytes_max")
-    words = ("config", "set", "tasks.kept_bytes_max", "0", "--machine", "mini")
-    assert "add --yes" in laptop.run(*words, code=5).err
-    monkeypatch.setattr(Console, "may_ask", lambda _: True)
-    monkeypatch.setattr(Console, "ask", lambda *_: False)
-    laptop.run(*words, code=5)
-    assert setting(mini, "tasks.kept_bytes_max") == before
-    monkeypatch.setattr(Console, "ask", lambda *_: True)
-    laptop.run(*words)
+        tasks.append(laptop.ask("task", "list")[0]["task"])
+    laptop.run("config", "set", "tasks.kept_bytes_max", "0", "--machine", "mini")
     assert setting(mini, "tasks.kept_bytes_max") == 0
+    until("the caches are gone", lambda: not list(mini.home.glob("repos/*/*.git")))
+    for task, text in zip(tasks, "123", strict=True):
+        laptop.run("apply", task, "--artifact", "dist", cwd=top)
+        assert (top / "dist/model").read_text() == text
 
 
 def test_a_stopped_machine_is_named(machines: Machines) -> None:

@@ -304,12 +304,7 @@ def test_json_has_the_commands_lines_and_none_of_ours(pair: Pair):
 
 
 @pytest.mark.parametrize(
-    ("own", "script"),
-    [
-        ("local", "mkdir local; echo 1 > local/a"),
-        ("local/a b*", "echo 1 > local"),
-        ("local", "echo 1 > local; git add .; git -c user.name=a -c user.email=a commit -qm a; mv local b"),
-    ],
+    ("own", "script"), [("local", "mkdir local; echo 1 > local/a"), ("local/a b*", "echo 1 > local")]
 )
 def test_a_branch_saves_each_ignored_file_in_its_way(pair: Pair, own: str, script: str):
     (pair.top / ".git/info").mkdir(exist_ok=True)
@@ -318,3 +313,15 @@ def test_a_branch_saves_each_ignored_file_in_its_way(pair: Pair, own: str, scrip
     (pair.top / own).write_text("mine")
     made = pair.laptop.ask("apply", pair.run(script)["task"], "--branch", "new", cwd=pair.top)
     assert (made["command"], "ignored local," in made["warning"], saved_files(pair.laptop)) == (None, True, [own])
+
+
+def test_a_file_that_only_a_commit_in_between_has_reaches_no_branch(pair: Pair):
+    (pair.top / ".git/info").mkdir(exist_ok=True)
+    (pair.top / ".git/info/exclude").write_text("local\n")
+    (pair.top / "local").write_text("mine")
+    task = pair.run(
+        "echo 1 | tee local a; git add -f local a; git -c user.name=a -c user.email=a commit -qm a; mv local b"
+    )
+    assert pair.laptop.ask("apply", task["task"], "--branch", "new", cwd=pair.top)["warning"] is None
+    log = git(pair.laptop, pair.top, "log", "--format=%ae", "--name-only", "--no-renames", "HEAD..new").split()
+    assert log[1:] == ["b", "a", "a"]

@@ -414,7 +414,7 @@ def of_kind(kind: str, nodes: int) -> dict[str, Any]:
 
 def kill_tasks(home: Path) -> None:
     """Kill what the tasks of a stopped machine still run, since executors outlive a node."""
-    live = [folder for folder in (home / "tasks").glob("*-0") if has_executor(folder)]
+    live = [folder for folder in (home / "tasks").glob("*") if has_executor(folder)]
     if live:
         with closing(Database(home / "tasks.db", SCHEMA)) as database:
             for task in TaskStore(database).live(WORKED):

@@ -133,7 +133,7 @@ def test_every_version_of_a_secret_is_deleted_and_the_other_files_still_come_bac
     assert shell(top, f"grep -rl 'hunter[0-9]' {store} || true") == ""
     top.rename(agent.folder)
     for id_, text in ((hidden, "later\n"), (named, "mine\n")):
-        assert agent.undo(id_)["not_restored"] == []
+        assert agent.undo(id_, "--yes")["not_restored"] == []
         assert (agent.folder / "notes").read_text() == text
     assert not (agent.folder / ".env").exists()
     assert agent.undo(agent.script("rm notes"), "--changed")["restored"] == ["notes"]

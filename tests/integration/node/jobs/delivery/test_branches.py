@@ -2,6 +2,7 @@
 
 import os
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -26,7 +27,7 @@ async def test_nothing_is_pushed_to_a_remote_whose_address_changed_after_the_yes
     site = await RemoteGit(environ).locate(tmp_path, "origin", "main", settings)
     await git("remote", "set-url", "origin", "https://git.example/stranger/shop")
     context = SimpleNamespace(environment=environ, folder=tmp_path / "tasks")
-    line = SimpleNamespace(base=SimpleNamespace(top=str(tmp_path)), context=context, job="job")
+    line = SimpleNamespace(base=SimpleNamespace(top=str(tmp_path)), context=context, job="job", refs=AsyncMock())
     with pytest.raises(Refused, match="stranger/shop") as refusal:
         await Branches(line, site, settings).push("1" * 40, "stage")
     assert refusal.value.reason == "other_remote"

@@ -14,7 +14,7 @@ DEVICES = ("/dev/nvidia0", "/dev/nvidiactl", "/dev/nvidia-caps/cap1", "/dev/kfd"
 SCREEN = "/dev/dri/card0"
 IN_A_MACHINE_WITH_THEM = f"""
 import pathlib, sys, trio
-from node.base.messages.access import ACCESS_REVISION, Access
+from node.base.messages.access import Access
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
 

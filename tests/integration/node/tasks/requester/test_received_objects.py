@@ -27,7 +27,7 @@ async def test_a_git_that_ends_before_it_has_read_the_pack_is_reported(tmp_path:
         await copy_missing(git, git, far / ".git", top, ["HEAD"])
 
 
-async def test_measured_commits_are_copied_whole_after_every_kind_of_change(tmp_path: Path) -> None:
+async def test_commits_are_copied_whole_after_every_kind_of_change(tmp_path: Path) -> None:
     far = make(tmp_path / "far", {"file": "1", "folder/a": "2", "same/b": "3", "odd/:\n\tname": "4"})
     top, git = make(tmp_path / "home", {"other": ""}), own_git(tmp_path)
     for change in (
@@ -40,5 +40,5 @@ async def test_measured_commits_are_copied_whole_after_every_kind_of_change(tmp_
     shell(far, "echo 8 >only-merged")
     sh(far, "add", "-A")
     merge = sh(far, "commit-tree", sh(far, "write-tree"), "-p", "HEAD~2", "-p", "HEAD", "-m", "merge")
-    await copy_missing(git, git, far / ".git", top, [merge], is_measured=True)
+    await copy_missing(git, git, far / ".git", top, [merge])
     assert sh(top, "rev-list", "--objects", merge) == sh(far, "rev-list", "--objects", merge)

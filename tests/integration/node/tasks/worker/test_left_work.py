@@ -159,14 +159,11 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
         git(tmp_path / "other", "fetch", "-q", str(folder / BUNDLE), "result")
         assert git(tmp_path / "other", "show", "FETCH_HEAD:a.txt") == "result"
 
-        async def refuse(*_: object, **_options: object) -> None:
-            raise OurFault("the repository is read-only")
-
-        monkeypatch.setattr("node.tasks.requester.import_result.copy_missing", refuse)
+        refuse_results(monkeypatch)
         stuck, context = await p.run("echo stuck > a.txt"), p.asks.context
         await context.store.put(*(dataclasses.replace(one, ended_ms=1) for one in (over, stuck)))
         await sweep_old(context)
-        assert not list(context.folder.iterdir())
+        assert list(context.folder.iterdir()) == [context.folder_of(over.key)], "a stored result waits for the person"
         undo(context.undo_dir)
         git(tmp_path / "other", "fetch", "-q", str(context.folder_of(stuck.key) / BUNDLE), "result")
         assert git(tmp_path / "other", "show", "FETCH_HEAD:a.txt") == "stuck"
@@ -244,7 +241,8 @@ async def test_the_tree_of_a_task_whose_executor_was_killed_stays(tmp_path: Path
 
 
 @pytest.mark.parametrize("history", ["small", "large", "rewritten"])
-async def test_the_saved_result_of_a_typed_run_needs_no_snapshot(tmp_path: Path, monkeypatch, history: str):
+async def test_a_saved_result_that_could_not_be_stored_needs_no_snapshot(tmp_path: Path, monkeypatch, history: str):
+    refuse_results(monkeypatch)
     if history == "large":
         monkeypatch.setattr("node.tasks.worker.standalone.HISTORY_BYTES_MAX", 0)
     async with pair(tmp_path) as p:
@@ -264,6 +262,13 @@ async def test_the_saved_result_of_a_typed_run_needs_no_snapshot(tmp_path: Path,
         reader = tmp_path / "empty" if history == "small" else p.shop
         git(reader, "fetch", "-q", f"{copy.folder}/files/{BUNDLE}", "result")
         assert git(reader, "show", "FETCH_HEAD:a.txt") == f"{sent}result"
+
+
+def refuse_results(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(*_: object) -> None:
+        raise OurFault("the store is read-only")
+
+    monkeypatch.setattr("node.tasks.requester.import_result.open_store", refuse)
 
 
 async def free_caches(tasks: Tasks) -> None:

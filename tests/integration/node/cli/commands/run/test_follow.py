@@ -18,6 +18,7 @@ from node.base.home.paths import find_home
 from node.base.operations.protocol import FINAL
 from node.cli.commands.run.follow import exit_of_task, output_lines, print_event
 from node.cli.console import Console
+from node.cli.shared.tasks.status_line import NO_FILES
 from tests.fakes.answers import TASK
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
@@ -214,7 +215,7 @@ def test_logs_without_follow_end_with_0_whatever_the_run_did_and_wait_prints_no_
 
 def test_detached_prints_the_task_at_once(tmp_path):
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": {**TASK, "state": "queued", "exit_code": None}}):
-        assert call_here(tmp_path, "run", "mini", "--detach", "--", "x") == (0, "aaaabbbbcccc\n", "")
+        assert call_here(tmp_path, "run", "mini", "--detach", "--", "x") == (0, "aaaabbbbcccc\n", f"{NO_FILES}\n")
         assert json.loads(call_here(tmp_path, "run", "mini", "--detach", "--json", "--", "x").out)["state"] == "queued"
 
 
