@@ -326,11 +326,15 @@ class Mirrors:
         found = [Path(entry.path) for owner in _folders(self.folder) for entry in _folders(owner.path)]
         return [folder for folder in found if folder.suffix in ((ending,) if ending else (".git", ".env", ".ws"))]
 
-    def drop(self, folder: Path, in_use: InUse) -> None:
-        """Delete a folder, unless it is in use or has results for a folder without git."""
+    def drop(self, folder: Path, in_use: InUse, *, is_urgent: bool = False) -> None:
+        """Delete a folder, unless it is in use or has results for a folder without git.
+
+        An urgent deletion does not wait for the tasks that are being made, which may then be refused.
+        """
         if has_results(folder):
             return
-        if folder not in in_use and not self.holds(folder) and folder not in self._packing:
+        is_held = folder in self._held if is_urgent else self.holds(folder)
+        if folder not in in_use and not is_held and folder not in self._packing:
             set_aside(folder)
 
     async def clean_up(self, git: Git, in_use: Callable[[], InUse]) -> None:

@@ -62,7 +62,8 @@ async def drop_everywhere(
             nursery.start_soon(tracker.refuse_if_declined, task)
     if not rows:
         return []
-    notes = [await _carry_out(context, row) for row in sorted(rows)]
+    # The no may answer a question of a task that is being made, which has stored no files yet.
+    notes = [await _carry_out(context, row, is_urgent=True) for row in sorted(rows)]
     context.space.declined.set()
     if not any(notes):
         notes = ["deleted the stored copies on all machines that got them"]
@@ -83,7 +84,7 @@ async def run_dropper(context: TaskContext) -> None:
             await _carry_out(context, row)
 
 
-async def _carry_out(context: TaskContext, row: bytes) -> str:
+async def _carry_out(context: TaskContext, row: bytes, *, is_urgent: bool = False) -> str:
     """Try one deletion; returns a note if it must wait."""
     node, rest = NodeId(row[len(DROP_ROW) :][:_NODE_BYTES]), row[len(DROP_ROW) + _NODE_BYTES :]
     request = DropSent(rest[:16], rest[16:].decode())
@@ -93,7 +94,7 @@ async def _carry_out(context: TaskContext, row: bytes) -> str:
         return f"copies remain on {member.label if member else 'a machine'}, which is not one of yours"
     reply = None
     if node == context.me:
-        reply = await drop_here(context, b"", request)
+        reply = await drop_here(context, b"", request, is_urgent=is_urgent)
     elif is_reachable(member):
         with trio.move_on_after(ANSWER_S), suppress(MeshError):
             reply = await ask(context.channels, node, PURPOSE_SESSION_ENDED, SPACE_MESSAGES, request, DropSent)
@@ -105,14 +106,14 @@ async def _carry_out(context: TaskContext, row: bytes) -> str:
     return ""
 
 
-async def drop_here(context: TaskContext, sender: bytes, request: DropSent) -> DropSent:
+async def drop_here(context: TaskContext, sender: bytes, request: DropSent, *, is_urgent: bool = False) -> DropSent:
     """Delete this machine's copies, and return the reply. An empty ``sender`` means those from which it sends."""
     mirrors = {context.mirrors.for_extra_files(context.directory.me.owner, sender, request.source).folder}
     if request.source == _TREES:
         tasks = [task for task in context.store.recent(0) if task.spec.project == request.project]
         mirrors = {one for task in tasks if task.key.requester == sender for one in context.mirrors_needed_by(task)}
     for mirror in mirrors:
-        context.mirrors.drop(mirror, context.trees_in_use())
+        context.mirrors.drop(mirror, context.trees_in_use(), is_urgent=is_urgent)
     is_needed = any(mirror.exists() for mirror in mirrors)
     if sender:
         # Nothing is awaited here, so no task takes or returns a workspace in between.
