@@ -31,7 +31,7 @@ from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.jobs.steps import commands
 from node.jobs.steps.turn import brief, listed
-from node.jobs.steps.update import has_check, original_line, own_checks
+from node.jobs.steps.update import agent_files, has_check, last_of, original_line, own_checks
 from node.tasks.feature import TASKS
 
 TITLE_CHARS_MAX = 60
@@ -80,7 +80,20 @@ async def _load(node: Node, jobs: FleetJobs, call: Call) -> JobResult:
     if job.state != "accepted":
         check_order(job, Order(verb="accept"))
     check_others(result, call)  # Before the check of the merge, which would run their code.
+    _check_update(job, call)
     return result
+
+
+def _check_update(job: Job, call: Call) -> None:
+    """Refuse the change with which an agent has updated a job, unless the caller names the very result that has it."""
+    step, short, commit = last_of(job), job.id[:12], job.line[:16]
+    is_named = (call.optional_text("updated", bytes_max=64) or "").startswith(commit)
+    if step and agent_files(step) and job.state != "accepted" and not is_named:
+        raise Refused(
+            f"the job is updated and not merged yet; an agent changed {named(agent_files(step))}",
+            reason="updated",
+            hint=f"read hivemesh diff {short}/{step.plan.name}, then: hivemesh job accept {short} --updated {commit}",
+        )
 
 
 async def _find_update(call: Call, job: Job, job_branch: JobBranch, into: str) -> Update | None:

@@ -94,7 +94,7 @@ def job_routes() -> list[Route]:
             "always",
             pass_on("job.accept"),
             "Merge a ready job into its branch.",
-            {"into": str, "yes_executes": bool, "no_check": bool, "update": bool, "wait_s": int},
+            {"into": str, "yes_executes": bool, "no_check": bool, "update": bool, "updated": str, "wait_s": int},
             is_long=True,
         ),
         post(

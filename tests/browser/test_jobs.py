@@ -10,6 +10,7 @@ import pytest
 from tests.browser.page import AXE, Page
 from tests.fakes.browser import Browser, needs_browser
 from tests.fakes.forges import open_github
+from tests.features.web.test_web import new_page
 from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
 from tests.process.jobs import WRITER, Fleet, done, open_job_fleet
 from tests.process.jobs.test_job_update import FILES, UPDATER, commit, ready_job
@@ -95,6 +96,8 @@ def test_a_red_merge_is_fixed_by_an_agent_whose_change_is_shown(browser: Browser
     page.confirm()
     page.click(".detail button[aria-disabled=false]", "Have an agent fix it")
     page.find(".code.added", "vat")
+    refused = new_page(fleet.home).request("POST", f"/api/jobs/{job}/accept", {})
+    assert refused.refusal == (403, "updated"), "a caller that has not named the update"
     page.click(".detail button.primary", "Accept")
     page.confirm()
     page.find(".detail .badge", "accepted")

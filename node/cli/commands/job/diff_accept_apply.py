@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from typing import Any
 
 GIT_S = 600.0
-_COMMIT_CHARS = 16
 _EXECUTES = "also change files that run or configure programs, such as hooks, CI and build files"
 
 
@@ -96,9 +95,9 @@ def _print_diff(console: Console, found: Any, step: str) -> None:
 
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     args = _shared_args(arguments)
-    args |= {name: value for name in ("into", "base") if (value := getattr(arguments, name)) is not None}
+    args |= {name: value for name in ("into", "base", "updated") if (value := getattr(arguments, name)) is not None}
     args["no_check"] = arguments.no_check
-    found = _earlier_update(arguments, console) or _call_accept(console, args | {"update": arguments.update})
+    found = _running_update(arguments, console) or _call_accept(console, args | {"update": arguments.update})
     if found["state"] != "accepted":
         from node.cli.commands.job.follow import follow, report_end
 
@@ -106,8 +105,6 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
         update = job["update"] or {}
         if update["state"] != "done":
             return report_end(job, console) or 1
-        if update["files"]:
-            _confirm_update(console, job)
         found = _call_accept(console, args)
     accepted: Any = found
     if not (accepted["files"] or console.as_json):
@@ -119,38 +116,30 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(found, _print_accepted)
 
 
-def _earlier_update(arguments: argparse.Namespace, console: Console) -> replies.Job | None:
-    """Return a job whose update still runs, for ``--update``; have the change of one that has finished confirmed."""
-    job = call(console.home, replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)
-    if not (update := job.get("update")):
+def _running_update(arguments: argparse.Namespace, console: Console) -> replies.Job | None:
+    """Return a job whose update still runs, for ``--update``."""
+    if not arguments.update:
         return None
-    if arguments.update and update["state"] not in ("done", "cancelled"):
-        return job
-    if update["files"] and job["state"] in ("ready", "failed") and arguments.updated != job["line"][:_COMMIT_CHARS]:
-        _confirm_update(console, job)
-    return None
+    job = call(console.home, replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)
+    update = job.get("update")
+    return job if update and update["state"] not in ("done", "cancelled") else None
 
 
 def _call_accept(console: Console, args: Mapping[str, object]) -> Any:
-    # The check of the merge has the time limit of a task.
-    return call(console.home, "job.accept", args, timeout_s=None, on_event=console.show_event)
-
-
-def _confirm_update(console: Console, job: replies.Job) -> None:
-    """Show an agent's change, and raise Refused unless the person then agrees; ``--yes`` was given too early for it."""
-    update = job["update"] or {}
-    named, step = shown(job["job"][:12]), update["step"]
-    if not console.as_json:
+    """Call the node. An agent's update is shown, and merged if the person agrees; ``--yes`` came too early for it."""
+    try:
+        # The check of the merge has the time limit of a task.
+        return call(console.home, "job.accept", args, timeout_s=None, on_event=console.show_event)
+    except NodeError as refusal:
+        if refusal.reason != "updated" or console.as_json:
+            raise
+        job = call(console.home, replies.JOB_SHOW, {"job": args["job"]}, timeout_s=GIT_S)
         console.note("the agent's change:")
-        show_diff(console, job["job"], step)
+        show_diff(console, job["job"], (job["update"] or {})["step"])
         console.flush()
-    if not console.offer("Merge the job with this change?"):
-        accept = f"hivemesh job accept {named} --updated {shown(job['line'][:_COMMIT_CHARS])}"
-        raise Refused(
-            f"the job is updated and not merged yet; an agent changed {some_paths(update['files'])}",
-            reason="updated",
-            hint=f"read hivemesh diff {named}/{shown(step)}, then: {accept}",
-        )
+        if not console.offer("Merge the job with this change?"):
+            raise
+    return _call_accept(console, {**args, "updated": job["line"]})
 
 
 def _print_accepted(console: Console, found: Any) -> None:

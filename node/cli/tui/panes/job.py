@@ -303,9 +303,11 @@ class JobPane(ListPane):
         self.confirm(f"Accept into {job['base']['branch'] or 'HEAD'}?", partial(self._accept, job, {}))
 
     def _accept(self, job: replies.Job, options: Mapping[str, bool]) -> None:
+        args = {"job": self._id, "updated": job.get("line"), **options}
+
         async def send() -> None:
             try:
-                found = await self.client.call("job.accept", {"job": self._id, **options}, timeout_s=None)
+                found = await self.client.call("job.accept", args, timeout_s=None)
             except NodeError as refusal:
                 self._page = None
                 self._offer_ways(job, options, refusal)

@@ -7,7 +7,7 @@ import { readReady } from "../live.js";
 import { resource } from "../resource.js";
 import { away, drafts, machineName, may, projectName, state, agentName } from "../state.js";
 import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
-import { banner, explained } from "../wording.js";
+import { banner, explained, remark } from "../wording.js";
 import { listed, request } from "./inbox.js";
 import { newJob } from "./start.js";
 
@@ -60,7 +60,7 @@ function accepted(/** @type {Job} */ job, { error, result }, send) {
   return [warnings.filter(Boolean).map((text) => banner({ class: "amber" }, text, "The job was accepted with a warning.")), result.next?.length > 0 && h("pre.command", result.next.join("\n"))];
 }
 
-/** The change with which an agent fitted the job to a branch that had moved. */
+/** The change with which an agent fitted the job to a branch that had moved. Accept names the commit that is shown. */
 function updateChange(/** @type {Job} */ job) {
   if (!["ready", "failed"].includes(job.state) || !job.update?.files.length) return null;
   return diffView({ name: `jobs ${job.job} ${job.update.step}`, refused: null }, `${path("jobs", job.job, "diff")}?step=${encodeURIComponent(job.update.step)}`);
@@ -75,7 +75,7 @@ function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
   const press = (/** @type {Action} */ one) => {
     const target = one.do === "accept" ? `merge this job${job.base.branch ? ` into ${job.base.branch}` : ""}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
-    send(one.do, one.do === "accept" ? { wait_s: CHECK_WAIT_S } : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
+    send(one.do, one.do === "accept" ? { wait_s: CHECK_WAIT_S, updated: job.line } : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
   };
   const kinds = { accept: "primary", cancel: "danger", discard: "danger" };
   return [
@@ -157,6 +157,7 @@ function jobDetail(id, part, chosen) {
     problem(error),
     job.text !== job.title && job.planned && h("details", h("summary", "The goal"), h("pre.command.prose", job.text)),
     !requests.length && banner({ class: colour(job) }, job.reason, "This job needs your attention."),
+    action("start job").result?.job === job.job && action("start job").result.notes?.map(remark),
     job.untrusted && h("p.banner.amber", `Untrusted text was read: ${job.untrusted.source}`),
     facts({
       Done: progress(job),
