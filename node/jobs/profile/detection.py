@@ -25,7 +25,7 @@ from node.jobs.profile.detect.linters import pinned_versions, tools_of
 from node.jobs.profile.proof import Prover, failures_text
 from node.jobs.profile.record import Checked, Version, with_proof
 from node.jobs.state.actions import RunAgent
-from node.jobs.state.events import SETUP
+from node.jobs.state.events import IGNORED, SETUP
 
 AGENT_TRIES = 2
 """Times that an agent is asked for a profile in one detection; then a person has to name the check."""
@@ -118,7 +118,8 @@ class Detection:
         """Say why no version was found, with what the machines lacked."""
         first = "no check passes" if self.tried else "no CI file or manifest names a check"
         first = "no check could run" if self._has_setup_failed() else first
-        diagnoses = list(dict.fromkeys(one.diagnosis for one in self.tried.values() if one.diagnosis))[:2]
+        telling = [one for one in self.tried.values() if one.lacks.startswith(IGNORED)] or list(self.tried.values())
+        diagnoses = list(dict.fromkeys(one.diagnosis for one in telling if one.diagnosis))[:2]
         unread = [f"{part}: {why}" for part, why in self.candidates.unread[:1]]
         return ". ".join(("; ".join(filter(None, (first, self.trouble, *unread))), *diagnoses))
 

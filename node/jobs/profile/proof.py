@@ -54,7 +54,7 @@ def checked_of(results: Sequence[tuple[Machine, Ended]]) -> Checked:
         seconds=max((one.took_ms for _, one in green or red), default=0) / 1000,
         tail="\n".join(filter(None, (telling.tail.rstrip(), reason)))[-TAIL_CHARS:],
         lacks=telling.lacks,
-        diagnosis=telling.diagnosis or _home_warning(telling.tail),
+        diagnosis=". ".join(filter(None, (telling.diagnosis, _home_warning(telling.tail)))),
     )
 
 

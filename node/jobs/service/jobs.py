@@ -44,6 +44,7 @@ from node.jobs.state.stack import open_links
 from node.jobs.steps.budget import needs_agents
 from node.jobs.steps.turn import awaited
 from node.jobs.work.agent_config import left_out_notes
+from node.jobs.work.ignored import list_unsent, unsent_note
 from node.jobs.work.work import Work
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
 from node.tasks.state.context import TaskContext
@@ -301,6 +302,7 @@ class Jobs:
             taken = await take_base(
                 context, id_, request.cwd, yes=yes, setup_yes=yes, answers=request.answers, ref=request.ref
             )
+            unsent = await list_unsent(context, Path(taken.base.top))
         except trio.Cancelled:
             with trio.CancelScope(shield=True):
                 await self.forget_base(id_, Base(str(request.cwd), "", ""))
@@ -318,7 +320,7 @@ class Jobs:
         except Refused:
             await self.forget_base(id_, taken.base)
             raise
-        return id_, taken.base, taken.notes
+        return id_, taken.base, (*taken.notes, unsent_note(unsent)) if unsent else taken.notes
 
     async def forget_base(self, id_: str, base: Base) -> None:
         """Delete the refs of a job that was not stored."""

@@ -13,6 +13,8 @@ from node.jobs.state.update import Update
 
 SETUP = "setup"
 """``Ended.lacks`` of a task whose setup failed."""
+IGNORED = "the ignored"
+"""The start of ``Ended.lacks`` of a command that missed ignored files."""
 QUARANTINE_RUNS = 5
 """Runs of a check in which only quarantined tests fail, before it counts as red."""
 STOPPING = ("pause", "cancel", "reject")

@@ -384,6 +384,7 @@ class RedStart(Struct, omit_defaults=True):
     Attributes:
         tests: Names for people and agents; they may be incomplete.
         failures: None if there is no complete list. Only such a list can be tolerated.
+        diagnosis: A sentence about the ignored files that may be the cause.
     """
 
     tests: tuple[str, ...]
@@ -391,6 +392,7 @@ class RedStart(Struct, omit_defaults=True):
     tail: str
     failures: FailureList | None = None
     is_tolerated: bool = False
+    diagnosis: str = ""
 
 
 class Outage(Struct, omit_defaults=True):

@@ -69,7 +69,7 @@ def on_result(turn: Turn, pending: Pending, event: Ended | Answered | Failed) ->
         tests = event.tests[:40]
         if event.failures is not None:
             tests = tuple(dict.fromkeys(event.failures.names))
-        job.red_start = RedStart(tests, event.signature, event.tail, event.failures)
+        job.red_start = RedStart(tests, event.signature, event.tail, event.failures, diagnosis=event.diagnosis)
         what = f": {listed(tests)}" if tests else ""
         job.base_failure = brief(f"The check already fails before this job{what}.")
         turn.log("", job.base_failure)
@@ -103,6 +103,8 @@ def choice_lines(job: Job) -> list[str]:
     """Explain the choices about old failures."""
     choices = red_start.choices(job)
     lines = [_MEANINGS[one] for one in choices]
+    if choices and job.red_start and job.red_start.diagnosis:
+        lines.append(f"{job.red_start.diagnosis}.")
     if choices == ("fix",):
         lines.append("They cannot be tolerated, because a new failure could not be told from them.")
     return lines

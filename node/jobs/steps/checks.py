@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from node.jobs.plan.file_kinds import lists_dependencies
 from node.jobs.state.actions import Record, RunCommand
-from node.jobs.state.events import QUARANTINE_RUNS, SETUP, Ended, Failed
+from node.jobs.state.events import IGNORED, QUARANTINE_RUNS, SETUP, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
 from node.jobs.steps import commands, environment, escalation, models, red_start, setups
 from node.jobs.steps.turn import Turn, brief
@@ -31,6 +31,7 @@ _MEANINGS: Final = {
 }
 _TOLERATED: Final = "only tolerated tests fail"
 _EXCERPT_CHARS_MAX: Final = 400
+_NEVER_A_STEPS: Final = re.compile(rf"{SETUP}|the program [^/]+|{IGNORED} .+")
 _STACK_FRAME: Final = re.compile(r"\s+at \S.*:\d+\)?(?: \{)?")
 _NOT_FOUND: Final = re.compile(
     r"ERROR: (?:file or directory )?not found|no tests ran|\d deselected in |Ran 0 tests|NO TESTS RAN"
@@ -184,7 +185,7 @@ def _look_further(turn: Turn, pending: Pending, check: Check, event: Ended) -> b
         run(turn, pending.step, pending.stage, replace(check, lacks=event.lacks))
     elif step is None or check.kind in _MUST_FAIL:
         return False
-    elif check.kind == "run" and event.lacks != SETUP and not re.fullmatch(r"the program [^/]+", event.lacks):
+    elif check.kind == "run" and not _NEVER_A_STEPS.fullmatch(event.lacks):
         return False  # A step's own command may name just what the step is to write.
     else:
         command = check.text if check.kind == "run" else commands.profile_of(job).check or check.text

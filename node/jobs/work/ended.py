@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from pathlib import Path
 from typing import Literal
 
 import trio
@@ -16,14 +17,17 @@ from mesh.base.printable import escaped_exactly
 from node.base.messages.steps import StepReport
 from node.base.messages.tasks import SETUP_PATH, has_result
 from node.base.operations.protocol import NOTE
+from node.jobs.branch.base import named
 from node.jobs.plan.failure_list import read_failures_untrusted
 from node.jobs.plan.profile import Choice
-from node.jobs.state.events import SETUP, Ended, Started
+from node.jobs.state.events import IGNORED, SETUP, Ended, Started
+from node.jobs.work.ignored import find_missed, list_unsent, unsent_note
 from node.jobs.work.lacks import find_lack_untrusted
 from node.jobs.work.output import read_output
 from node.tasks.executor.output_log import STDERR
 from node.tasks.state import clusters
 from node.tasks.state.context import TaskContext
+from node.tasks.state.failure_clues import find_clues_untrusted
 from node.tasks.state.left_output import pattern_of
 from node.tasks.state.task import Task
 from node.tasks.step.report import HEARD_FILE
@@ -86,8 +90,8 @@ def outcome_of(task: Task) -> Outcome:
     return "failed" if outcome == "ok" and is_missing else outcome
 
 
-async def ended_of(context: TaskContext, action: str, task: Task, report: StepReport, commit: str) -> Ended:
-    """Describe the end of a task that started from a commit."""
+async def ended_of(context: TaskContext, action: str, task: Task, report: StepReport, commit: str, top: Path) -> Ended:
+    """Describe the end of a task that started from a commit of the repository at ``top``."""
     outcome, agent, step = outcome_of(task), task.agent, task.spec.step
     assert step is not None, "only the tasks of jobs have events"
     keeps_more = outcome != "ok" and task.spec.agent is None
@@ -107,10 +111,20 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     if task.reason == "login_over" and agent and not agent.input_tokens:
         cost_micro = cost_micro or 0  # A lost task without a cost would be charged its whole budget.
     lacks = SETUP if task.reason == "setup" and outcome == "failed" else ""
-    failures = None
+    failures, of_ignored = None, ""
     if task.reason == "exit" and task.spec.agent is None:
         failures = await trio.to_thread.run_sync(read_failures_untrusted, output)
         lacks = await trio.to_thread.run_sync(find_lack_untrusted, task.exit_code or 0, output)
+        unsent = await list_unsent(context, top)
+        missing = find_clues_untrusted(output.encode()).paths if unsent else ()
+        if missed := await trio.to_thread.run_sync(find_missed, top, unsent, missing):
+            lacks = f"{IGNORED} {named(missed)}"
+            of_ignored = (
+                f"A command did not find {named(missed)}, which git ignores. A job gets no ignored files, "
+                "so commit what the check needs, or have the check or its setup generate it"
+            )
+        elif unsent and not lacks:
+            of_ignored = f"The cause may be a file that was {unsent_note(unsent)}"
     return Ended(
         id=action,
         outcome=outcome,
@@ -135,7 +149,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         is_outage=bool(outage),
         is_refusal=agent is not None and agent.is_refusal and outcome == "failed",
         is_ended_by_cluster=task.reason in _BY_CLUSTER,
-        diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
+        diagnosis=of_ignored or (lacks and _diagnosis(started_of(context, action, task).name, task, lacks)),
     )
 
 

@@ -361,7 +361,7 @@ class ActionRun:
             self._shared.placer.forget(task.worker)
         step_files.remove(context, task)
         step_files.remove(context, task, CONFIG)
-        ended = await ended_of(context, self._action.id, task, report, self._action.commit)
+        ended = await ended_of(context, self._action.id, task, report, self._action.commit, self._site.top)
         is_moved = self._is_withdrawn(task, number) and not self._cancelled.is_set()
         return (
             structs.replace(ended, outcome="lost", reason="it started just as it was being moved to another machine")

@@ -22,6 +22,7 @@ _COLOUR = re.compile(r"\x1b\[[0-9;]{0,40}m")
 _MISSING = re.compile(
     r"(?i)no such (file|build)|not ?found|ENOENT|(not|n't) exist|missing|no module named|not a (valid|directory|meson)"
     r"|(can ?not|can't|could ?not|couldn't|unable to|failed to) (open|find|read|load|access|stat|connect|resolve|cd)"
+    r"|cannot import name"
 )
 _UNSET = re.compile(r"(?i)KeyError|not (set|defined|found)|unbound|undefined|required|missing|variable|must be set")
 _REFUSED = re.compile(r"(?i)refused|(can ?not|can't|could ?not|couldn't|failed to) (connect|reach)|connect call failed")
