@@ -356,7 +356,7 @@ class TaskHandlers:
         if builds and not hint and "notes" in shown:
             shown["notes"].append(lacking_note(builds, task.spec.folder, may_advise=True))
         # A run with input cannot be repeated, and one of another commit would not get the option.
-        may_offer = call.operation == "run" and answers_of(call).may_offer("as_me") and not call.args.get("ref")
+        may_offer = call.operation == "run" and answers_of(call).may_offer and not call.args.get("ref")
         if may_offer and not hint and await take_as_me_offer(self.tasks.context, task):
             shown["question"] = as_me_question().question
         if call.flag("live") and (tip := await sandbox_tip(self.tasks.context, task)):

@@ -367,7 +367,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "work",
             parts.orders.noting(TASK, _say_to_task),
             "Continue an agent's task as a new one.",
-            text,
+            text | {"answers": dict},
             ("text",),
             "Task",
             201,

@@ -10,10 +10,9 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base import replies
-from node.base.messages.auto_setup import AUTO_SETUP
 from node.web.route import Request
 
-_INSTALL = {"ask": None, "again": "ask", "yes": "yes", "no": "no"}
+_INSTALL = {"again": "ask", "yes": "yes", "no": "no"}
 """By the value of ``install``, what becomes of the clone's answer about its dependencies."""
 START_FIELDS = {"project": str, "folder": str, "agreed": list, "asks": bool, "answers": dict}
 
@@ -36,10 +35,8 @@ async def start_arguments(request: Request) -> dict[str, Any]:
         args["cwd"] = await _project_folder(request, args.pop("project"))
     elif "folder" in args:
         args["cwd"] = await trio.to_thread.run_sync(_typed_folder, args.pop("folder"))
-    if _INSTALL.get(install) and "cwd" in args:
+    if install and "cwd" in args:
         await request.call(replies.TASK_FILES, {"cwd": args["cwd"], "install": _INSTALL[install]})
-    if install in ("ask", "again") and not args.get("asks"):
-        args |= {"asks": True, "asks_only": AUTO_SETUP}
     return args | callers_limit(request)
 
 

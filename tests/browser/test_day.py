@@ -112,6 +112,8 @@ def delegate_and_apply(page: Page, fleet: Fleet) -> None:
     page.type("textarea", f"Greet.{ENTER}WRITE hello.txt hello")
     choose(page, "mini", "shop")
     page.click("button", "Start task")
+    page.find(".asked", "without prompts")
+    page.click(".asked button", "No")
     page.find(".detail .badge", "done")
     page.find(".detail .turn code", "hello.txt")
     waits(page, 1)

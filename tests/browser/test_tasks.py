@@ -73,7 +73,9 @@ def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: li
     page.click("[name=machine] option", "mini")
     page.click("[name=project] option", "shop")
     page.click("button", "Start task")
-    page.click(".new button", "No")
+    for question in ("install its dependencies", "without prompts"):
+        page.find(".asked", question)
+        page.click(".asked button", "No")
     until(
         "the agent has ended",
         lambda: (
@@ -138,10 +140,11 @@ def test_secret_files_and_a_setup_script_each_need_their_own_yes(page: Page, mac
     page.type("textarea", "echo agreed")
     page.click("option", "guarded")
     page.click("button", "Start task")
+    page.find(".asked", "Do that from now on?")
+    page.click(".asked button", "No")
     for question in ("look like secrets", "setup script"):
-        page.find(".problem", question)
-        page.click("button", "Yes, start it anyway")
-    page.click(".new button", "No")
+        page.find(".asked", question)
+        page.click(".asked button", "Yes")
     page.find(".detail h2", "echo agreed")
 
 

@@ -89,7 +89,6 @@ class Answers:
         is_person: The caller is no agent.
         is_limited: It is a phone or a token that may not read the files here, and gives no lasting answer.
         asks: A person is there, so a question is worth asking although it has a safe answer.
-        asks_only: The id of the only such question that the client knows, if it does not know all.
         note: Shows a note to the caller.
     """
 
@@ -98,7 +97,6 @@ class Answers:
     is_person: bool = False
     is_limited: bool = False
     asks: bool = False
-    asks_only: str = ""
     note: Callable[[str], Awaitable[None]] = _tell_nobody
 
     @property
@@ -111,9 +109,10 @@ class Answers:
         for note in notes:
             await self.note(note)
 
-    def may_offer(self, id_: str) -> bool:
-        """Check whether a lasting question that has a safe answer is asked."""
-        return self.may_store and self.asks and self.asks_only in ("", id_)
+    @property
+    def may_offer(self) -> bool:
+        """True if the lasting questions that have a safe answer are asked."""
+        return self.may_store and self.asks
 
     def find(self, question: Question) -> Answer | None:
         """Return the answer that the call brings for a question, if it counts."""
@@ -156,6 +155,5 @@ def answers_of(call: Call) -> Answers:
         is_person=call.agent is None,
         is_limited=call.flag("limited"),
         asks=call.flag("asks"),
-        asks_only=call.optional_text("asks_only") or "",
         note=call.note,
     )

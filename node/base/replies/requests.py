@@ -71,7 +71,6 @@ class TaskArgs(_Keywords, total=False):
     later_part: bool
     # Questions; see `node.base.operations.questions`.
     asks: bool
-    asks_only: str
     limited: bool
     answers: dict[str, QuestionAnswer]
     agreed: list[str]

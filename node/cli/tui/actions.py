@@ -477,7 +477,8 @@ class Actions(TaskActions, StopActions):
             # The node refuses any other text.
             if (amount := read_usd(values["budget_usd"])) is not None:
                 args["budget_usd"] = amount
-            self._call(replies.JOB_START, args | {"cwd": self._path(values["cwd"])}, started, form=("goal", values))
+            args |= {"cwd": self._path(values["cwd"]), "asks": True}
+            self._call(replies.JOB_START, args, started, form=("goal", values))
 
         about = "An agent plans it. Nothing reaches your branch before you accept it."
         await self._app.ask(Form("New job", "start", [self._goal, *self._refilled("goal", fields)], about), start)

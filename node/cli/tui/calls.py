@@ -14,6 +14,7 @@ from node.cli.console import counted, shown
 from node.cli.tui.client import NodeClient
 from node.cli.tui.dialogs import Confirmation, Dialog, Field
 from node.cli.tui.options import Options
+from node.cli.tui.question import QuestionDialog
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry
 
@@ -133,8 +134,9 @@ class Calls:
                 asked = _question(error, args, plan, questions or {}) if isinstance(error, NodeError) else None
                 # A question must not appear under the fingers of someone who has gone on typing.
                 if asked and app.inputs == inputs:
+                    dialog, added = asked
                     await app.ask(
-                        asked[0], lambda yes: self._call(operation, {**args, **asked[1][yes]}, then, questions, form)
+                        dialog, lambda answer: self._call(operation, {**args, **added(answer)}, then, questions, form)
                     )
                 else:
                     app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
@@ -171,19 +173,17 @@ def _note(event: Row) -> str:
 
 def _question(
     refusal: NodeError, args: Mapping[str, object], plan: Row, questions: Questions
-) -> tuple[Confirmation, dict[bool, dict[str, object]]] | None:
-    """Return the question for a refusal, with the arguments that each answer adds; None if no answer mends it."""
+) -> tuple[Dialog, Callable[[object], Row]] | None:
+    """Return the dialog for a refusal, and a function from its answer to further arguments; None if none mends it."""
     text = str(refusal).rstrip(".")
     if refusal.question:
         given: Any = args.get("answers", {})
-        return Confirmation("Confirm", refusal.question["text"], takes_no=True), {
-            yes: {"answers": given | {refusal.question["digest"]: {"choice": "yes" if yes else "no"}}}
-            for yes in (True, False)
-        }
+        digest = refusal.question["digest"]
+        return QuestionDialog(refusal.question), lambda answer: {"answers": given | {digest: answer}}
     name, question = questions.get(refusal.reason, ("", ""))
     # A yes to a merge holds only for the changes that were shown.
     value = plan.get("tree") if name == "seen" else True
     if not name or args.get(name) == value:
         return None
     files = some([f"{one['change']} {one['path']}" for one in plan["files"]]) if name == "seen" else ""
-    return Confirmation("Confirm", f"{text}. {question}" + f"\n\n{files}" * bool(files)), {True: {name: value}}
+    return Confirmation("Confirm", f"{text}. {question}" + f"\n\n{files}" * bool(files)), lambda _: {name: value}

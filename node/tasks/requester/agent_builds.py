@@ -80,7 +80,7 @@ async def _add_agreed(
     """Move the builds that have a yes from the lacking ones to the sent ones; raises the question about others."""
     repository, member = snapshot.repository, context.directory.member(request.node)
     answer = load_answer(context.store, repository)
-    may_offer = request.answers.may_offer("builds")
+    may_offer = request.answers.may_offer
     if set(answer.builds.values()) == {BUILD_NO} or not (answer.builds or may_offer):
         return
     start = folder_in(repository.top, request.cwd or repository.top)

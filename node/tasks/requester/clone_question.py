@@ -147,14 +147,14 @@ class CloneQuestions:
         if as_me := answers.find(as_me_question()):
             async with changing_answer(context, self.repository) as answer:
                 answer.as_me = as_me.choice == YES
-        if not answers.may_offer(AUTO_SETUP):
+        if not answers.may_offer:
             return
         if self._answer.install is None and request.setup and not request.auto_setup:
             await self._ask_first()
         if self._answer.install and self._answer.ports is None and self.may_offer_paths():
             await self._ask_about_project()
         may_get_auto = request.agent and not request.access.auto and not why_without_options(context, request)
-        if may_get_auto and self._answer.auto is None and answers.may_offer("auto"):
+        if may_get_auto and self._answer.auto is None:
             await self._ask_about_auto()
 
     async def search(self, ignored: Sequence[str] | None = None) -> list[Part]:
@@ -186,7 +186,7 @@ class CloneQuestions:
         answers, given = self.request.answers, self._answer.builds_with_values
         is_wanted = goes(self._answer, "", Kind.IGNORED, self.request.use, self._member) is not False
         held = [part for part in parts if part.marks and given.keys().isdisjoint(mark.hex() for mark in part.marks)]
-        if not (held and is_wanted and self.request.use is Use.COMMAND and answers.may_offer("held_builds")):
+        if not (held and is_wanted and self.request.use is Use.COMMAND and answers.may_offer):
             return False
         held = held[:OFFERS_MAX]
         marks = sorted(mark.hex() for part in held for mark in part.marks)
@@ -215,7 +215,7 @@ class CloneQuestions:
             sentence = f"There is no sandbox on {name}, so tasks have your whole account there. {sentence}"
         choice = CHOOSE
         is_open = goes(self._answer, "", Kind.IGNORED, request.use, self._member) is None and request.ignored is None
-        if is_open and request.use is Use.COMMAND and request.answers.may_offer("ignored"):
+        if is_open and request.use is Use.COMMAND:
             if offer := await self._folder_offer(await self.search()):
                 choice = request.answers.require(offer.question(f"{sentence}. ")).choice
             if offer and choice != CHOOSE:
@@ -283,7 +283,7 @@ class CloneQuestions:
             return None
         for_person = is_open(Use.COMMAND, self._member)
         for_agents = is_open(Use.AGENTS_COMMAND, self._member)
-        if not (is_open(request.use, self._member) or (for_agents and request.answers.may_offer("ignored"))):
+        if not (is_open(request.use, self._member) or (for_agents and request.answers.may_offer)):
             return None
         sendable = (await folder_for(self.context, request.node, parts)).parts
         use = Use.COMMAND if for_person else Use.AGENTS_COMMAND
@@ -343,7 +343,7 @@ class CloneQuestions:
     def may_offer_paths(self) -> bool:
         """Check whether the person is asked about secrets and local packages."""
         may_get = self.request.use in (Use.COMMAND, Use.DELEGATE) and takes_folder(self._member)
-        return may_get and self.request.answers.may_offer("secret")
+        return may_get and self.request.answers.may_offer
 
     def _open(self, paths: Collection[str]) -> list[str]:
         answer = self._answer

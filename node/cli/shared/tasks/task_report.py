@@ -190,7 +190,7 @@ def details(
         *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
         ("timeout", duration(limit_s) if (limit_s := task.get("limit_s") or task.get("timeout_s")) else ""),
         *_further_files(task),
-        ("not sent", ", ".join(f"{one['path']} ({one['why']})" for one in task.get("not_sent", ()))),
+        ("not sent", not_sent_text(task)),
         ("access", _access(task)),
     ]
     split = (
@@ -204,6 +204,11 @@ def details(
 
 def _earlier_machine(earlier: replies.EarlierMachine) -> str:
     return f"{earlier['name']} ({why_moved(earlier['reason'])})"
+
+
+def not_sent_text(task: replies.Task) -> str:
+    """Name the files that a task did not get, each with the reason."""
+    return ", ".join(f"{one['path']} ({one['why']})" for one in task.get("not_sent", ()))
 
 
 def _further_files(task: replies.Task) -> list[tuple[str, str]]:

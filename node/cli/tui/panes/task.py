@@ -15,7 +15,7 @@ from node.base import replies
 from node.base.agents.event_stream import EventParser
 from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
 from node.cli.console import shown
-from node.cli.shared.tasks.task_report import answer_text, result, state
+from node.cli.shared.tasks.task_report import answer_text, not_sent_text, result, state
 from node.cli.terminal_safe import TerminalFilter
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
@@ -187,6 +187,8 @@ class TaskPane(Pane):
         lines = self._output.lines()
         earlier = [Line(f"for the earlier output: hivemesh logs {task['task'][:12]}", YELLOW)] * self._output.cut
         why = [Line(one, YELLOW) for one in (task.get("detail") or "").splitlines()]
+        if not_sent := not_sent_text(task):
+            why.append(Line(f"not sent: {not_sent}", YELLOW))
         self.view.show(earlier + lines + why or [Line("no output", DIM)])
 
     @property

@@ -10,6 +10,7 @@ import { action, button, changedLines, draft, empty, field, form, loading, probl
 import { banner, details } from "../wording.js";
 import { colouredLine } from "./code.js";
 import { notesMessage, parseDiff } from "./patch.js";
+import { problemOrQuestion } from "./question.js";
 import { outcome } from "./say.js";
 
 const LINES_SHOWN = 1500;
@@ -87,11 +88,11 @@ export function diffView(to, url, version = "", isAway = false) {
   const sending = action(`notes ${to.name}`);
   const notes = [...review.notes].map(([name, note]) => ({ ...note, name, text: draft(name) })).filter((note) => note.text.trim());
   const off = sending.blocked || !notes.length || to.refused !== "";
-  const send = () => off || sending.run(async () => {
-    const sent = await to.send(notesMessage(notes));
+  const send = (answers) => off || sending.run(async () => {
+    const sent = await to.send(notesMessage(notes), { answers });
     for (const { name, text } of notes) if (draft(name) === text) (review.notes.delete(name), drafts.delete(name));
     return sent;
-  });
+  }, { answers });
   const placed = new Set();
   let left = review.lines;
   const filesOf = (section) => section.files.map((file) => {
@@ -113,7 +114,7 @@ export function diffView(to, url, version = "", isAway = false) {
     left < -5 && button("Show more lines", () => ((review.lines += LINES_SHOWN), redraw())),
     adrift.map(([name, { path, line }]) => noteBox(review, name, `${path}, line ${line.after ?? line.before}, which has changed since`)),
     h("footer",
-      problem(sending.error),
+      problemOrQuestion(sending, send),
       notes.length > 0 && h("details", h("summary", "The message"), h("pre", notesMessage(notes))),
       h("div.tools",
         h("div.dim.grow", { role: "status" }, !notes.length && (sending.result ? outcome(sending.result) : hint)),

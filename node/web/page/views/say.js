@@ -5,9 +5,10 @@ import { h } from "../dom.js";
 import { isPaused, link } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, machineName, may, redraw } from "../state.js";
-import { action, button, draft, field, form, openAfter, problem, refusal } from "../widgets.js";
+import { action, button, draft, field, form, openAfter, refusal } from "../widgets.js";
 import { explained, remark } from "../wording.js";
 import { storage } from "./pictures.js";
+import { problemOrQuestion } from "./question.js";
 
 const AGAIN_MS = 2000;
 const WAY_MS = 10_000;
@@ -36,8 +37,8 @@ export function outcome(sent) {
 /** The agent behind a row of "sessions" or "tasks". `refused` is the reason against a message, "" if there is none, null if it cannot get any. */
 export function recipient(kind, id, /** @type {Session} */ row) {
   // Only a person's own words are typed: in quoted code, the agent would act on each @path.
-  async function send(text, { ownWords = false } = {}) {
-    const more = kind === "sessions" && { as_text: !ownWords, ...(isPaused(row) && { resume: true }) };
+  async function send(text, { ownWords = false, answers = null } = {}) {
+    const more = kind === "tasks" ? { answers } : { as_text: !ownWords, ...(isPaused(row) && { resume: true }) };
     const request = post(path(kind, id, "say"), { text, ...more });
     if (kind === "tasks") return openAfter(request, ({ task }) => link("tasks", task)).then(() => "");
     const sent = await request;
@@ -131,19 +132,20 @@ export function sayBox(to, request) {
   if (to.refused !== "") return [remark(said), to.whyNot];
   // Ctrl-Enter can come before the last keys are drawn, so both read the draft anew.
   const isOff = () => saying.blocked || !(draft(name).trim() || filesOf(to).length) || filesOf(to).some((file) => !file.path);
-  async function send() {
+  async function send(answers) {
     const text = draft(name);
     const files = filesOf(to);
     const message = [text, ...files.map((file) => `Attached file: \`${file.path}\``)].filter(Boolean).join("\n");
-    const sent = await to.send(message, { ownWords: true });
+    const sent = await to.send(message, { ownWords: true, answers });
     if (draft(name) === text) drafts.delete(name);
     keepDraft(name);
     detach(to, files);
     return sent;
   }
+  const say = (answers) => isOff() || saying.run(() => send(answers), { answers });
   const note = draft(name) && to.textNote();
   const isUsed = drafts.has(name) || saying.busy || saying.result?.state === "queued";
-  return form(isUsed ? "say" : "say.unused", () => isOff() || saying.run(send),
+  return form(isUsed ? "say" : "say.unused", say,
     to.isAtLimit && h("p.hint", "A spending limit is reached. No tool call can run until you ", h("a", { href: link("inbox") }, "allow more"), "."),
     filesOf(to).map((file) => fileRow(to, file)),
     h("div", to.filesTo && fileHandlers(to),
@@ -151,6 +153,6 @@ export function sayBox(to, request) {
       to.filesTo && attachButton(to),
       h("span.hint.grow", request && draft(name) && `Send does not answer the request${holdsTurn ? ": the message waits for the turn's end" : ""}.`),
       h("button", { class: !request && "primary", "aria-disabled": String(isOff()) }, "Send")),
-    problem(saying.error),
+    problemOrQuestion(saying, say),
     h("p.hint", { role: "status" }, !draft(name) && said, note && `${note}.`));
 }

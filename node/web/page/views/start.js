@@ -5,15 +5,14 @@ import { h } from "../dom.js";
 import { link } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, machineName, may, redraw, state } from "../state.js";
-import { action, button, choice, confirmation, detail, draft, empty, field, form, openAfter, problem, refusal } from "../widgets.js";
+import { action, choice, detail, draft, empty, field, form, openAfter, problem, refusal } from "../widgets.js";
 import { details } from "../wording.js";
+import { problemOrQuestion } from "./question.js";
 
 const agents = (ability) => (state.me?.agents ?? []).filter((one) => one[ability]).map((one) => [one.name, one.title]);
 const takesBudget = (agent) => agents("budget").some(([name]) => name === agent);
-/** Refusals that a yes lifts. Each is asked by itself, and a yes counts only for the one that was shown. */
-const QUESTIONS = ["needs_yes", "untracked", "setup", "auto_setup"];
 const OTHER = "other";
-const GOES_ALONG = "The repository goes along as it is now, with what is not committed.";
+const GOES_ALONG = "What is not committed goes along, and ignored files if you have agreed.";
 const labelled = (label, control, hint) => h("label", h("span", label), control, hint && h("span.hint", hint));
 const given = (fields) => Object.fromEntries(Object.entries(fields).filter(([, value]) => value));
 const typed = (name) => draft(name).trim();
@@ -40,13 +39,8 @@ function placeFields(label, none, hint) {
   ];
 }
 
-const place = () => (draft("project") === OTHER ? { folder: typed("folder") } : given({ project: draft("project") }));
+const place = (name = "project") => (draft(name) === OTHER ? { folder: typed("folder") } : given({ project: draft(name) }));
 const mayInstall = () => draft("project") && may("terminal");
-
-function question({ reason, message }, agreed, repeat) {
-  if (reason !== "auto_setup") return confirmation(`start ${reason}`, message, "Yes, start it anyway", () => repeat({ agreed: [...agreed, reason] }));
-  return confirmation("start install", `${message[0].toUpperCase()}${message.slice(1)}. Do that from now on?`, "Yes", () => repeat({ install: "yes" }), button("No", () => repeat({ install: "no" })));
-}
 
 /** A form in the pane beside a list. It posts `body` to `route`, and then opens the address that `linkOf` makes of the reply. */
 function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
@@ -54,30 +48,31 @@ function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
   if (!may(right)) return detail(frame, empty(`This login may not start ${noun}s`));
   const starting = action(`start ${noun}`);
   const off = starting.blocked || !ready;
+  // A repeated request must not forget the answer that it brings.
+  const asking = (answers) => route !== "start" && { asks: true, answers, ...(answers && { install: null }) };
   const start = (answers) =>
     starting.run(async () => {
-      const started = await openAfter(post(path(route), { ...body, ...answers }), linkOf);
+      const started = await openAfter(post(path(route), { ...body, ...asking(answers) }), linkOf);
       drafts.delete("install");
       drafts.delete("branch");
       drafts.delete(`new ${noun}`);
       drafts.delete(`${noun} name`);
       return started;
     }, { body, answers });
-  const { error, sent } = starting;
-  const asks = QUESTIONS.includes(error?.reason);
-  return detail(frame, form("new", () => off || start({}),
+  const isQuestion = Boolean(starting.error?.question);
+  const isAsked = isQuestion && JSON.stringify(starting.sent.body) === JSON.stringify(body);
+  return detail(frame, form("new", () => off || start(),
     fields,
     problem(workers().error ?? projects().error),
-    !asks ? problem(error) : JSON.stringify(sent.body) === JSON.stringify(body) &&
-      question(error, sent.answers.agreed ?? [], (more) => start({ ...sent.answers, ...more })),
-    h("div.tools", h("button.primary", { "aria-disabled": String(off) }, starting.busy ? "Starting…" : `Start ${noun}`))));
+    (isAsked || !isQuestion) && problemOrQuestion(starting, start),
+    !isAsked && h("div.tools", h("button.primary", { "aria-disabled": String(off) }, starting.busy ? "Starting…" : `Start ${noun}`))));
 }
 
 export function newTask() {
   const kind = draft("task kind") || "command";
   const text = typed("new task");
   const what = kind === "command" ? { argv: ["sh", "-c", text] } : { prompt: text, agent: kind };
-  const body = { node: draft("machine") || "any", ...what, ...place(), ...given({ install: mayInstall() && (draft("install") || "ask"), timeout: typed("task timeout"), budget_usd: takesBudget(kind) && budget("task budget") }) };
+  const body = { node: draft("machine") || "any", ...what, ...place(), ...given({ install: mayInstall() && draft("install"), timeout: typed("task timeout"), budget_usd: takesBudget(kind) && budget("task budget") }) };
   const machine = (/** @type {WorkerMachine} */ one) => {
     const refused = refusal(one, "run");
     return [machineName(one), [machineName(one), one.self && "this machine", !one.mine && `of ${one.owner}`, refused].filter(Boolean).join(", "), Boolean(refused)];
@@ -132,7 +127,7 @@ export function newSession() {
   const isOwn = project.startsWith(OWN);
   const takesBranch = project && !offer?.sandbox && (isOwn || !host);
   const prompt = !isShell && typed("new session");
-  const where = isOwn ? { project: project.slice(OWN.length) } : { install: project && "ask", ...(project === OTHER ? { folder: typed("folder") } : { project }) };
+  const where = isOwn ? { project: project.slice(OWN.length) } : place(placeName);
   const body = given({ agent, node: host, name: typed("session name"), prompt, model: models.length && draft("model"), worktree: takesBranch && typed("branch"), ...where });
   const others = (workers().value ?? []).filter((one) => one.mine && !one.self && !refusal(one, "run"));
   const waits = action("start session").busy && state.inbox.some((item) => item.kind === "task" && machineName(item) === host);
@@ -175,6 +170,6 @@ export function newJob() {
   const body = given({ text: typed("new job"), ...place(), budget_usd: budget("job budget") });
   return startForm({ noun: "job", right: "always", route: "jobs", body, ready: body.text && draft("project"), linkOf: (job) => link("jobs", job.job) },
     labelled("Goal", field("textarea", "new job", { rows: 4, "data-key": "i" }), "Nothing changes in your repository until you accept the job."),
-    placeFields("Repository", "Choose one"),
+    placeFields("Repository", "Choose one", "What is not committed goes along, and ignored files do not."),
     budgetField("job budget"));
 }

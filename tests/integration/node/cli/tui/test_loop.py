@@ -139,7 +139,7 @@ async def test_a_run_asks_what_the_command_asks_and_keeps_its_text_until_it_has_
     async with app.run_test(size=(80, 24)):
         await press(app, "!", *"pytest -q", "tab", "m", "enter")
         await shows(app, "dump.sql has 90 MB. Send it?")
-        await press(app, "enter", "!", "tab", "m", "enter")
+        await press(app, "escape", "!", "tab", "m", "enter")
         await shows(app, "Send it?")
         await press(app, "y")
         await shows(app, "Do that from now on?")
