@@ -380,7 +380,6 @@ class InboxHandlers:
             )
             raise Refused(message, reason="needs_yes", hint="to send it anyway, add --yes")
         may_wake = not call.flag("no_wake")
-        literal = call.flag("literal") and allow and bool(words)
         covered = covered_by(item, self.core.items(), self.replica.me.node)
         self._causes.expect_closed(covered, self.replica.me.node, trio.current_time(), allow=allow)
         try:
@@ -391,7 +390,6 @@ class InboxHandlers:
                 always=call.flag("always"),
                 reason=words,
                 mode=mode,
-                literal=literal,
                 picks=picks,
                 also=also,
                 is_limited=call.flag("limited"),

@@ -224,7 +224,6 @@ class Inbox:
         always: bool = False,
         reason: str = "",
         mode: str = "",
-        literal: bool = False,
         picks: Picks = (),
         also: str = "",
         is_limited: bool = False,
@@ -240,7 +239,6 @@ class Inbox:
             reason: Reason for a denial, sent to the requester, or the answer to a question; at most
                 REASON_BYTES_MAX bytes.
             mode: The mode in which a session goes on after its plan, or empty.
-            literal: A number in the answer to a question does not stand for a choice.
             picks: The answer to each question, if the item has their positions.
             also: The name of the agent's lasting choice that a yes comes with, or empty.
             is_limited: The denial is by a phone or token that could not have said yes.
@@ -265,7 +263,7 @@ class Inbox:
             always,
             reason,
             mode,
-            literal,
+            False,
             picks,
             also,
             may_wake and item.body.of_session is not None and item.body.of_session.wakes,

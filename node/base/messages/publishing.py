@@ -20,7 +20,7 @@ USES_MAX = 2 * GRANTS_MAX
 
 @dataclass(frozen=True, slots=True)
 class PublishRequest:
-    """Opens a channel; ``action`` is ``grants``, ``index`` or ``remove``, and from revision 8 on ``accept``, ``plan``,
+    """Opens a channel; ``action`` is ``grants``, ``index``, ``remove``, ``accept``, ``plan``,
     ``order`` or ``open``. The last two name the server's place, and whether its certificate is an authority's.
     """
 

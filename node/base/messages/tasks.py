@@ -275,9 +275,7 @@ class Cancel:
 
 @dataclass(frozen=True, slots=True)
 class Withdraw:
-    """Request to end a task only if it has not started. It opens the channel of :class:`Cancel`, and is no field of
-    that message, because an older worker would ignore the field and end a running task.
-    """
+    """Request to end a task only if it has not started. It opens the channel of :class:`Cancel`."""
 
     task: Id
     attempt: Attempt
@@ -296,7 +294,7 @@ class AnswerBody:
         always: The worker adds a rule to its policy, so that further such requests are allowed without asking.
         reason: Reason for a denial, to be shown to the requester; or the answer to a question; or empty.
         mode: For a yes to a session's plan: one of its item's ``modes``; empty for the first.
-        literal: A number in the answer to an agent's question is that number, and not one of the choices.
+        literal: Unused.
         picks: The answer to each question of an item that has ``asked``; ``reason`` then only sums them up.
         also: For a yes: the name of one of its item's ``lasting`` choices, or empty.
         wakes: For an item with ``wakes``: the person may set agents to work from where they have answered.
@@ -549,8 +547,7 @@ class Capacity:
         quota_pct: Used percentage of the fullest quota of the agent's login; None without a reading.
         has_mirror: The machine has received the repository before.
         has_setup: It has a setup cache for the repository.
-        platform: System and processor, such as ``linux-x86_64``; told only to the owner, and before 0.8.0 only for a
-            step.
+        platform: System and processor, such as ``linux-x86_64``; told only to the owner.
         has_sandbox: The task would run in a sandbox; told only to the owner.
         network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.

@@ -13,7 +13,7 @@ from node.base import replies
 from node.base.home.paths import Home
 from node.base.operations.unheard import absent_labels, machine_label, unheard_note
 from node.base.replies import Name, Reply
-from node.cli.client import NodeError, call
+from node.cli.client import call
 from node.cli.names.targets import last_attempts
 from node.cli.node_version import refuse_other_version
 from node.cli.tui.client import RETRY_S, NodeClient
@@ -142,9 +142,8 @@ def read_state(home: Home) -> FleetState:
         call(home, replies.PEERS),
     )
     state.take_status(status)
-    with suppress(NodeError):
-        brief: Any = call(home, "hold.status", HOLD_ARGS)
-        state.holds = brief["holds"]
+    brief: Any = call(home, "hold.status", HOLD_ARGS)
+    state.holds = brief["holds"]
     return state
 
 

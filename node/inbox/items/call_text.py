@@ -162,10 +162,8 @@ def common_start(old: Sequence[str], new: Sequence[str]) -> int:
     )
 
 
-def with_answers(
-    tool_input: Mapping[str, Any], words: str, picks: Sequence[Pick] = (), *, literal: bool = False
-) -> dict[str, Any]:
+def with_answers(tool_input: Mapping[str, Any], words: str, picks: Sequence[Pick] = ()) -> dict[str, Any]:
     """Add a person's answers to the input of a question; see :func:`node.inbox.items.choices.answers_to`."""
     asked = questions_of(tool_input)
-    answers = answers_to(asked, words, picks, literal=literal)
+    answers = answers_to(asked, words, picks)
     return {**tool_input, "answers": {one.text: ", ".join(parts) for one, parts in zip(asked, answers, strict=True)}}

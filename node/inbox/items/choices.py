@@ -143,16 +143,13 @@ def check_picks(questions: Sequence[Asked | QuestionSpan], picks: Sequence[Pick]
                 )
 
 
-def answers_to(
-    questions: Sequence[Asked], words: str, picks: Sequence[Pick] = (), *, literal: bool = False
-) -> list[list[str]]:
+def answers_to(questions: Sequence[Asked], words: str, picks: Sequence[Pick] = ()) -> list[list[str]]:
     """List for each question the labels that a person chose, and then their own words.
 
     Args:
         questions: The questions as they were asked.
         words: Counts without picks: one line for each question, or else the whole text for all.
         picks: They have passed :func:`check_picks`.
-        literal: A number in ``words`` does not stand for a choice.
     """
     if picks:
         return [
@@ -162,7 +159,7 @@ def answers_to(
     lines = words.splitlines()
     if len(lines) != len(questions):
         lines = [words] * len(questions)
-    return [[line] if literal else _named(question, line) for question, line in zip(questions, lines, strict=True)]
+    return [_named(question, line) for question, line in zip(questions, lines, strict=True)]
 
 
 def _named(question: Asked, answer: str) -> list[str]:

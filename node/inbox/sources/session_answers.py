@@ -311,7 +311,7 @@ def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, answer: 
     if not allowed:
         return HookReply("deny", f"{DENIED} Their reason: {escaped_exactly(words)}" if words else DENIED)
     if item.request.questions:
-        return HookReply("allow", tool_input=with_answers(call.tool_input, words, answer.picks, literal=answer.literal))
+        return HookReply("allow", tool_input=with_answers(call.tool_input, words, answer.picks))
     if call.tool == PLAN_TOOL:
         # Claude Code ignores the approval unless the input comes back with it. Told no mode, it takes the last one
         # before the plan, also one that Shift-Tab only passed through.

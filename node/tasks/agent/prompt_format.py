@@ -179,9 +179,7 @@ def question_body(
     )
 
 
-def encode_answer(
-    question: AgentQuestion | None, allowed: bool, words: str, picks: Picks = (), *, literal: bool = False
-) -> bytes:
+def encode_answer(question: AgentQuestion | None, allowed: bool, words: str, picks: Picks = ()) -> bytes:
     """Encode an answer for the agent's hook. It never changes the input of the tool that the agent wants to use.
 
     Args:
@@ -190,11 +188,10 @@ def encode_answer(
         words: Reason for a denial, or the answer. If there are several questions and as many lines, each question
             gets its own line.
         picks: The answer to each question, in place of ``words``.
-        literal: A number does not stand for a choice.
     """
     decision: dict[str, object] = (
         {"behavior": "allow"} if allowed else {"behavior": "deny", "message": words or "a person denied this"}
     )
     if allowed and question is not None and question.tool_input is not None:
-        decision["updatedInput"] = with_answers(question.tool_input, words, picks, literal=literal)
+        decision["updatedInput"] = with_answers(question.tool_input, words, picks)
     return json.dumps({"hookSpecificOutput": {"hookEventName": "PermissionRequest", "decision": decision}}).encode()

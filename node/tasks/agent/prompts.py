@@ -166,13 +166,7 @@ class AgentPrompts:
         async with self._publisher.answering(answer, answerer, one.task.key.task):
             allowed = answer.decision == ALLOW
             self._reply(
-                answer.request,
-                allowed,
-                answer.reason,
-                machine=answerer.name,
-                always=answer.always,
-                literal=answer.literal,
-                picks=answer.picks,
+                answer.request, allowed, answer.reason, machine=answerer.name, always=answer.always, picks=answer.picks
             )
         return Answered(True, "", "")
 
@@ -184,7 +178,6 @@ class AgentPrompts:
         *,
         machine: str = "",
         always: bool = False,
-        literal: bool = False,
         picks: Picks = (),
     ) -> None:
         """Write the reply to a prompt if it is still open.
@@ -195,7 +188,6 @@ class AgentPrompts:
             words: Reason for a denial, or the answer to a question.
             machine: Name of the machine on which a person answered; empty if nobody did.
             always: Answer the same prompt in the same way until the task ends or the node restarts.
-            literal: A number in the answer does not stand for a choice.
             picks: The answer to each question, in place of ``words``.
         """
         one = self._open.pop(request, None)
@@ -210,7 +202,7 @@ class AgentPrompts:
             self.gate.task_answered(one, allowed)
         if always:
             self._repeated[one.task.key, one.question.tool, one.question.command] = allowed, words
-        self._write(one.task, one.name, encode_answer(one.question, allowed, words, picks, literal=literal))
+        self._write(one.task, one.name, encode_answer(one.question, allowed, words, picks))
 
     async def _record_answers(self) -> None:
         """Store the latest answers with their tasks."""

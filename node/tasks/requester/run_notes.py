@@ -42,7 +42,6 @@ from node.tasks.requester.whole_folder import BOUND, INSTALLED, is_build_folder
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
-from node.tasks.state.ignored_files import is_of_editor
 from node.tasks.state.left_output import parents
 from node.tasks.state.task import Task
 
@@ -262,11 +261,9 @@ class RunNotes:
         is_artifact = artifact_test(unsent, task.spec.artifacts if self.call.flag("once") else (), task.spec.folder)
         differences = []
         for difference in compare(unsent, task.ignored or IgnoredFiles(), task.text_id.encode()):
-            # Version 0.5.0 lists more of the editors' files.
-            is_index = difference.kind == "only_there" and is_of_editor(difference.path)
             if task.spec.agent and difference.kind == "not_sent" and _is_in_build(task, difference.path):
                 continue  # It was sent, or the note about builds names it.
-            if difference.kind.startswith("changed") or not (is_index or is_artifact(difference.path)):
+            if difference.kind.startswith("changed") or not is_artifact(difference.path):
                 differences.append(difference)
         return differences
 
