@@ -39,7 +39,7 @@ def test_install_names_source_and_size_and_connects_only_after_a_yes(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as hub:
         url = f"http://127.0.0.1:{hub.getsockname()[1]}"
         said = query(tmp_path, "semantic", "install", code=5, HF_ENDPOINT=url, no_proxy="*").stderr
-        assert f"115 MB from {url}" in said
+        assert f"115MB from {url}" in said
         assert "--yes" in said
         hub.setblocking(False)
         with pytest.raises(BlockingIOError):

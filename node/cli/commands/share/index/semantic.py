@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.printable import size
 from node.base.home.lock import make_home
 from node.cli.commands.share.index.build import open_progress
 from node.cli.console import Console, shown
@@ -67,12 +68,11 @@ def _download(console: Console, files: list[ModelFile]) -> dict[ModelFile, bytes
     hub = hub_of(console.environ)
     console.warn(f"From {hub}, under the licence Apache-2.0:")
     for file in files:
-        console.warn(f"  {file.source.size / 1e6:4.1f} MB  {file.repository}: {file.source.path}")
+        console.warn(f"  {size(file.source.size):>5}B  {file.repository}: {file.source.path}")
     console.warn(
-        f"{sum(file.stored.size for file in files) / 1e6:.0f} MB are kept in "
-        f"{shown(models_dir(console.home.index_dir))}."
+        f"{size(sum(file.stored.size for file in files))}B are kept in {shown(models_dir(console.home.index_dir))}."
     )
-    if not console.ask(f"Download {sum(file.source.size for file in files) / 1e6:.0f} MB from {hub}?"):
+    if not console.ask(f"Download {size(sum(file.source.size for file in files))}B from {hub}?"):
         raise Refused("nothing was downloaded", reason="needs_yes")
     contents = {}
     for file in files:

@@ -264,7 +264,7 @@ async def test_a_wrong_line_of_the_price_file_is_named_and_its_model_unknown_nev
     assert warning.endswith(f"the price of {MODEL} is unknown")
 
 
-@pytest.mark.parametrize("content", [b"1 5 0.1 1.25 2\n", b"#" * 70_000, "x 1 1 1 1 1".encode("utf-16"), None])
+@pytest.mark.parametrize("content", [b"1 5 0.1 1.25 2\n", b"#" * 70_000, b"\xe9 1 1 1 1 1", None])
 async def test_a_price_file_that_names_no_model_or_cannot_be_read_makes_all_unknown(here, content):
     here.prices.mkdir() if content is None else here.prices.write_bytes(content)
     used = await here.count(spent())
