@@ -25,7 +25,7 @@ VERSION = 1
 USES_MAX = 100
 """The largest value of `invite --uses`; above it is a usage error."""
 TTL_S_MAX = 30 * 86_400
-"""The largest value of `invite --ttl`; above it is a usage error."""
+"""The largest value of `invite --expires`; above it is a usage error."""
 ADDRESSES_MAX = 3
 """Maximum number of the issuer's addresses in a link; further ones are left out."""
 LIFE_S_MIN, LIFE_S_MAX = 60, 7 * 86_400

@@ -1,7 +1,6 @@
-"""The commands of the help, each with the released spelling that reaches the same handler.
+"""The names that commands had, for stored rules and for the message that names today's command.
 
-A command line is rewritten to its released spelling before it is parsed, and before the gate compares it with a rule.
-So both spellings have one handler and the same rights. The hook imports this module: standard library only.
+The parser takes none of them. The hook imports this module: standard library only.
 """
 
 from __future__ import annotations
@@ -138,6 +137,8 @@ key can stand anywhere in the line.
 SUPERSEDED_BY = {
     "hold": "fleet holds",
     "hold on": "fleet hold",
+    "hold --all": "fleet hold",
+    "hold --release": "fleet release",
     "hold drain": "fleet hold",
     "hold off": "fleet release",
     "hold undrain": "fleet release",
@@ -174,13 +175,24 @@ _STILL_SHOWN = (
 )
 SHOWN_AS = {old: new for new, old in RELEASED_AS.items() if old not in _STILL_SHOWN} | SUPERSEDED_BY
 """Every released spelling that the help hides, with the one that it shows."""
+OLD_OPTIONS = {
+    "--cwd": "--dir",
+    "--for": "--expires",
+    "--kind": "--state",
+    "--last": "--limit",
+    "--node": "--machine",
+    "--runtime": "--agent",
+    "--status": "--state",
+    "--ttl": "--expires",
+    "--why": "--reason",
+}
 GLOBAL_OPTIONS = ("--home", "--json", "--verbose", "--quiet", "--yes")
 _RELEASED_NOUNS = ("fleet", "inbox", "spend", "dashboard", "session", "task", "job", "mail", "share")
 _KEY_WORDS_MAX = 3
 
 
 def released_spelling(words: list[str]) -> list[str]:
-    """Rewrite a command line, without the program's name and global options, to the words that its parser has."""
+    """Rewrite a command line, without the program's name and global options, to its old words."""
     return _rewritten(words, RELEASED_AS)
 
 
@@ -191,6 +203,17 @@ def shown_spelling(words: list[str]) -> list[str]:
 
 def spellings(words: list[str]) -> list[list[str]]:
     """List the other ways to write a command line. Its global options, which can stand between the words, come last."""
+    lines = _with_other_names(words)
+    # Some options replace two old ones, so each of the two orders gives one.
+    for pairs in (OLD_OPTIONS.items(), reversed(OLD_OPTIONS.items())):
+        old = {new: name for name, new in pairs}
+        line = [old.get(name, name) + equals + value for name, equals, value in (word.partition("=") for word in words)]
+        if line != words:
+            lines += [line, *_with_other_names(line)]
+    return lines
+
+
+def _with_other_names(words: list[str]) -> list[list[str]]:
     own, others = _without_global_options(words)
     shown = shown_spelling(released_spelling(own))
     found = [released_spelling(own), shown, released_spelling(shown)]
@@ -202,11 +225,11 @@ def spellings(words: list[str]) -> list[list[str]]:
         ]
     same = {tuple(line) for line in found if shown_spelling(released_spelling(line)) == shown and line != own}
     lines = [[*line, *others] for line in sorted(same)]
-    # These two have a parser of their own, and the handler of a hold.
+    # These two were options of a hold.
     for verb, hold in (("pause", "hold"), ("resume", "release")):
         if own[:2] == ["session", verb]:
             as_hold = ["fleet", hold, "--session", *own[2:], *others]
-            lines += [as_hold, *spellings(as_hold)]
+            lines += [as_hold, *_with_other_names(as_hold)]
         elif shown[:2] == ["fleet", hold] and any(word.partition("=")[0] == "--session" for word in own):
             rest = (word.removeprefix("--session=") for word in shown[2:] if word != "--session")
             lines.append(["session", verb, *rest, *others])

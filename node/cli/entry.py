@@ -10,8 +10,7 @@ import sys
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, Usage
 from node import VERSION
-from node.cli.client import NodeError, call
-from node.cli.commands import FIRST_WORDS, WITH_OPERAND, command_parser, may_be_operand, parse_line
+from node.cli.commands import FIRST_WORDS, parse_words
 from node.cli.console import Console, OutputLost
 from node.cli.error_report import report_error
 from node.cli.node_version import UNCHECKED, refuse_other_version
@@ -106,7 +105,7 @@ def _with_own_command(hint: str, given: GlobalOptions) -> str:
     if not hint.endswith(("no agent started", "can run", "ask your user")):
         return hint
     command = shlex.join(["hivemesh", *sys.argv[1:]])
-    is_secret = given.head[:1] == ["join"] or (given.head[:1] in (["rules"], ["config"]) and masked(command) != command)
+    is_secret = "join" in given.head[:2] or (given.head[:1] in (["rule"], ["config"]) and masked(command) != command)
     return f"{hint}: {command}" if not is_secret and len(command) <= COMMAND_CHARS_MAX else hint
 
 
@@ -120,7 +119,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
     if given.head[0] in TRANSLATED:
         from node.cli.compat.commands import translate
 
-        given.head = translate(given.head, console, command_parser)
+        given.head = translate(given.head, console)
     elif given.head[0] in NEED_PREFIX or (given.head[:2] == ["access", "grant"] and "--project" in given.head):
         from node.cli.compat.commands import missing_prefix
 
@@ -134,7 +133,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
 
         return print_help(typed, console)
     try:
-        found = parse_line(given, as_operand=may_be_operand(given) and _exists(typed[0], typed[1], console))
+        found = parse_words(typed, given.tail)
     except Usage:
         from node.cli.commands.help.command import explain_line
 
@@ -143,25 +142,8 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
         raise
     if not f"{found.subparser.prog} ".startswith(tuple(f"hivemesh {name} " for name in UNCHECKED)):
         refuse_other_version(console.home)
-    try:
-        return int(found.act(found, console))
-    except (Usage, NodeError) as error:
-        # These take any word as an operand, so only the handler finds out that a sub-command was mistyped.
-        if typed[0] in WITH_OPERAND and len(typed) == 2 and error.kind == Usage.kind:
-            from node.cli.commands.help.command import nearest_command
-
-            error.hint = "; else ".join(filter(None, (nearest_command(typed), error.hint)))
-        raise
-
-
-def _exists(noun: str, word: str, console: Console) -> bool:
-    """Check whether a file, task or inbox item has the name of a sub-command."""
-    if noun == "claim":
-        return os.path.lexists(word)
-    try:
-        return bool(call(console.home, noun, {"task" if noun == "task" else "id": word}))
-    except MeshError:
-        return False
+    found.command_line = given.words
+    return int(found.act(found, console))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,6 @@ import os
 import sys
 import time
 
-from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console
 from node.cli.names.labels import clone_names, labelled
@@ -70,8 +69,8 @@ class Listing:
         self.noun, self.states, self.hidden, self.without, self.by_node = noun, states, hidden, without, by_node
         self.texts_of, self.states_of, self.machines_of = texts_of, states_of, machines_of
 
-    def add_options(self, parser: argparse.ArgumentParser, **other_names: str) -> None:
-        """Declare the options; ``other_names`` gives some a second name, such as ``machine="--node"``."""
+    def add_options(self, parser: argparse.ArgumentParser) -> None:
+        """Declare the options."""
         states = f"only those in this state: {', '.join(self.states)}"
         options: Mapping[str, Mapping[str, Any]] = {
             "machine": {"metavar": "MACHINE", "help": "only those of this machine"},
@@ -85,7 +84,7 @@ class Listing:
         }
         for name, option in options.items():
             if name not in self.without:
-                parser.add_argument(f"--{name}", *other_names.get(name, "").split(), **option)
+                parser.add_argument(f"--{name}", **option)
 
     def select(self, console: Console, arguments: argparse.Namespace, rows: Any) -> list[Any]:
         """Return the rows that pass the filters and the limit.
@@ -162,13 +161,6 @@ class Listing:
 def filters_of(arguments: argparse.Namespace) -> dict[str, str]:
     """Return the filters that were given, with their values."""
     return {name: value for name in FILTERS if (value := getattr(arguments, name, None)) is not None}
-
-
-def refuse_list_options(arguments: argparse.Namespace, command: str) -> None:
-    """Refuse the options of a list in a command that shares its parser with the list ``command``."""
-    given = [*filters_of(arguments), *(name for name in ("all", "watch") if getattr(arguments, name) is True)]
-    if given or arguments.limit:
-        raise Usage(f"--{(*given, 'limit')[0]} belongs to {command}", hint=f"hivemesh {command} --help")
 
 
 def _limit(text: str) -> int:

@@ -15,8 +15,11 @@ if TYPE_CHECKING:
     from node.base.home.paths import Home
 
 UNCHECKED = (
-    *("up", "down", "status", "doctor", "stop", "service", "pipe", "hook", "undo"),
-    *("self uninstall", "backup", "restore", "debug", "demo", "completion", "help"),
+    *("up", "down", "status", "doctor", "stop", "pipe", "hook", "undo", "demo", "help"),
+    *(
+        f"self {name}"
+        for name in ("up", "down", "status", "service", "uninstall", "backup", "restore", "debug", "completion")
+    ),
 )
 """Commands that work with a node of any version: they stop work, repair or restart the node, or do without it."""
 

@@ -6,7 +6,7 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
-from node.base.command_names import GLOBAL_OPTIONS, shown_spelling
+from node.base.command_names import GLOBAL_OPTIONS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -63,8 +63,9 @@ class GlobalOptions:
     @property
     def belongs_to_remote(self) -> bool:
         """True if exit codes 2 to 5 belong to a remote command, so that every error of HiveMesh is 125."""
-        name = self.head[0] if self.head else ""
-        return name in ("run", "delegate", "wait") or (name == "logs" and not {"-f", "--follow"}.isdisjoint(self.head))
+        if self.head[:1] == ["logs"] or self.head[:2] == ["job", "logs"]:
+            return not {"-f", "--follow"}.isdisjoint(self.head)
+        return self.head[:1] in (["run"], ["delegate"], ["wait"])
 
 
 class ArgumentParser(argparse.ArgumentParser):
@@ -95,14 +96,14 @@ class ArgumentParser(argparse.ArgumentParser):
         Raises:
             Usage: Always.
         """
-        name = " ".join(shown_spelling(self.prog.split()[1:]))
+        name = self.prog.partition(" ")[2]
         if self.if_missing and "arguments are required" in message:
             raise Usage(f"{name} needs {self.needs}", hint=self.if_missing)
         hint = f"{f'did you mean {meant}? ' if meant else ''}hivemesh {name} --help"
         raise Usage(f"{name}: {masked(message)}", hint=f"{hint}; {self.advice}" if self.advice else hint)
 
     def _parse_optional(self, arg_string: str) -> Any:
-        """Take a text such as ``-do it`` as an operand, as the versions without ``-d`` did."""
+        """Take a text such as ``-do it`` as an operand."""
         return None if arg_string.startswith("-d") and " " in arg_string else super()._parse_optional(arg_string)
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
@@ -120,7 +121,7 @@ class ArgumentParser(argparse.ArgumentParser):
         Raises:
             Usage: Always.
         """
-        options = [*(option for one in self.arguments() for option in shown_options(one)), *GLOBAL_OPTIONS, "--help"]
+        options = [*(option for one in self.arguments() for option in one.option_strings), *GLOBAL_OPTIONS, "--help"]
         typed = words[0].partition("=")[0]
         close = closest(typed.lstrip("-").lower(), [option[2:] for option in options if option.startswith("--")])
         is_mistyped = typed.startswith("-") and close not in ("", typed[2:])
@@ -144,13 +145,6 @@ class ArgumentParser(argparse.ArgumentParser):
 
 def _formatter(prog: str, **options: Any) -> argparse.HelpFormatter:
     return argparse.HelpFormatter(prog, width=80, **options)
-
-
-def shown_options(action: argparse.Action) -> list[str]:
-    """Return the names of an option up to the first long one; those after it are released spellings."""
-    names = list(action.option_strings)
-    first = next((at for at, name in enumerate(names) if name.startswith("--")), len(names))
-    return names if isinstance(action, argparse.BooleanOptionalAction) else names[: first + 1]
 
 
 def masked(text: str) -> str:

@@ -75,7 +75,7 @@ MACHINES: Feature[MachineHandlers] = Feature(
         Operation("mesh.root.apply", "root_apply", agents="refused"),
         Operation("discover", "discover", agents="allowed"),
         Operation("connect", "connect", agents="refused"),
-        Operation("connect.any", "connect_any", agents="refused", command="connect"),
+        Operation("connect.any", "connect_any", agents="refused", command="machine connect"),
     ),
 )
 
@@ -140,7 +140,7 @@ MACHINE_TRUST: Feature[TrustHandlers] = Feature(
 INTRODUCTIONS: Feature[Introductions] = Feature(
     "rights",
     _open_introductions,
-    operations=(Operation("pair.introduce", "introduce", agents="refused", command="pair"),),
+    operations=(Operation("pair.introduce", "introduce", agents="refused", command="machine pair"),),
 )
 EVENTS: Feature[EventHandlers] = Feature(
     "events",

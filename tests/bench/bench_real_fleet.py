@@ -94,7 +94,7 @@ def use(nodes: list[Node]) -> None:
     far = next((peer["name"] for peer in here.peers() if peer["link"] != "direct"), nodes[0].name)
     ran = here.run("run", far, "--", "echo", "there", code=None, timeout_s=DEADLINE_S)
     print(f"  a task on {far}: exit {ran.code}, {ran.out.strip() or ran.err.strip()}", flush=True)
-    for words in (("status",), ("fleet",), ("report",)):
+    for words in (("status",), ("fleet",), ("fleet", "report")):
         before = cpu_s(pid_of(here))
         ran = here.run(*words, code=None, timeout_s=DEADLINE_S)
         links = sum(peer["link"] == "direct" for peer in here.peers())

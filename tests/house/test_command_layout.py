@@ -5,9 +5,10 @@ from __future__ import annotations
 import argparse
 import ast
 import re
+from importlib.util import resolve_name
 from pathlib import Path
 
-from node.base.command_names import released_spelling, shown_spelling
+from node.base.command_names import shown_spelling
 from node.cli import commands
 from node.cli.commands.help.texts import all_texts
 
@@ -33,7 +34,7 @@ ELSEWHERE = {
 
 def modules_of(command: str) -> set[str]:
     """Return the modules of a command's parser and of its handler; none for a noun that only has sub-commands."""
-    name, rest = commands.split_command(released_spelling(command.split()))
+    name, rest = commands.split_command(command.split())
     if not name:
         return set()
     parser = commands.command_parser(name)
@@ -42,7 +43,10 @@ def modules_of(command: str) -> set[str]:
             if isinstance(action, argparse._SubParsersAction):
                 parser = action.choices.get(word, parser)
     handler = parser.get_default("act")
-    return {f"node.cli.{commands.COMMANDS[name]}", getattr(handler, "__module__", "")}
+    return {
+        resolve_name(f".{commands.COMMANDS[name].partition(':')[0]}", commands.__name__),
+        getattr(handler, "__module__", ""),
+    }
 
 
 def test_the_files_and_folders_are_the_commands_of_the_help() -> None:

@@ -25,7 +25,7 @@ from node.cli.client import NodeError
 from node.cli.commands import COMMANDS, command_parser
 from node.cli.commands.help.screens import help_text
 from node.cli.commands.help.texts import all_texts, find_command
-from node.cli.parser import ArgumentParser, shown_options
+from node.cli.parser import ArgumentParser
 from tests.reference.pages import BLOCKS, generated, quantity
 
 ROOT = Path(__file__).parents[2]
@@ -100,15 +100,14 @@ def parsers(parser: ArgumentParser, words: list[str]) -> Iterator[tuple[list[str
 
 def test_every_command_and_option_has_help():
     screens = {path: help_text(path, 100) for path, text in all_texts().items() if not text.hidden}
-    old = read("reference/old-spellings.md")
     missing = []
     for words, parser in (found for name in COMMANDS for found in parsers(command_parser(name), name.split())):
         path, rest = find_command(words)
         assert not rest, f"{words} has no help"
         if not all_texts()[path].hidden:
             body = "".join(text for name, text in screens.items() if f"{name} ".startswith(f"{path} "))
-            options = [option for action in parser.arguments() for option in shown_options(action)]
-            missing += [(*words, option) for option in options if option not in body + old]
+            options = [option for action in parser.arguments() for option in action.option_strings]
+            missing += [(*words, option) for option in options if option not in body]
             missing += [(*words, one.dest) for one in parser.arguments() if one.option_strings and not one.help]
     assert not missing
 
@@ -375,8 +374,8 @@ def test_old_spellings_are_told_from_other_words():
     assert old_spellings(text) == ["peers", "hold on", "rules add"]
 
 
-def test_only_two_pages_have_old_spellings():
-    texts = {page: page.read_text() for page in PAGES if page.name not in ("old-spellings.md", "CHANGELOG.md")}
+def test_only_the_changelog_has_old_spellings():
+    texts = {page: page.read_text() for page in PAGES if page.name != "CHANGELOG.md"}
     # Without `hivemesh` in front, the commands of this page are those of claudectl and anthrex.
     texts[DOCS / "reference/other-tools.md"] = read("reference/other-tools.md").replace("`", "'")
     found = [f"{page.relative_to(ROOT)}: {line}" for page, text in texts.items() for line in old_spellings(text)]

@@ -22,11 +22,19 @@ from tests.process.nodes import ROOT, Node, git, repository
 from tests.process.troubles import open_clinic, patient, pid_of, start
 
 HOSTILE = "a\x1b[31mb\u202ec"
-RUN_ON = {("up",), ("share", "index", "serve"), ("demo",), ("machine", "pair"), ("self", "uninstall")}
+RUN_ON = {
+    ("up",),
+    ("self", "up"),
+    ("self", "down"),
+    ("share", "index", "serve"),
+    ("demo",),
+    ("machine", "pair"),
+    ("self", "uninstall"),
+}
 """Commands that go on by design, or end all; they have tests of their own."""
 ASK_FOR_MORE = {"self backup", "join -", "machine key root sign"}
 """Advised commands that go on to ask for a secret or for arguments."""
-LAST = ("leave", "down")
+LAST = ("machine leave", "down")
 SERVERS = {("mcp",), ("share", "index", "stdio")}
 """Commands that end only with their input."""
 NOT_JSON = {("hook",), ("pipe",), ("help",), *SERVERS}
@@ -101,11 +109,11 @@ def fault_of(words: list[str], code: int | None, out: str, err: str) -> str:
     if "--json" not in words:
         return "shows control characters" if "\x1b" in out + err or "\u202e" in out + err else ""
     command = [word for word in words if not word.startswith("--")]
-    if any(tuple(command[: len(one)]) == one for one in NOT_JSON) or (command[0] == "events" and not out):
+    if any(tuple(command[: len(one)]) == one for one in NOT_JSON) or (command[:2] == ["self", "events"] and not out):
         return ""
     if not is_json(out):
         return "prints something else than JSON"
-    if command[0] in ("events", "run", "logs", "wait"):
+    if command[0] in ("run", "logs", "wait") or command[:2] in (["self", "events"], ["job", "logs"]):
         return ""
     values_max = 2 if command[:2] == ["slash", "inbox"] else 1  # It runs `inbox`, then `mail`.
     return "prints several values" if out.count("\n") > values_max else ""

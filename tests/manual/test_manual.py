@@ -15,7 +15,7 @@ import pytest
 
 from mesh.base.errors import Usage
 from node.cli import entry
-from node.cli.commands import command_parser, parse_line
+from node.cli.commands import parse_words
 from node.cli.compat.commands import translate
 from node.cli.console import Console
 from node.cli.parser import GlobalOptions
@@ -49,9 +49,9 @@ def check_arguments(words: list[str], home: Path) -> None:
     if given.head and given.head[0] in entry.TRANSLATED:
         # The translation of some lines starts the node.
         with mock.patch("node.cli.shared.node.autostart.start_node"):
-            given.head = translate(given.head, Console(str(home), {}, quiet=True), command_parser)
+            given.head = translate(given.head, Console(str(home), {}, quiet=True))
     if given.head and {"--help", "--version"}.isdisjoint(given.head):
-        parse_line(given)
+        parse_words(given.head, given.tail)
 
 
 def test_every_command_line_parses(tmp_path: Path):

@@ -64,6 +64,6 @@ def _run(words: list[str], stdin: str) -> list[object]:
 
 if __name__ == "__main__":
     for _module in COMMANDS.values():
-        import_module(f"node.cli.{_module}")
+        import_module(f".{_module.partition(':')[0]}", "node.cli.commands")
     for _words, _stdin in json.loads(Path(sys.argv[1]).read_text()):
         print(json.dumps(_run(_words, _stdin)), flush=True)

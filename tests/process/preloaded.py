@@ -47,7 +47,7 @@ READ_AT_START = (
 """Beginnings of variables that take effect when an interpreter starts, or are read from ``/proc``; each set of them has
 its server.
 """
-NOT_PRELOADED = ("tui.", "query.")
+NOT_PRELOADED = (".tui.",)
 """Commands whose libraries are large, which would slow down every fork."""
 
 
@@ -192,7 +192,7 @@ def _preload() -> None:
     from node.cli.commands import COMMANDS
 
     for module in sorted({module for module in COMMANDS.values() if not module.startswith(NOT_PRELOADED)}):
-        importlib.import_module(f"node.cli.{module}")
+        importlib.import_module(f".{module.partition(':')[0]}", "node.cli.commands")
     importlib.import_module("node.app")
     gc.freeze()
     gc.enable()

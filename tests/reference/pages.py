@@ -24,8 +24,7 @@ from node.base.config.setting import Setting
 from node.base.config.settings import SETTINGS, setting_of
 from node.base.replies.action import Action
 from node.base.replies.schemas import REPLIES, objects_in, reply_schemas
-from node.cli.commands.help.texts import arguments_at, children, load_texts
-from node.cli.parser import shown_options
+from node.cli.commands.help.texts import children
 from node.cli.tui import keys
 from node.hooks.gate import danger
 from node.hooks.mcp.tools import TOOLS
@@ -122,16 +121,6 @@ def _type_name(schema: dict[str, Any]) -> str:
     if schema["type"] == "array":
         return f"{_type_name(schema['items'])}[]"
     return schema["type"]
-
-
-def old_options() -> Iterator[str]:
-    found: dict[tuple[str, str], list[str]] = {}
-    for path in load_texts():
-        for action in arguments_at(path):
-            shown = shown_options(action)
-            for old in action.option_strings[len(shown) :]:
-                found.setdefault((f"`{old}`", f"`{shown[-1]}`"), []).append(path)
-    yield table(("before", "now", "in"), ((*names, code(paths)) for names, paths in sorted(found.items())))
 
 
 def settings() -> Iterator[str]:
@@ -259,7 +248,6 @@ BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
     "keys.md": (list_keys, prefix_keys),
     "limits.md": (limits,),
     "metrics.md": (series,),
-    "old-spellings.md": (old_options,),
     "settings.md": (settings,),
     "tools.md": (tools, slash_commands),
 }

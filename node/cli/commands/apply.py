@@ -24,7 +24,7 @@ SHOWN_MAX = 20
 """Files that `apply` lists; of the others it prints the number."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``apply``."""
     add_task_id(parser)
     parser.add_argument(

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from node.cli.parser import ArgumentParser
 
 
-def register(name: str, parser: ArgumentParser) -> None:
+def register(parser: ArgumentParser) -> None:
     """Declare the arguments of ``delegate``."""
     parser.advice = "a text that begins with - needs -- before it, and quotes"
     parser.advice = f"the machine or `any` comes before the prompt; {parser.advice}"

@@ -19,7 +19,7 @@ from node.cli.shared.tasks.task_id import add_task_id, task_id
 DIFF_S = 600.0
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``diff``."""
     add_task_id(parser)
     parser.set_defaults(act=_diff)

@@ -16,7 +16,7 @@ from node.cli.console import Console, shown
 from node.cli.shared.node.daemonize import stop_node
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``down``."""
     parser.add_argument("--terminals", action="store_true", help="end this machine's terminals too")
     parser.set_defaults(act=_down)

@@ -10,7 +10,7 @@ from node.base.agents.registry import names_with
 from node.cli.console import Console
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``hook``."""
     parser.add_argument(
         "event", metavar="EVENT", help="such as PreToolUse; the agent's JSON is read from the standard input"

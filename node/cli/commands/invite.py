@@ -42,8 +42,8 @@ HEADS = (
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``invite``."""
+def declare_new(parser: argparse.ArgumentParser) -> None:
+    """Declare ``machine invite``."""
     parser.add_argument(
         "--ssh",
         metavar="USER@HOST",
@@ -61,7 +61,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--trust", action="store_true", help="give the machine what all your machines may do; else it must ask"
     )
     parser.add_argument("--uses", metavar="N", type=int, default=1, help="how many machines can join with it")
-    parser.add_argument("--expires", "--ttl", dest="ttl", metavar="24h", help="how long it is valid")
+    parser.add_argument("--expires", dest="ttl", metavar="24h", help="how long it is valid")
     form = parser.add_mutually_exclusive_group()
     form.add_argument(
         "--code", action="store_true", help="a short code to type instead of the link; for one machine, for 10 minutes"
@@ -82,6 +82,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="with --code or --words: show the joining machine here, and ask before it is let in",
     )
     parser.set_defaults(act=_invite)
+
+
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``invite``."""
+    declare_new(parser)
     inner = parser.add_subparsers()
     inner.add_parser("list").set_defaults(act=_list)
     revoke = inner.add_parser("revoke")

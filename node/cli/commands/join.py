@@ -29,7 +29,7 @@ MANAGED = (
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``join``."""
     parser.add_argument(
         "code",

@@ -18,14 +18,19 @@ SCREEN_LINES = 1000
 """Lines of a terminal that ``logs`` prints, the last; ``screen --lines`` gives more."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``logs``."""
+    declare_for_job(parser)
+    parser.add_argument("--since", metavar="OFFSET", type=int, default=0, help="start at this byte of a task's output")
+
+
+def declare_for_job(parser: argparse.ArgumentParser) -> None:
+    """Declare ``job logs``."""
     add_task_id(parser)
     parser.add_argument(
         "-f", "--follow", action="store_true", help="continue until the task or job ends, and exit with its exit code"
     )
-    parser.add_argument("--since", metavar="OFFSET", type=int, default=0, help="start at this byte of a task's output")
-    parser.set_defaults(act=_logs)
+    parser.set_defaults(act=_logs, since=0)
 
 
 def _logs(arguments: argparse.Namespace, console: Console) -> int:
@@ -64,5 +69,5 @@ def _logs_of_other(arguments: argparse.Namespace, console: Console, target: Targ
     if arguments.follow:
         raise misfit(target, "cannot be followed with -f", f"to watch it: hivemesh open {target.short_name}")
     if target.kind == "terminal":
-        return run_instead(arguments, console, ("screen", f"--lines={SCREEN_LINES}"), target.id)
+        return run_instead(arguments, console, ("terminal", "screen", f"--lines={SCREEN_LINES}"), target.id)
     return run_instead(arguments, console, ("session", "show", "--turns"), target.id)

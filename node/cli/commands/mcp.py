@@ -9,7 +9,7 @@ from node.cli.console import Console
 from node.hooks.mcp.command import server_argv
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``mcp``, which has no arguments."""
     parser.set_defaults(act=_serve)
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _NAMES = ("node", "name", "terminal", "session")
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument("terminal", metavar="NAME", help=NAME_HELP)
     parser.add_argument(
@@ -88,7 +88,7 @@ def _open_other(arguments: argparse.Namespace, console: Console, target: Target)
     if target.kind == "task":
         return run_instead(arguments, console, ("logs", "--follow"), target.id)
     if target.kind == "job" and console.on_terminal and sys.stdin.isatty():
-        return run_instead(arguments, console, ("tui",), target.whole_name)
+        return run_instead(arguments, console, ("fleet", "tui"), target.whole_name)
     if target.kind == "machine":
         raise misfit(
             target, "has no screen of its own", f"for a terminal on it: hivemesh terminal new {shown(target.id)}"

@@ -19,7 +19,7 @@ from node.cli.console import Console
 PIECE_BYTES = 256 * 1024
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``pipe``."""
     parser.add_argument("--join", action="store_true", help="carry the join of `invite --ssh` instead of a link")
     parser.add_argument("--introduce", action="store_true", help="after that join, have the other machines ask")

@@ -8,7 +8,7 @@ from node.cli.console import Console
 from node.cli.names.resolve import NAME_HELP, require, run_instead
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``show``."""
     parser.add_argument("id", metavar="NAME", help=f"{NAME_HELP}; also an inbox item or a machine")
     parser.set_defaults(act=_show)
@@ -17,12 +17,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _show(arguments: argparse.Namespace, console: Console) -> int:
     target = require(console, arguments.id, machines=True)
     if target.kind == "machine":
-        return run_instead(arguments, console, ("fleet", f"--node={target.id}"))
+        return run_instead(arguments, console, ("fleet", f"--machine={target.id}"))
     if target.kind == "job":
         return run_instead(arguments, console, ("job", "show"), target.whole_name)
     if target.kind == "item":
-        return run_instead(arguments, console, ("inbox",), target.id)
+        return run_instead(arguments, console, ("inbox", "show"), target.id)
     if target.kind == "task" and target.facts:
-        return run_instead(arguments, console, ("task",), target.id)
+        return run_instead(arguments, console, ("task", "show"), target.id)
     named = target.id if target.kind == "terminal" else target.session or target.id
     return run_instead(arguments, console, ("session", "show"), named)

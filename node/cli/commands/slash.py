@@ -22,7 +22,7 @@ _NAMES = ("inbox", "role", "sessions", "spend", "gate", "stats", "insights")
 _MODES = {"on": "advise", "advise": "advise", "off": "off", "auto": "auto"}
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``slash``."""
     parser.add_argument("name", choices=_NAMES, metavar="NAME", help=", ".join(_NAMES))
     parser.set_defaults(act=_slash)
@@ -46,7 +46,7 @@ def parse_arguments_untrusted(text: str) -> list[str]:
 
 
 def _slash(arguments: argparse.Namespace, console: Console) -> int:
-    name, run = arguments.name, partial(_run, arguments.parser_of, console)
+    name, run = arguments.name, partial(_run, arguments.parse, console)
     words = parse_arguments_untrusted(
         "" if os.isatty(0) else sys.stdin.buffer.read(4 * ARGUMENT_CHARS_MAX + 1).decode(errors="replace")
     )
@@ -57,16 +57,18 @@ def _slash(arguments: argparse.Namespace, console: Console) -> int:
     if name == "insights":
         return _insights(console)
     if name == "gate":
-        return run("gate", "status") if words in ([], ["status"]) else _propose_mode(words, console)
+        return run("rule", "mode") if words in ([], ["status"]) else _propose_mode(words, console)
     if name == "role":
-        return run("role", *(("bind", "--", *words) if words else ()))
-    if name == "stats" and (not words or words[0].startswith("--")):
-        words.insert(0, "impact")
-    return run("fleet" if name == "sessions" else name, *words)
+        return run("mail", "role", *(("bind", "--", *words) if words else ()))
+    if name == "stats":
+        return run("rule", "stats", *words)
+    if name == "sessions":  # Installed plugins offer --status.
+        return run("fleet", *(word.replace("--status", "--state") for word in words))
+    return run(name, *words)
 
 
-def _run(parser_of: Callable[[str], argparse.ArgumentParser], console: Console, name: str, *words: str) -> int:
-    arguments = parser_of(name).parse_args(words)
+def _run(parse: Callable[[list[str]], argparse.Namespace], console: Console, *words: str) -> int:
+    arguments = parse(list(words))
     code: int = arguments.act(arguments, console)
     console.flush()
     return code

@@ -20,7 +20,7 @@ STATUS_S = 10.0
 """Longest wait for the node's answer; `status` then reports that the node hangs."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``status``, which has no arguments."""
     parser.set_defaults(act=_status)
 

@@ -29,7 +29,7 @@ from node.limits.hold.stop import (
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stop``."""
     parser.add_argument("ids", metavar="NAME", nargs="*", help=NAME_HELP)
     parser.add_argument("--all", action="store_true", help="stop every agent on all your machines, and start no task")

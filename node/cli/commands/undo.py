@@ -49,7 +49,7 @@ LINES_SHOWN = 20
 ID_CHARS_MIN = 4
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``undo``."""
     parser.add_argument(
         "id", nargs="?", metavar="ID", help="put this copy back; what it would overwrite is saved first"

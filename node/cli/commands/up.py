@@ -18,7 +18,7 @@ from node.cli.shared.node.api_token import offered_token
 from node.cli.shared.node.daemonize import check_overrides, run_in_foreground
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``up``."""
     parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
     parser.add_argument("--name", metavar="N", help="name of this machine")

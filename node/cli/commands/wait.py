@@ -32,7 +32,7 @@ class _OutOfTime(BaseException):
     """The time limit is reached; no handler of errors may take it for one of its own."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``wait``."""
     add_task_id(parser)
     parser.add_argument(

@@ -17,7 +17,7 @@ from node.cli.console import Console
 from node.cli.folder import current_folder
 
 _Finish = Callable[[list[str], dict[str, str], Console], list[str]]
-SCREEN = "tui --keys anthrex"
+SCREEN = "fleet tui --keys anthrex"
 _BY_POLICY = "each machine decides that by its settings tasks.*"
 
 
@@ -91,7 +91,7 @@ def with_stage(rest: list[str], values: dict[str, str], console: Console) -> lis
 def _edit(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     words = [word for word in rest if word != "--submit"]
     if "--file" in values or not HELP_FLAGS.isdisjoint(rest):
-        return ["change", *words, *values.values()]
+        return ["revise", "replace", *words, *values.values()]
     if words == rest:
         raise Usage("anthrex run edit needs --file or --submit")
     console.note("a plan comes to its gate by itself, as soon as it is whole")
@@ -148,33 +148,32 @@ _POLICY = dict.fromkeys(("--trust-project", "--unconfined-checks"), _BY_POLICY)
 _NOTE = {"--note": None, "--gate": None}
 ANTHREX_ROWS: Mapping[str, Row] = {
     "attach": Row(SCREEN, finish=with_daemon),
-    "new": Row("new", {"--runtime": "--agent {}"}, with_daemon),
+    "new": Row("terminal new", {"--runtime": "--agent {}"}, with_daemon),
     "daemon start --foreground": Row("up", finish=_daemon),
     "daemon start": Row("up -d", finish=_in_background),
     "run approve": Row("job approve", {"--version": None}, _approve),
     "run changes": _without_effect(
-        "job changes",
+        "job revise plan",
         dict.fromkeys(("--review", "--no-review"), "a specification is always read again"),
         _NOTE,
         _values_last,
     ),
-    **{f"run {word}": Row(f"job {word}", _NOTE, _values_last) for word in ("rethink", "back")},
+    **{f"run {word}": Row(f"job revise {word}", _NOTE, _values_last) for word in ("rethink", "back")},
     "run show": Row("job show", {"--doc": "--document {}"}),
-    "run edit-doc": Row("job edit", {"--file": None, "--gate": None}, _values_last),
+    "run edit-doc": Row("job revise edit", {"--file": None, "--gate": None}, _values_last),
     "run edit": Row("job", {"--file": None, "--submit": "--submit"}, _edit),
     "run message": Row("job", {"--kind": None}, _message),
-    "run iterate": Row("job more", {"--design": None}, _iterate),
+    "run iterate": Row("job revise more", {"--design": None}, _iterate),
     "run resume": _without_effect(
         "job resume", {"--rebaseline": "a branch that moved stops no job, and accept merges with it"}
     ),
-    "run promote": Row("job promote", {"--orchestrator": "--lead {}"}),
+    "run promote": Row("job revise promote", {"--orchestrator": "--lead {}"}),
     "run refresh": Row("job refresh"),
-    **{
-        f"profile {word}": Row(f"profile {word}", finish=with_daemon) for word in ("status", "use", "confirm", "reject")
-    },
-    "profile show": Row("profile show", {"--proposed": ""}, with_daemon),
-    "profile detect": _without_effect("profile detect", _POLICY, finish=with_daemon),
-    "profile edit": _without_effect("profile edit", _POLICY, {"--unset": "--unset"}, _profile_edit),
-    "lessons list": Row("lessons list", finish=_of_this_repository),
+    **{f"profile {word}": Row(f"job profile {word}", finish=with_daemon) for word in ("status", "use", "reject")},
+    "profile confirm": Row("job profile use", finish=with_daemon),
+    "profile show": Row("job profile show", {"--proposed": ""}, with_daemon),
+    "profile detect": _without_effect("job profile detect", _POLICY, finish=with_daemon),
+    "profile edit": _without_effect("job profile edit", _POLICY, {"--unset": "--unset"}, _profile_edit),
+    "lessons list": Row("lesson list", finish=_of_this_repository),
     **dict.fromkeys(("--version", "-V"), Row("", finish=lambda *_: ["--version"])),
 }

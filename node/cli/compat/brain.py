@@ -12,20 +12,21 @@ from node.cli.console import Console, shown
 _BRAIN: Mapping[str, Option] = {"--brain": ""}
 _MODE_FLAGS = {"--auto-run": "auto", "--brain": "advise"}
 _INTERRUPTS = "'when context_pct=80 then=compact' 'when health=loop for=3m then=stop'"
-_MODES = {"": "status", "status": "status", "on": "advise", "off": "off", "auto": "auto"}
+_MODES = {"": "show", "status": "show", "on": "advise", "off": "off", "auto": "auto"}
 _EXPORTS = {"": "--export md", "md": "--export md", "markdown": "--export md", "json": "--export json"}
 _VIEWS = {
-    ("impact", "", "scorecard", "card", "summary", "baseline", "rules"): "stats impact",
-    ("learning-curve", "learning", "curve", "evolution", "evo", "novel-rate", "novel"): "stats learning",
-    ("accuracy", "acc", "false-approve", "fa", "false-deny", "fd"): "stats accuracy",
-    ("distribution", "dist"): "stats accuracy --by tool --by severity --by project",
-    ("tier", "tiers", "risk"): "stats accuracy --by severity",
-    ("calibration", "cal"): "stats accuracy --by confidence",
-    ("cache", "cache-hits"): "stats accuracy --by source",
-    ("latency", "lat", "time-to-correct", "ttc"): "stats times",
-    ("incidents", "postmortem", "counterfactual", "cf"): "gate decisions --corrected",
-    ("help",): "stats --help",
+    ("impact", "", "scorecard", "card", "summary", "baseline", "rules"): "rule stats impact",
+    ("learning-curve", "learning", "curve", "evolution", "evo", "novel-rate", "novel"): "rule stats learning",
+    ("accuracy", "acc", "false-approve", "fa", "false-deny", "fd"): "rule stats accuracy",
+    ("distribution", "dist"): "rule stats accuracy --by tool --by severity --by project",
+    ("tier", "tiers", "risk"): "rule stats accuracy --by severity",
+    ("calibration", "cal"): "rule stats accuracy --by confidence",
+    ("cache", "cache-hits"): "rule stats accuracy --by source",
+    ("latency", "lat", "time-to-correct", "ttc"): "rule stats times",
+    ("incidents", "postmortem", "counterfactual", "cf"): "rule log --corrected",
+    ("help",): "rule stats --help",
 }
+STARTER = ("rule", "suggest", "--starter")
 _LITE = ("off", "conservative", "balanced", "aggressive")
 _EDITS = [f'allow tool={tool} path="**/*" plain=yes' for tool in ("Edit", "Write")]
 
@@ -61,7 +62,7 @@ def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list
             and not console.yes
             and console.ask("The model may answer only after a drill of 40 calls. Run it now?", default=True)
         ):
-            return lines, [NewLine(["gate", "drill"])]
+            return lines, [NewLine(["rule", "drill"])]
         console.note("the model only advises; to let it answer: hivemesh rule drill")
     return lines, []
 
@@ -78,7 +79,7 @@ def removals(console: Console, unwanted: list[str]) -> list[NewLine]:
     from node.inbox.notices.rule_handlers import own_lines
 
     return [
-        NewLine(["rules", "remove", str(number)])
+        NewLine(["rule", "remove", str(number)])
         for number, line in enumerate(own_lines(console.home), 1)
         if line in unwanted
     ][::-1]
@@ -91,12 +92,12 @@ def lite_lines(level: str, console: Console) -> list[NewLine]:
         Usage: It is no level.
     """
     if level in ("", "status"):
-        return [NewLine(["config", "get", "danger"]), NewLine(["gate", "lines"])]
+        return [NewLine(["config", "get", "danger"]), NewLine(["rule", "list", "--accepted"])]
     if level not in _LITE:
         raise Usage(f"--brain-lite takes status, {', '.join(_LITE)}")
-    lines = [NewLine(["rules", "add", *_EDITS])] if level == "aggressive" else removals(console, _EDITS)
+    lines = [NewLine(["rule", "add", *_EDITS])] if level == "aggressive" else removals(console, _EDITS)
     if (level in _LITE[2:]) != has_starter(console):
-        lines.append(NewLine(["gate", "starter"] if level in _LITE[2:] else ["gate", "remove", "starter"]))
+        lines.append(NewLine(STARTER if level in _LITE[2:] else ["rule", "remove", "--accepted", "starter"]))
     return [*lines, NewLine(["config", "set", "danger", "ask" if level == "off" else "deny"])]
 
 
@@ -166,23 +167,25 @@ _FILTERS = {name: f"{name} {{}}" for name in ("--project", "--since", "--session
 }
 _OUTCOMES = Row("", needless="the hooks of hivemesh init record each call and its outcome by themselves")
 CLAUDECTL_BRAIN: Mapping[str, Row] = {
-    "--brain-eval": Row("gate drill", _BRAIN),
-    "--brain-prompts": Row("gate drill --instructions", _BRAIN),
-    "--brain-outcomes": Row("gate decisions", _BRAIN),
+    "--brain-eval": Row("rule drill", _BRAIN),
+    "--brain-prompts": Row("rule drill --instructions", _BRAIN),
+    "--brain-outcomes": Row("rule log", _BRAIN),
     "--brain-baseline": Row(
-        "hive lessons --category permission", {"--top": "--limit {}", "--tool": "--search {}(", **_BRAIN}
+        "lesson list --category permission", {"--top": "--limit {}", "--tool": "--search {}(", **_BRAIN}
     ),
-    "--brain-briefing": Row("hive curriculum", _BRAIN),
-    "--brain-garden": Row("hive export --claude --as md", {"--apply": "--apply", "--project": None, **_BRAIN}, _garden),
-    "--brain-mark-canonical": Row("gate review", _BRAIN, _canonical),
+    "--brain-briefing": Row("lesson list --prompt", _BRAIN),
+    "--brain-garden": Row(
+        "lesson export --claude --as md", {"--apply": "--apply", "--project": None, **_BRAIN}, _garden
+    ),
+    "--brain-mark-canonical": Row("rule review", _BRAIN, _canonical),
     "--brain-lite": Row("config set danger"),
     **dict.fromkeys(("ingest", "--record-outcome", "--reap-outcomes"), _OUTCOMES),
     "--brain-query": Row(
-        "gate ask --json", {"--tool": None, "--tool-input": None, "--project": None, **_BRAIN}, _query
+        "rule test --json", {"--tool": None, "--tool-input": None, "--project": None, **_BRAIN}, _query
     ),
-    "--headless": Row("events --follow", {flag: flag for flag in _MODE_FLAGS}, _with_mode),
-    "--brain-review": Row("gate review", _BRAIN, _word("--brain-review", dict.fromkeys(("", "list", "queue"), ""))),
-    "--brain-export": Row("gate decisions", _BRAIN, _word("--brain-export", _EXPORTS)),
+    "--headless": Row("self events --follow", {flag: flag for flag in _MODE_FLAGS}, _with_mode),
+    "--brain-review": Row("rule review", _BRAIN, _word("--brain-review", dict.fromkeys(("", "list", "queue"), ""))),
+    "--brain-export": Row("rule log", _BRAIN, _word("--brain-export", _EXPORTS)),
     "--brain-stats": Row(
         "",
         {**_FILTERS, **_BRAIN},
@@ -190,9 +193,9 @@ CLAUDECTL_BRAIN: Mapping[str, Row] = {
     ),
     **{f"--insights {word}": Row(f"config set gate.insights {word}", _BRAIN) for word in ("on", "off")},
     "--insights status": Row("config get gate.insights", _BRAIN),
-    "--insights": Row("gate insights", _BRAIN),
-    "--mode": Row("gate", {"--project": "--project {}", **_BRAIN}, _word("--mode", _MODES)),
-    "--auto-run": Row("gate auto", _BRAIN),
-    "--brain": Row("gate advise"),
+    "--insights": Row("rule suggest", _BRAIN),
+    "--mode": Row("rule mode", {"--project": "--project {}", **_BRAIN}, _word("--mode", _MODES)),
+    "--auto-run": Row("rule mode auto", _BRAIN),
+    "--brain": Row("rule mode advise"),
 }
 """``--brain-lite`` has its row for the help; its lines are those of :func:`lite_lines`."""

@@ -26,7 +26,7 @@ _FOCUSES = {
 
 
 def _status(value: str) -> list[str]:
-    return ["--all"] if value.lower() == "all" else ["--status", status_of(value)]
+    return ["--all"] if value.lower() == "all" else ["--state", status_of(value)]
 
 
 def _format(value: str) -> list[str]:
@@ -191,13 +191,13 @@ CLAUDECTL_MORE: Mapping[str, Row] = {
     "init": Row("init", _INIT, _init),
     "--init": Row("init", {**_SCOPE, "--dry-run": "--check"}, _init),
     "--uninstall": Row("init --remove", _SCOPE, _init),
-    "completions": Row("completion"),
+    "completions": Row("self completion"),
     "man": Row("", finish=_words("help", "commands")),
     **dict.fromkeys(("--version", "-V"), Row("", finish=_words("--version"))),
     "relay serve": Row(
         "up", {"--port": "--listen :{}", "--http-port": "--api 127.0.0.1:{}", "--auth-token": None}, _serve
     ),
-    "query index": Row("query index"),
+    "query index": Row("share index build"),
     "relay pair": Row("invite --code"),
     "relay accept": Row("join", finish=_accept),
     "relay disconnect": Row(
@@ -207,20 +207,20 @@ CLAUDECTL_MORE: Mapping[str, Row] = {
             "to remove the other permanently: hivemesh machine remove MACHINE"
         ),
     ),
-    "--record": Row("tui --keys claudectl --record", {"--duration": "--duration {}s"}, with_node),
-    "--summary": Row("report", finish=_last_day),
+    "--record": Row("fleet tui --keys claudectl --record", {"--duration": "--duration {}s"}, with_node),
+    "--summary": Row("fleet report", finish=_last_day),
     "--stats": Row("spend", finish=_last_day),
-    "--history": Row("fleet --status ended", {"--since": None}, _history),
+    "--history": Row("fleet --state ended", {"--since": None}, _history),
     "--autopsy": Row("session show", {"--session": None}, _autopsy),
     "--clean": Row("", {"--older-than": None, "--finished": "", "--dry-run": ""}, _clean),
-    "--config-template": Row("config show"),
-    "--config-validate": Row("rules check"),
-    "--config-init": Row("rules init"),
+    "--config-template": Row("config list"),
+    "--config-validate": Row("rule check"),
+    "--config-init": Row("rule init"),
     "--url": Row("config set brain.url", finish=_model_url),
     "--brain-model": Row("config set brain.model"),
 }
 CLAUDECTL_STANDING: Mapping[str, Row] = {
-    "--budget": Row("rules add", {_KILL: _KILL}, _budget),
-    "--webhook": Row("rules add", {"--webhook-on": None}, _webhook),
-    "--notify": Row("rules add 'when status=needs_you then=notify'"),
+    "--budget": Row("rule add", {_KILL: _KILL}, _budget),
+    "--webhook": Row("rule add", {"--webhook-on": None}, _webhook),
+    "--notify": Row("rule add 'when status=needs_you then=notify'"),
 }

@@ -10,15 +10,16 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import redirect_stdout, suppress
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.base.command_names import shown_spelling
 from node.base.config.gate_rules import masked
 from node.base.home.lock import lock_holder
 from node.cli.client import call
+from node.cli.commands import parse_words
+from node.cli.commands.help.texts import find_command, parser_at
 from node.cli.compat.anthrex import ANTHREX_ROWS, SCREEN, with_daemon
 from node.cli.compat.anthrex_environment import choose_home
 from node.cli.compat.brain import CLAUDECTL_BRAIN
@@ -103,7 +104,12 @@ def _interrupt(rest: list[str], values: dict[str, str], console: Console) -> lis
         return ["say", rest[0], " ".join(rest[2:])]
     if rest[2:]:
         console.warn("warning: the reason is not kept")
-    return ["cancel", rest[0]]
+    return ["task", "cancel", rest[0]]
+
+
+def _only_questions(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Without ``--scopes``, a token of claudectl reads no whole documents."""
+    return rest if "--scope" in rest else [*rest, "--scope", "query"]
 
 
 _HELP = "list the lines that work: hivemesh {} --help"
@@ -111,17 +117,18 @@ _GLOBAL = ("--json", "--yes")
 _GROUPS = ("relay", "supervisor", "run", "profile", "coord", "bus", "bus role", "hive", "daemon", "lessons", "hold")
 """Words that need a further one; alone they show the help."""
 _WITHOUT_COMMAND = {
-    "run edit": "job change",
+    "run edit": "job revise replace",
     "run message": "job say, or job pause",
-    "relay interrupt": "cancel, or say",
+    "relay interrupt": "task cancel, or say",
     "man": "help cli",
-    "hive import": "hive import, or import claudectl",
+    "hive import": "lesson import, or self import claudectl",
     "-V": "--version",
-    "--brain-stats": "stats, or gate decisions",
-    "hive consent": "hive share, or hive hide",
+    "--brain-stats": "rule stats, or rule log",
+    "hive consent": "lesson share add, or lesson share remove",
     "hive accept-mode": "(always manual)",
     "--clean": "(names a setting of Claude Code)",
 }
+_FOLDER = {"--cwd": "--dir {}"}
 _GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["--scope", value.replace("project.", "")]}
 TABLE: Mapping[str, Mapping[str, Row]] = {
     "claudectl": {
@@ -131,46 +138,51 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         **CLAUDECTL_COORDINATION,
         **CLAUDECTL_JOBS,
         **CLAUDECTL_HIVE,
-        "supervisor metrics": Row("metrics --serve"),
-        "supervisor drain": Row("hold on"),
-        "supervisor undrain": Row("hold off"),
+        "supervisor metrics": Row("self metrics --serve"),
+        "supervisor drain": Row("fleet hold"),
+        "supervisor undrain": Row("fleet release"),
         "relay invite": Row("invite"),
         "relay join": Row("join"),
-        "relay discover": Row("discover"),
-        "relay connect": Row("connect", finish=_with_machine),
-        "relay peers": Row("peers"),
+        "relay discover": Row("machine discover"),
+        "relay connect": Row("machine connect", finish=_with_machine),
+        "relay peers": Row("machine list"),
         "relay fleet": Row("fleet", FLEET),
         "relay delegate": Row("delegate", {"--git-ref": "--ref {}", "--cwd": None}, _in_folder),
-        "relay status": Row("tasks"),
+        "relay status": Row("task list"),
         "relay interrupt": Row("", {"--peer": None}, _interrupt),
-        "relay identity": Row("mesh identity"),
-        "relay forget": Row("peers forget"),
-        "access grant": Row("access grant", _GRANT),
-        "access list": Row("access list"),
-        "access audit": Row("access audit"),
-        "access revoke": Row("access revoke"),
-        "query serve": Row("query serve"),
-        "query stdio": Row("query stdio"),
-        "--new": Row("new --agent claude", finish=with_node),
-        "--resume": Row("new --agent claude --resume", finish=with_node),
+        "relay identity": Row("machine key show"),
+        "relay forget": Row("machine forget"),
+        "access grant": Row("share add --outsider", _GRANT, _only_questions),
+        "access list": Row("share list --outsider"),
+        "access audit": Row("share audit"),
+        "access revoke": Row("share remove --outsider"),
+        "query serve": Row("share index serve"),
+        "query stdio": Row("share index stdio"),
+        "--new": Row("terminal new --agent claude", _FOLDER, finish=with_node),
+        "--resume": Row("terminal new --agent claude --resume", _FOLDER, finish=with_node),
         "--demo": Row("demo"),
         "--doctor": Row("doctor"),
-        "--config": Row("config show"),
-        "--hooks": Row("rules"),
-        "--policy init": Row("rules init"),
-        "--policy": Row("rules"),
+        "--config": Row("config list"),
+        "--hooks": Row("rule"),
+        "--policy init": Row("rule init"),
+        "--policy": Row("rule"),
         **CLAUDECTL_BRAIN,
         **CLAUDECTL_STANDING,
-        "": Row("fleet", FLEET, bare="tui --keys claudectl"),
+        "": Row("fleet", FLEET, bare="fleet tui --keys claudectl"),
     },
     "anthrex": {
         **ANTHREX_ROWS,
         "ls": Row("fleet"),
         "tree": Row("fleet --tree", {"--project": _project}),
-        **{word: Row(word) for word in ("rename", "restart", "kill", "rm")},
-        **{f"lessons {word}": Row(f"lessons {word}") for word in ("approve", "reject", "forget")},
+        **{word: Row(f"terminal {word}") for word in ("rename", "restart", "kill")},
+        "rm": Row("terminal remove"),
+        "lessons approve": Row("lesson accept"),
+        "lessons reject": Row("lesson reject"),
+        "lessons forget": Row("lesson remove"),
         **ANTHREX_JOBS,
-        **{f"hold {word}": Row(f"hold {word}") for word in ("on", "off", "status")},
+        "hold on": Row("fleet hold"),
+        "hold off": Row("fleet release"),
+        "hold status": Row("fleet holds"),
         "daemon stop": Row("down --terminals"),
         "daemon status": Row("status"),
         "": Row(SCREEN, bare=SCREEN),
@@ -181,19 +193,17 @@ anywhere.
 """
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are
     parsed.
     """
+    name = parser.prog.split()[-1]
     pairs = [
         (old or "--watch, --search, filters", _WITHOUT_COMMAND.get(old) or row.new or old)
         for old, row in TABLE[name].items()
         if (old or row.options) and not (row.instead or row.needless)
     ]
-    lines = [
-        f"  {old:<28}{', or '.join(' '.join(shown_spelling(one.split())) for one in new.split(', or '))}"
-        for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))
-    ]
+    lines = [f"  {old:<28}{new}" for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))]
     parser.epilog = "\n".join([f"  {name.upper():<28}HIVEMESH", *lines])
 
 
@@ -203,17 +213,16 @@ def missing_prefix(words: list[str]) -> Usage:
     hint = _HELP.format(program)
     with suppress(Usage):
         if new := _find(program, words)[0].new:
-            hint = " ".join(["hivemesh", *shown_spelling(new.split())])
+            hint = f"hivemesh {new}"
     return Usage(f"`{words[0]}` is a command of {program}", hint=hint)
 
 
-def translate(words: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]) -> list[str]:
+def translate(words: list[str], console: Console) -> list[str]:
     """Translate an old command line, and say so on stderr.
 
     Args:
         words: The command line from the program's name on, without global options.
         console: Gets the global options that the new line has.
-        parser_of: Returns the parser of a command.
 
     Raises:
         Usage: The command or an option has no counterpart.
@@ -226,15 +235,13 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
         lines = [_common_to_anthrex(old, console)]
     else:
         lines = split_line(old, lambda line, option: option in _find(program, line)[0].options, console)
-    *before, new = (
-        line if isinstance(line, NewLine) else _new_line(program, line, console, parser_of) for line in lines
-    )
+    *before, new = (line if isinstance(line, NewLine) else _new_line(program, line, console) for line in lines)
     if not set(HELP_FLAGS).isdisjoint(new):
         return [word for word in new if word not in _GLOBAL]
     starts = program == "claudectl" and any(map(needs_node, (*before, new))) and lock_holder(console.home) is None
-    parsed = [(line, _parsed(line, parser_of)) for line in before]
+    parsed = [(line, _parsed(line)) for line in before]
     if before or starts:
-        _parsed(new, parser_of)
+        _parsed(new)
     if starts:
         with_node(new, {}, console)
     for line, arguments in parsed:
@@ -247,26 +254,21 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     return [word for word in new if word not in _GLOBAL]
 
 
-def _parsed(line: list[str], parser_of: Callable[[str], argparse.ArgumentParser]) -> argparse.Namespace:
+def _parsed(line: list[str]) -> argparse.Namespace:
     """Parse a new line, so that a wrong one ends the command before anything is changed."""
     if line[0] in ("help", "--version"):
         return argparse.Namespace()
-    return parser_of(line[0]).parse_args([word for word in line[1:] if word not in _GLOBAL])
+    return parse_words([word for word in line if word not in _GLOBAL])
 
 
 def _announce(new: list[str], console: Console) -> None:
     secret = new[0] == "join" and len(new) > 1
     console.note(
-        console.advice(
-            "runs: hivemesh " + ("join ***" if secret else shown(shlex.join(map(masked, shown_spelling(new)))))
-        ),
-        quotes=True,
+        console.advice("runs: hivemesh " + ("join ***" if secret else shown(shlex.join(map(masked, new))))), quotes=True
     )
 
 
-def _new_line(
-    program: str, old: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]
-) -> list[str]:
+def _new_line(program: str, old: list[str], console: Console) -> list[str]:
     row, rest = _find(program, old)
     if row.instead:
         raise Usage(row.instead[0], hint=row.instead[1])
@@ -276,7 +278,9 @@ def _new_line(
     if program == "anthrex" and not old and console.on_terminal and console.may_ask():
         row = Row(row.bare, finish=with_daemon)
     new = shlex.split(row.new)
-    rest, values = _options(program, row, rest, _own_options(parser_of(new[0]), new[1:]) if new else set(), console)
+    parser = parser_at(find_command(new)[0])
+    own = {option for action in parser._actions for option in action.option_strings} if parser else set()
+    rest, values = _options(program, row, rest, own, console)
     return new + (row.finish(rest, values, console) if row.finish else rest)
 
 
@@ -292,14 +296,6 @@ def _find(program: str, old: list[str]) -> tuple[Row, list[str]]:
     raise Usage(f"`{' '.join([program, *named])}` has no counterpart in this version", hint=_HELP.format(program))
 
 
-def _own_options(parser: argparse.ArgumentParser, words: list[str]) -> set[str]:
-    """List the options of a command, or of its subcommand."""
-    for action in parser._actions:
-        if words and isinstance(action, argparse._SubParsersAction) and words[0] in action.choices:
-            return _own_options(action.choices[words[0]], words[1:])
-    return {option for action in parser._actions for option in action.option_strings}
-
-
 def _options(
     program: str, row: Row, old: list[str], own: set[str], console: Console
 ) -> tuple[list[str], dict[str, str]]:
@@ -311,7 +307,7 @@ def _options(
         name, equals, inline = word.partition("=")
         if name not in row.options:
             if re.fullmatch(r"--?[A-Za-z][\w-]*", name) and name not in own:
-                where = f"in `hivemesh {row.new.split()[0]}`" if row.new else "here"
+                where = f"in `hivemesh {find_command(row.new.split())[0]}`" if row.new else "here"
                 raise Usage(
                     f"the option {name[:40]} of {program} has no counterpart {where}", hint=_HELP.format(program)
                 )

@@ -53,8 +53,6 @@ def _operands(*names: str) -> Callable[[list[str], dict[str, str], Console], lis
 
 def _claim(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Claim exclusively unless a mode is named, as claudectl does."""
-    if values.get("--path") in ("list", "free", "keeper"):
-        values["--path"] = f"./{values['--path']}"
     return _operands("--path")(rest if "--mode" in rest else [*rest, "--mode", "exclusive"], values, console)
 
 
@@ -111,7 +109,7 @@ def _events(rest: list[str], values: dict[str, str], console: Console) -> list[s
     count, rest = (rest[0], rest[1:]) if rest and rest[0].isdecimal() else ("50", rest)
     if rest and not rest[0].startswith("-"):
         rest = ["--event", _EVENTS.get(rest[0], rest[0]), *rest[1:]]
-    return ["--last", count, *rest]
+    return ["--limit", count, *rest]
 
 
 def _listed(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -143,55 +141,51 @@ def _without_family(rest: list[str], values: dict[str, str], console: Console) -
 
 CLAUDECTL_COORDINATION: Mapping[str, Row] = {
     "coord claim": Row(
-        "claim",
-        {
-            "--path": None,
-            "--reason": "--why {}",
-            "--mode": lambda value: ["--mode", "soft" if value == "advisory" else value],
-        },
+        "claim add",
+        {"--path": None, "--mode": lambda value: ["--mode", "soft" if value == "advisory" else value]},
         _claim,
     ),
-    "coord release": Row("claim free"),
+    "coord release": Row("claim remove"),
     "coord leases": Row("claim list"),
     "coord handoff": Row(
-        "send --kind handoff",
+        "mail send --kind handoff",
         {**_SENDING, "--to": None, "--summary": None, "--task": "--goal {}"},
         _operands("--to", "--summary"),
     ),
     "coord handoffs": Row("mail --kind handoff", finish=_listed),
     "coord accept": Row("mail take"),
     "coord raise": Row(
-        "send",
+        "mail send",
         {
             **_SENDING,
             "--type": _kind,
             "--target": None,
             "--reason": None,
-            "--expires": "--ttl {}s",
+            "--expires": "--expires {}s",
             "--delivery": lambda value: ["--when", _MOMENTS.get(value, value)],
         },
         _operands("--target", "--reason"),
     ),
     "coord ack": Row("mail ack"),
     "coord interrupts": Row("mail --kind interrupt", finish=_listed),
-    "coord promote": Row("hive promote"),
-    "coord memory": Row("hive lessons", finish=_memory),
+    "coord promote": Row("lesson add --evidence"),
+    "coord memory": Row("lesson list", finish=_memory),
     "coord context": Row("session context", {"--session": None}, _operands("--session")),
-    "coord events": Row("events", finish=_events),
-    "coord metrics": Row("stats coordination"),
+    "coord events": Row("self events", finish=_events),
+    "coord metrics": Row("mail stats"),
     "coord eval": Row("doctor --drill"),
     "coord adapters": Row("doctor --agents", finish=_without_family),
     "coord block": Row(
-        "send --kind blocker", dict.fromkeys(("--task", "--session", "--waiting-for", "--depends-on")), _block
+        "mail send --kind blocker", dict.fromkeys(("--task", "--session", "--waiting-for", "--depends-on")), _block
     ),
     "coord blockers": Row("mail --kind blocker", finish=_listed),
     "coord unblock": Row("mail ack"),
     "coord prune": _PRUNE,
-    "bus role bind": Row("role bind", {"--self": "", "--pid": None, "--session-id": None}, _bind),
-    "bus role list": Row("role list"),
-    "bus role suggest": Row("role suggest", {"--pid": None, "--top": None}, _suggest),
-    "bus whoami": Row("role"),
-    "bus send": Row("send", {**_SENDING, "--subject": None, "--msg-type": _kind}, _send),
+    "bus role bind": Row("mail role bind", {"--self": "", "--pid": None, "--session-id": None}, _bind),
+    "bus role list": Row("mail role list"),
+    "bus role suggest": Row("mail role suggest", {"--pid": None, "--top": None}, _suggest),
+    "bus whoami": Row("mail role"),
+    "bus send": Row("mail send", {**_SENDING, "--subject": None, "--msg-type": _kind}, _send),
     "bus inbox": Row("mail"),
     "bus stdio": Row("mcp"),
     "bus stop-hook": Row("hook Stop --agent claude"),

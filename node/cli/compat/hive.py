@@ -73,7 +73,7 @@ def _consent(rest: list[str], values: dict[str, str], console: Console) -> list[
             "hive consent takes one --allow-peer, --exclude-peer or --clear at a time",
             hint="to see who gets what: hivemesh lesson share list",
         )
-    return ["hive", "hide" if "--from" in rest else "share", *(word for word in rest if word != "--clear")]
+    return ["lesson", "share", "remove" if "--from" in rest else "add", *(word for word in rest if word != "--clear")]
 
 
 def _accept_mode(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -95,7 +95,7 @@ def _import(rest: list[str], values: dict[str, str], console: Console) -> list[s
     is_old = bool(rest) and (read_plain(rest[0], 4096, follow=True) or b"").lstrip(
         b"\xef\xbb\xbf\xff\xfe\0 \t\r\n"
     ).startswith(b"[")
-    return ["import", "claudectl", *rest] if is_old else ["hive", "import", *rest]
+    return ["self", "import", "claudectl", *rest] if is_old else ["lesson", "import", *rest]
 
 
 _HELP = {flag: flag for flag in HELP_FLAGS}
@@ -104,23 +104,25 @@ _OFFERED = {
     "--content-type": "skills and commands are listed together",
 }
 CLAUDECTL_HIVE: Mapping[str, Row] = {
-    **{f"hive {word}": Row(f"hive {word}") for word in ("status", "distill", "curriculum", "export", "forget")},
+    **{f"hive {word}": Row(f"lesson {word}") for word in ("status", "distill", "export")},
+    "hive curriculum": Row("lesson list --prompt"),
+    "hive forget": Row("lesson remove"),
     **{f"hive {word}": Row(f"config set hive.lessons {word}") for word in ("on", "off")},
-    **dict.fromkeys(("hive knowledge", "hive explore", "hive effectiveness"), Row("hive lessons", _CHOICE, _by_person)),
+    **dict.fromkeys(("hive knowledge", "hive explore", "hive effectiveness"), Row("lesson list", _CHOICE, _by_person)),
     "hive archive": Row(
-        "hive lessons --all",
+        "lesson list --all",
         {"--prune": None},
         ignoring({"--prune": "the archive has a limit; to delete a lesson: hivemesh lesson remove LESSON"}),
     ),
-    "hive dead-weight": Row("hive lessons --all --state stale", dict.fromkeys(_AGED), ignoring(_AGED)),
+    "hive dead-weight": Row("lesson list --all --state stale", dict.fromkeys(_AGED), ignoring(_AGED)),
     **dict.fromkeys(
         ("hive clusters", "hive resolutions"),
-        Row("hive lessons --state contested", {"--problem": lambda value: [f"--search={value.replace(':', ' ', 1)}"]}),
+        Row("lesson list --state contested", {"--problem": lambda value: [f"--search={value.replace(':', ' ', 1)}"]}),
     ),
-    "hive cluster": Row("hive lessons", finish=_cluster),
-    **dict.fromkeys(("hive preview", "hive welcome", "hive convergence"), Row("hive preview")),
-    "hive expose": Row("hive share", {"--all": "--global"}, _all_is_global),
-    "hive hide": Row("hive hide", {"--all": "--global"}, _all_is_global),
+    "hive cluster": Row("lesson list", finish=_cluster),
+    **dict.fromkeys(("hive preview", "hive welcome", "hive convergence"), Row("lesson share list")),
+    "hive expose": Row("lesson share add", {"--all": "--global"}, _all_is_global),
+    "hive hide": Row("lesson share remove", {"--all": "--global"}, _all_is_global),
     "hive consent": Row(
         "",
         {
@@ -134,13 +136,15 @@ CLAUDECTL_HIVE: Mapping[str, Row] = {
         _consent,
     ),
     "hive import": Row("", {"--dry-run": "--dry-run", **_HELP}, _import),
-    **dict.fromkeys(("hive trust", "hive peers", "hive review"), Row("hive trust", {"--unfreeze": None}, _trust)),
-    "hive experts": Row("hive trust", {"--limit": None}, _experts),
+    **dict.fromkeys(
+        ("hive trust", "hive peers", "hive review"), Row("lesson share trust", {"--unfreeze": None}, _trust)
+    ),
+    "hive experts": Row("lesson share trust", {"--limit": None}, _experts),
     **dict.fromkeys(
         ("hive shared", "hive pending"),
-        Row("skills list", {"--show-ignored": "", **dict.fromkeys(_OFFERED)}, ignoring(_OFFERED)),
+        Row("lesson skills list", {"--show-ignored": "", **dict.fromkeys(_OFFERED)}, ignoring(_OFFERED)),
     ),
-    **dict.fromkeys(("hive install", "hive accept"), Row("skills install")),
+    **dict.fromkeys(("hive install", "hive accept"), Row("lesson skills install")),
     "hive accept-mode": Row("", finish=_accept_mode),
     "hive share": Row(
         "",

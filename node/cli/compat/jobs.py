@@ -33,6 +33,10 @@ def _state(value: str) -> list[str]:
     return ["--state", _STATES.get(value.lower(), value.lower())]
 
 
+def _file_first(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    return sorted(rest, key="--dry-run".__eq__)
+
+
 def _one_by_one(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Run one step at a time, as claudectl does without ``--parallel``."""
     if "--parallel" not in rest:
@@ -71,15 +75,15 @@ def _confirmed(rest: list[str], values: dict[str, str], console: Console) -> lis
 
 
 CLAUDECTL_JOBS: Mapping[str, Row] = {
-    "supervisor submit": Row("job add --detach"),
-    "supervisor run": Row("job run --detach"),
+    "supervisor submit": Row("job start --single --detach"),
+    "supervisor run": Row("job start --detach --file", finish=_file_first),
     "supervisor status": Row("job list", {"--state": _state}),
     "supervisor logs": Row("job show --log"),
     "supervisor cancel": Row("job cancel"),
-    "supervisor init": Row("job init"),
-    "supervisor validate": Row("job check"),
-    "supervisor pr": Row("job comment"),
-    "--run": Row("job run", finish=_one_by_one),
+    "supervisor init": Row("job file init"),
+    "supervisor validate": Row("job file check"),
+    "supervisor pr": Row("job pr comment"),
+    "--run": Row("job start --file", finish=_one_by_one),
     "--decompose": Row("job start --plan-only", finish=with_node),
 }
 ANTHREX_JOBS: Mapping[str, Row] = {
@@ -87,7 +91,7 @@ ANTHREX_JOBS: Mapping[str, Row] = {
     "run status": Row("job", {own: own for own in ("--log", "--all", "--here", "--state")}, _status),
     **{f"run {word}": Row(f"job {word}") for word in ("retry", "override", "cancel", "accept", "stats")},
     **{f"run {word}": Row(f"job {word}", {"--confirm": None}, _confirmed) for word in ("reject", "discard")},
-    "run prs": Row("job prs"),
-    "run deliver": Row("job deliver", {"--stage": None}, with_stage),
-    "run watch": Row("job watch", {"--on": ""}),
+    "run prs": Row("job pr list"),
+    "run deliver": Row("job pr open", {"--stage": None}, with_stage),
+    "run watch": Row("job pr watch", {"--on": ""}),
 }

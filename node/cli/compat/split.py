@@ -10,33 +10,19 @@ from contextlib import suppress
 
 from mesh.base.errors import Damaged, Usage
 from node.base.config.gate_rules import InvalidRule, parse_rule_untrusted
-from node.cli.compat.brain import has_starter, lite_lines, model_lines, removals
+from node.cli.compat.brain import STARTER, has_starter, lite_lines, model_lines, removals
 from node.cli.compat.claudectl import FLEET, budget_line
 from node.cli.compat.row import HELP_FLAGS, NewLine
 from node.cli.console import Console, counted
 from node.hooks.gate.rules.claudectl_import import convert_untrusted
 
 _NEED_THE_NODE = (
-    *(
-        "fleet",
-        "report",
-        "session",
-        "role",
-        "send",
-        "mail",
-        "claim",
-        "hive",
-        "gate",
-        "stats",
-        "spend",
-        "hold",
-        "job",
-        "events",
-        "access",
-    ),
-    *("invite", "connect", "peers", "mesh", "delegate", "tasks", "tui", "skills"),
+    *("fleet", "session", "mail", "claim", "lesson", "spend", "job", "invite", "delegate", "task", "self events"),
+    *("share add", "share list", "share remove", "share audit", "machine connect", "machine list", "machine forget"),
+    *("machine key", "rule mode advise", "rule mode auto", "rule stats", "rule log", "rule review", "rule suggest"),
+    *("rule drill", "rule list --accepted", "rule remove --accepted"),
 )
-_LOCAL = ("job init", "job check", "gate ask", "gate off", "gate status")
+"""Starts of the lines that need the node."""
 _STANDING: tuple[Mapping[str, bool], ...] = (
     {"--url": True},
     {"--brain-model": True},
@@ -66,8 +52,8 @@ Takes = Callable[[list[str], str], bool]
 
 def needs_node(new: list[str]) -> bool:
     """Return whether the node is started for the counterpart of a line, because claudectl needs none."""
-    is_local = " ".join(new[:2]) in _LOCAL or (new[0] == "job" and "--dry-run" in new) or "--instructions" in new
-    return new[0] in _NEED_THE_NODE and not is_local
+    is_local = (new[0] == "job" and (new[1:2] == ["file"] or "--dry-run" in new)) or "--instructions" in new
+    return " ".join(new).startswith(_NEED_THE_NODE) and not is_local
 
 
 def split_line(old: list[str], takes: Takes, console: Console) -> list[list[str]]:
@@ -107,7 +93,7 @@ def _split_options(old: list[str], takes: Takes, console: Console) -> list[list[
             chosen, drill = model_lines(console, answers="--auto-run" in mode)
             lines = [*chosen, *lines, *drill]
     if view:
-        starter = [NewLine(["gate", "starter"])] if "--auto-run" in mode and not has_starter(console) else []
+        starter = [NewLine(STARTER)] if "--auto-run" in mode and not has_starter(console) else []
         return [*lines, *modes, *starter, view]
     if rest and mode and not takes(rest, "--brain"):
         return [*lines, mode, rest]
@@ -116,7 +102,9 @@ def _split_options(old: list[str], takes: Takes, console: Console) -> list[list[
 
 def _removals_first(lines: list[list[str]]) -> list[list[str]]:
     """Put the removals of rules first, the last rule first: their numbers are those from before any change."""
-    return sorted(lines, key=lambda line: -int(line[2]) if line[:2] == ["rules", "remove"] else 0)
+    return sorted(
+        lines, key=lambda line: -int(line[2]) if line[:2] == ["rule", "remove"] and line[2].isdecimal() else 0
+    )
 
 
 def _standing(old: list[str], console: Console) -> tuple[list[str], list[list[str]]]:
@@ -140,7 +128,7 @@ def _view(filters: list[str], console: Console) -> NewLine | None:
     """Write the line of the full screen; None without a terminal for it."""
     if not (console.on_terminal and console.may_ask()) or console.environ.get("TERM") == "dumb":
         return None
-    line, left = NewLine(["tui", "--keys", "claudectl"]), iter(filters)
+    line, left = NewLine(["fleet", "tui", "--keys", "claudectl"]), iter(filters)
     for name in left:
         if (value := next(left, "--")).startswith("--"):
             raise Usage(f"{name} needs a value")

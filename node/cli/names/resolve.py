@@ -145,8 +145,8 @@ def check_known_here(target: Target, verb: str) -> None:
 
 def run_instead(arguments: argparse.Namespace, console: Console, command: Sequence[str], *operands: str) -> int:
     """Run the command of the kind of thing that a verb was given; no operand is read as an option."""
-    found = arguments.parser_of(command[0]).parse_args([*command[1:], *(("--", *operands) if operands else ())])
-    found.tail, found.command_line, found.parser_of = list(operands), arguments.command_line, arguments.parser_of
+    found = arguments.parse(list(command), list(operands) or None)
+    found.tail, found.command_line = list(operands), arguments.command_line
     return int(found.act(found, console))
 
 

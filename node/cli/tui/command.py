@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _SAVE_TITLE, _RESTORE_TITLE = b"\x1b[22;2t", b"\x1b[23;2t"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``tui``."""
     parser.add_argument("id", metavar="ID", nargs="?", help="begin in this terminal, or on the page of this JOB[/STEP]")
     parser.add_argument(
@@ -37,7 +37,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--state",
-        "--status",
         dest="status",
         metavar="S",
         type=str.lower,

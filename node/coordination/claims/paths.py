@@ -75,7 +75,7 @@ def locate(cwd: str, names: list[str], *, by_agent: bool) -> tuple[Tree, tuple[s
         Refused: An agent may not claim one of them.
     """
     if not names:
-        raise Usage("name the files or folders to claim", hint="for example: hivemesh claim src/app.py")
+        raise Usage("name the files or folders to claim", hint="for example: hivemesh claim add src/app.py")
     finder, paths, tops = TreeFinder(), [], {}
     for name in names:
         if not name or not name.isprintable() or not os.path.join(cwd, name).startswith("/"):

@@ -35,9 +35,9 @@ AGENT_FILES: Feature[SyncHandlers] = Feature(
     "learning",
     _open,
     operations=(
-        Operation("hive.export.claude", "_export", agents="refused", command="hive export --claude"),
+        Operation("hive.export.claude", "_export", agents="refused", command="lesson export --claude"),
         Operation("hive.sync", "_sync", agents="refused"),
-        Operation("hive.sync.undo", "_undo", agents="refused", command="hive sync --undo"),
+        Operation("hive.sync.undo", "_undo", agents="refused", command="lesson sync --undo"),
     ),
     wraps=(replies.HIVE_FORGET,),
 )

@@ -97,8 +97,6 @@ class AccessHandlers:
         async with self._publishing:
             await make_room(self.replica)
         default_scopes = list(parent.scopes) if parent else [SCOPE_QUERY, SCOPE_DOCS]
-        if call.flag("query_by_default") and SCOPE_QUERY in default_scopes:
-            default_scopes = [SCOPE_QUERY]
         grant = partial(
             self.register.grant,
             project,

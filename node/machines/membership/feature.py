@@ -148,7 +148,7 @@ KEY_ROTATION: Feature[KeyRotationHandlers] = Feature(
     _open_rotation,
     operations=(
         Operation("mesh.rotate.plan", "rotate_plan", agents="allowed"),
-        Operation("mesh.rotate", "rotate", agents="refused", command="mesh rotate-key"),
+        Operation("mesh.rotate", "rotate", agents="refused", command="machine key rotate"),
         Operation("mesh.approve.plan", "approve_plan", agents="allowed"),
         Operation("mesh.approve", "approve", agents="refused"),
     ),
@@ -176,7 +176,7 @@ PROMOTION: Feature[PromoteHandlers] = Feature(
     _open_promotion,
     operations=(
         Operation("mesh.promote.plan", "plan", agents="allowed"),
-        Operation(replies.MESH_PROMOTE_DECLINE, "decline", agents="refused", command="pair"),
+        Operation(replies.MESH_PROMOTE_DECLINE, "decline", agents="refused", command="machine pair"),
         Operation("mesh.promote", "promote", agents="refused"),
     ),
 )

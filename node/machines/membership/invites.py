@@ -119,7 +119,7 @@ class InviteHandlers:
             raise Usage("--trust is for machines of your own with the role member", hint="leave out --trust")
         ttl_s = parse_duration_s(call.optional_text("ttl", bytes_max=16) or "24h")
         if ttl_s > TTL_S_MAX:
-            raise Usage("an invite is valid for at most 30 days", hint="choose a shorter --ttl")
+            raise Usage("an invite is valid for at most 30 days", hint="choose a shorter --expires")
         ephemeral = call.optional_text("ephemeral", bytes_max=16)
         life_s = None if ephemeral is None else parse_duration_s(ephemeral)
         if life_s is not None and not LIFE_S_MIN <= life_s <= LIFE_S_MAX:

@@ -23,8 +23,8 @@ SSH_ROUTES: Feature[SshRoutes] = Feature(
     "links through ssh",
     "node.machines.ssh.routes:SshRoutes",
     operations=(
-        Operation("ssh.add", "add", agents="refused", command="connect"),
-        Operation("ssh.remove", "remove", agents="refused", command="connect --remove"),
+        Operation("ssh.add", "add", agents="refused", command="machine connect"),
+        Operation("ssh.remove", "remove", agents="refused", command="machine connect --remove"),
         Operation("ssh.list", "list_all", agents="allowed"),
     ),
     prepare=_resume,

@@ -1,4 +1,4 @@
-"""Handlers of ``share``, ``unshare`` and ``query ask --node``."""
+"""Handlers of ``share add|remove`` and ``share index ask --machine``."""
 
 from __future__ import annotations
 

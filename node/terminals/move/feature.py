@@ -49,6 +49,6 @@ MOVE: Feature[MoveHandlers] = Feature(
     _open,
     operations=(
         Operation("move", "move", agents="refused", shows_presence=True),
-        Operation("move.fork", "fork", agents="refused", command="new --fork"),
+        Operation("move.fork", "fork", agents="refused", command="terminal new --fork"),
     ),
 )

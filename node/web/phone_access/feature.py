@@ -60,15 +60,15 @@ PHONES: Feature[_Handlers] = Feature(
         Operation("phone.list", "phones.list_devices", agents="refused"),
         Operation("phone.set", "phones.set_rights", agents="refused"),
         Operation("phone.revoke", "phones.revoke", agents="refused"),
-        Operation("phone.push", "push", agents="refused", command="phone --push"),
-        Operation("share.watch", "links.share", agents="refused", command="share --watch"),
+        Operation("phone.push", "push", agents="refused", command="dashboard phone --push"),
+        Operation("share.watch", "links.share", agents="refused", command="share add --watch"),
     ),
     wraps=(replies.SHARE_LIST, replies.UNSHARE),
 )
 PHONE_SETUP: Feature[Any] = Feature(
     "access for phones",
     "node.web.phone_access.setup:open_setup",
-    operations=(Operation("phone.way", "offer", agents="refused", command="phone"),),
+    operations=(Operation("phone.way", "offer", agents="refused", command="dashboard phone"),),
     serves={PURPOSE_PHONE_PIPE: "ports.serve"},
 )
 PHONE_FORWARDER: Feature[Any] = Feature(

@@ -87,7 +87,6 @@ def test_a_session_is_told_and_waited_for_by_the_name_of_its_machine(fleet: Flee
 
 def test_a_stopped_session_goes_on_by_the_command_that_stop_printed(fleet: Fleet, session: Session) -> None:
     laptop, _ = fleet.nodes
-    assert "nothing was changed" in laptop.run("fleet", "holds", "--session", "mini").err
     assert laptop.fault("stop", "mini", code=5, **AGENT)["reason"] == "agent_caller"
     assert "nothing" in laptop.fault("stop", "mini", "nothing", code=2)["message"]
     assert not is_paused(session)

@@ -86,7 +86,7 @@ def test_spend_sums_up_the_fleet(fleet: tuple[Node, Node]) -> None:
 def test_an_agent_sees_only_the_use_of_its_own_project(fleet: tuple[Node, Node]) -> None:
     laptop, _ = fleet
     (agent := laptop.user / "claude").symlink_to("/bin/sh")
-    words = [str(agent), "-c", '"$@"; true', "-", *laptop.words("--json", "spend", "--by", "node")]
+    words = [str(agent), "-c", '"$@"; true', "-", *laptop.words("--json", "spend", "--by", "machine")]
     found = json.loads(subprocess.check_output(words, cwd=repository(laptop, "shop"), env=laptop.environ))
     assert (found["project"], found["total_usd"], [row["usd"] for row in found["rows"]]) == ("shop", 3, [2, 1])
 

@@ -128,7 +128,7 @@ def test_an_agent_records_only_its_own_project_and_installs_nothing(world: World
         f"session record shop {tmp_path}/a.svg",
         "session export shop",
         "session export typed",
-        "skills",
+        "lesson skills",
         "lesson skills show deploy",
         "lesson skills install deploy --digest 0",
     ):

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from node.base.command_names import shown_spelling
 from node.base.home.lock import lock_holder
 from node.base.home.paths import find_home
 from tests.fakes.agents import Agents, needs, open_agents
@@ -41,7 +40,7 @@ class User:
             with chdir(self.shop):
                 ran = call_here(self.node.home, *words)
         assert ran.code == code, ran
-        words = shown_spelling(WITH_TERMINALS[line].replace("ID", named).split())
+        words = WITH_TERMINALS[line].replace("ID", named).split()
         assert f" {' '.join(words)}\n" in ran.err
         return ran
 

@@ -4,7 +4,6 @@
 
 import pytest
 
-from node.base.command_names import shown_spelling
 from tests.fakes.old_lines import WITH_DECISIONS
 from tests.fakes.screens import Terminal
 from tests.fakes.transcripts import claude_usage
@@ -87,7 +86,4 @@ def test_the_lines_of_claudectl_and_anthrex_run_as_written(node, monkeypatch):
     monkeypatch.chdir(repository(node, "old"))
     lesson = ask(node, "lesson add 'Run the linter first.'")["lesson"]
     for old, new in WITH_DECISIONS.items():
-        assert (
-            f"runs: hivemesh {' '.join(shown_spelling(new.split()))}\n".replace("ID", lesson)
-            in here(node, old.replace("ID", lesson)).err
-        )
+        assert f"runs: hivemesh {new}\n".replace("ID", lesson) in here(node, old.replace("ID", lesson)).err

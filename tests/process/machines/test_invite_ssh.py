@@ -187,7 +187,7 @@ def test_every_failure_says_how_to_fix_it_and_leaves_no_invite(laptop: Node, min
 
 @pytest.mark.parametrize(
     "words",
-    [("--ssh=-oProxyCommand=id",), ("--ssh", ""), ("--ssh", "mini", "--code"), ("--ssh", "mini", "--ttl", "1h")],
+    [("--ssh=-oProxyCommand=id",), ("--ssh", ""), ("--ssh", "mini", "--code"), ("--ssh", "mini", "--expires", "1h")],
 )
 def test_what_does_not_fit_is_refused_before_anything_happens(tmp_path: Path, words: tuple[str, ...]) -> None:
     with open_network(tmp_path) as network:

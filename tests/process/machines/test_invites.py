@@ -67,7 +67,7 @@ def test_a_changed_a_used_and_an_expired_invite_are_refused_and_change_nothing(
     assert spare.fault("join", link, code=5)["reason"] == "used", "now that a door is there, the issuer says why"
     assert spare.ask("machine", "key", "show") == before
     assert all(peer["name"] != "spare" for peer in laptop.ask("machine", "list"))
-    for words in (("--role", "chief"), ("--uses", "0"), ("--ttl", "never"), ("--ttl", "52w")):
+    for words in (("--role", "chief"), ("--uses", "0"), ("--expires", "never"), ("--expires", "52w")):
         assert laptop.fault("invite", *words, code=2)
 
 

@@ -69,7 +69,7 @@ def test_prompts_of_other_projects_are_not_shown_to_an_agent(world: World) -> No
         "both prompts",
         lambda: (found := [item for item in laptop.ask("inbox") if CANARY in item["command"]])[1:] and found,
     )
-    for words in ("inbox", *(f"inbox {item['id']}" for item in items), "events", "fleet", "wait vault-mini"):
+    for words in ("inbox", *(f"inbox show {item['id']}" for item in items), "self events", "fleet", "wait vault-mini"):
         code, said = agent.run(f"--json {words}", "cd ../vault &&")
         assert (code in (0, 5), CANARY in said) == (True, False), words
     assert "hivemesh" in on_terminal(laptop, "fleet", "--search", "vault-laptop").partition(f"make {CANARY}")[2]

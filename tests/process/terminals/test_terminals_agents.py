@@ -236,7 +236,11 @@ def test_an_agent_gets_the_chosen_login_and_its_own_options(scene, agent):
 
 def test_a_login_or_options_that_cannot_hold_are_refused(scene):
     laptop, _, _, shop = scene
-    for code, *words in ((5, "new", "mini"), (125, "delegate", "mini", "Work."), (125, "delegate", "any", "Work.")):
+    for code, *words in (
+        (5, "terminal", "new", "mini"),
+        (125, "delegate", "mini", "Work."),
+        (125, "delegate", "any", "Work."),
+    ):
         words += ["--agent", "claude", "--login", "home"]
         assert "only default, work" in laptop.run(*words, code=code, cwd=shop).err
         assert laptop.fault(*words, code=code, cwd=shop, CLAUDECODE="1")["reason"] == "agent_caller"

@@ -289,6 +289,8 @@ def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -
     world.phone(name="tablet")
     for is_used in (False, True):
         with Terminal(world.laptop.words("dashboard", "phone"), world.laptop.environ, columns=80) as terminal:
+            terminal.until("Pair a phone this way?")
+            terminal.say("y\n")
             terminal.until("Ctrl-C")
             phone = Visitor(re.findall(r"https://\S+", terminal.text)[0], world.authority)
             if is_used:

@@ -3,25 +3,20 @@
 from __future__ import annotations
 
 import argparse
-import os
 from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
 from node.cli.client import call
+from node.cli.commands.claim.keeper import show_keeper
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
-from node.cli.lists import Listing, fields, refuse_list_options
+from node.cli.lists import Listing, fields
 from node.cli.names.resolve import session_named
 from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
 
-_OPTIONS = {"mode": "--mode", "life": "--expires", "wait": "--wait", "why": "--reason", "session": "--session"}
 _HOURS_MAX = 8
-_MISTAKEN = {
-    **dict.fromkeys(("release", "remove", "rm"), "remove ID"),
-    **dict.fromkeys(("ls", "show", "status"), "list"),
-}
 CLAIMS = Listing(
     "claims",
     ("held", "soft", "exclusive", "queued", "lost"),
@@ -30,56 +25,32 @@ CLAIMS = Listing(
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``claim``."""
-    parser.set_defaults(act=_claim)
-    parser.add_argument(
-        "words",
-        nargs="*",
-        metavar="PATH",
-        help="files or folders of one repository; write ./list for one that is named like a subcommand",
-    )
-    parser.add_argument(
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``claim``."""
+    inner = parser.add_subparsers(required=True)
+    listing, add, remove, keeper = map(inner.add_parser, ("list", "add", "remove", "keeper"))
+    CLAIMS.add_options(listing)
+    listing.set_defaults(act=_list)
+    add.add_argument("paths", nargs="+", metavar="PATH", help="files or folders of one repository")
+    add.add_argument(
         "--mode",
         choices=("soft", "exclusive"),
         metavar="MODE",
         help="soft (the default): in this work tree; exclusive: in every clone on your machines",
     )
-    parser.add_argument(
-        "--expires", "--for", dest="life", metavar="TIME", help="how long it lasts, 1m to 8h (default: 30m)"
-    )
-    parser.add_argument("--wait", metavar="TIME", help="queue for this long if a path is claimed already")
-    parser.add_argument("--reason", "--why", dest="why", metavar="TEXT", help="a reason, which others see")
-    parser.add_argument("--session", metavar="ID", help="claim for this session of this machine")
-    CLAIMS.add_options(parser)
+    add.add_argument("--expires", dest="life", metavar="TIME", help="how long it lasts, 1m to 8h (default: 30m)")
+    add.add_argument("--wait", metavar="TIME", help="queue for this long if a path is claimed already")
+    add.add_argument("--reason", dest="why", metavar="TEXT", help="a reason, which others see")
+    add.add_argument("--session", metavar="ID", help="claim for this session of this machine")
+    add.set_defaults(act=_take)
+    remove.add_argument("claim", metavar="ID", help="its id in `hivemesh claim list`")
+    remove.set_defaults(act=_free)
+    keeper.add_argument("node", metavar="MACHINE", nargs="?", help="make this machine the keeper")
+    keeper.set_defaults(act=show_keeper)
 
 
-def _claim(arguments: argparse.Namespace, console: Console) -> int:
-    word, *rest = arguments.words or ["list"]
-    given = [option for name, option in _OPTIONS.items() if getattr(arguments, name) is not None]
-    if word in _MISTAKEN and not os.path.lexists(word):
-        raise Usage(
-            f"claim has no subcommand {word}, and there is no such file",
-            hint=f"hivemesh claim {_MISTAKEN[word]}; for a new file, write ./{word}",
-        )
-    if word != "list":
-        refuse_list_options(arguments, "claim list")
-    if word not in ("list", "free", "keeper") or (given and not arguments.words):
-        return _take(arguments, console)
-    if given:
-        raise Usage(f"claim {word}: {given[0]} belongs to a new claim", hint="hivemesh claim --help")
-    if len(rest) not in {"list": (0,), "free": (1,), "keeper": (0, 1)}[word]:
-        raise Usage(
-            f"claim {word}: {'name one claim by its id' if word == 'free' else 'too many arguments'}",
-            hint="hivemesh claim list" if word == "free" else "hivemesh claim --help",
-        )
-    return (
-        CLAIMS.show(console, arguments, lambda: _fetch(console), _print_claims)
-        if word == "list"
-        else _free(console, rest[0])
-        if word == "free"
-        else _keeper(console, "".join(rest) or None)
-    )
+def _list(arguments: argparse.Namespace, console: Console) -> int:
+    return CLAIMS.show(console, arguments, lambda: _fetch(console), _print_claims)
 
 
 def _seconds(option: str, text: str | None, least_s: int) -> int | None:
@@ -93,7 +64,7 @@ def _seconds(option: str, text: str | None, least_s: int) -> int | None:
 
 def _take(arguments: argparse.Namespace, console: Console) -> int:
     request = {
-        "paths": arguments.words,
+        "paths": arguments.paths,
         "cwd": current_folder(),
         "mode": arguments.mode,
         "why": arguments.why,
@@ -153,17 +124,11 @@ def _print_claims(console: Console, claims: list[Mapping[str, Any]]) -> None:
     print_table(console, heads, rows, empty="nothing is claimed; an agent's edit takes a claim by itself")
 
 
-def _free(console: Console, text: str) -> int:
-    found: Any = call(console.home, "claim.free", {"claim": text})
+def _free(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "claim.free", {"claim": arguments.claim})
     return console.show(
         found,
         lambda *_: console.text(
             f"freed {_paths(found)}, which {shown(_holder(found))} on {shown(found['name'])} had claimed", indent=2
         ),
     )
-
-
-def _keeper(console: Console, node: str | None) -> int:
-    from node.cli.commands.claim.keeper import show_keeper
-
-    return show_keeper(console, current_folder(), node)

@@ -33,10 +33,10 @@ _READ_AT_USE = ("tui.", "bell.", "models.", "query.")
 """Groups of settings that are read from the file when they are needed, whatever the node has."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``config``."""
     inner = parser.add_subparsers(required=True)
-    inner.add_parser("show").set_defaults(act=_show)
+    inner.add_parser("list").set_defaults(act=_show)
     get = inner.add_parser("get")
     get.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
     _add_machines(get, "get", _get)

@@ -23,7 +23,7 @@ OPEN_S = 2.0
 """Longest wait for the program that opens a browser; one that runs longer counts as successful."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument("--no-open", action="store_true", help="only print the address")
     parser.set_defaults(act=_dashboard)

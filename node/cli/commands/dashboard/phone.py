@@ -58,7 +58,7 @@ def _option(right: str) -> str:
     return "--" + right.replace("_", "-")
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``phone``."""
     parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
     for right, words in _CONSENTS.items():
@@ -118,7 +118,7 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
     may_ask = console.asks_person()
     if may_ask and arguments.name is not None:
         asked["replace"] = _agree_to_replace(console, arguments.name)
-    if way or (may_ask and not arguments.is_old_spelling):
+    if way or may_ask:
         asked |= _agree(console, way, may_ask=may_ask, given=consents)
     return _pair(console, asked, waits=console.on_terminal and not (arguments.no_wait or console.as_json))
 

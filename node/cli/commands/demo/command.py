@@ -14,7 +14,7 @@ from node.base.system.packages import install_advice
 from node.cli.console import Console
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``demo``, which has no arguments."""
     parser.set_defaults(act=_demo)
 

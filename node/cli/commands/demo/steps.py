@@ -170,7 +170,7 @@ class Demo:
         return "The machines now talk directly to each other, with no server or account."
 
     def _sees_both(self, name: str) -> bool:
-        peers: list[replies.Peer] = self._env.call(name, "peers")
+        peers: list[replies.Peer] = self._env.call(name, "machine", "list")
         return len(peers) == 2 and all(p["state"] == "live" and p["link"] == "direct" for p in peers)
 
     # 3 ---------------------------------------------------------------------------------------------------------
@@ -289,13 +289,13 @@ class Demo:
     # 5 ---------------------------------------------------------------------------------------------------------
 
     def _learn(self) -> str:
-        learned = self._env.call(STUDIO, "hive", "learn")
+        learned = self._env.call(STUDIO, "lesson", "add")
         if not learned["observations"]:
             raise StepFailed(f"{STUDIO} learned nothing from its sessions")
         self._tell(f"HiveMesh learns from the sample sessions on {STUDIO}. For example:")
         for sentence in wait_for(f"{BUILDER} has a lesson of {STUDIO}", self._lessons_about_commands)[:3]:
             self._tell(sentence, indent=8)
-        status = self._env.call(BUILDER, "hive", "status")
+        status = self._env.call(BUILDER, "lesson", "status")
         if status["observations"] != 0 or status["peers_units"] == 0:
             raise StepFailed(f"the lessons on {BUILDER} are not from {STUDIO}")
         return f"These lessons have now reached {BUILDER} too."
@@ -303,7 +303,7 @@ class Demo:
     def _lessons_about_commands(self) -> list[str]:
         # The same pattern can be a lesson of several projects.
         sentences: dict[str, str] = {}
-        for lesson in self._env.call(BUILDER, "hive", "lessons"):
+        for lesson in self._env.call(BUILDER, "lesson", "list"):
             if lesson["tool"] != "Bash" or lesson["category"] != "permission":
                 continue
             if lesson["stance"] == "deny":
@@ -318,9 +318,23 @@ class Demo:
     # 6 ---------------------------------------------------------------------------------------------------------
 
     def _ask(self) -> str:
-        self._env.call(LAPTOP, "query", "index", str(self._repository), "--project", "shop")
-        self._serve = self._env.start(LAPTOP, "query", "serve", "--listen", "127.0.0.1:0", until="serve_at")["serve_at"]
-        grant = self._env.call(LAPTOP, "access", "grant", "shop", "--label", "demo partner", "--expires", "1h")
+        self._env.call(LAPTOP, "share", "index", "build", str(self._repository), "--project", "shop")
+        self._serve = self._env.start(LAPTOP, "share", "index", "serve", "--listen", "127.0.0.1:0", until="serve_at")[
+            "serve_at"
+        ]
+        grant = self._env.call(
+            LAPTOP,
+            "share",
+            "add",
+            "--outsider",
+            "shop",
+            "--scope",
+            "query",
+            "--label",
+            "demo partner",
+            "--expires",
+            "1h",
+        )
         self._token, self._grant = grant["token"], grant["grant"]
         status, body = self._post()
         answers = body.get("answers") if isinstance(body, dict) else None
@@ -367,7 +381,7 @@ class Demo:
     # 7 ---------------------------------------------------------------------------------------------------------
 
     def _revoke(self) -> str:
-        self._env.call(LAPTOP, "access", "revoke", self._grant)
+        self._env.call(LAPTOP, "share", "remove", "--outsider", self._grant)
         status, _ = self._post()
         if status != 404:
             raise StepFailed(f"a question with a revoked token was answered with HTTP status {status}")

@@ -40,7 +40,7 @@ _ALWAYS = ("node", "plugin", "hooks", "model", "service")
 """Checks that have a row also if they pass; without ``-v`` the others are only named."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``doctor``."""
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--agents", action="store_true", help="list what HiveMesh can do with each agent")

@@ -47,9 +47,9 @@ ENDED_PUBLISHED_MAX = 50
 Select = Callable[[list["replies.Session"]], list["replies.Session"]]
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``fleet``."""
-    SESSIONS.add_options(parser, machine="--node", state="--status")
+    SESSIONS.add_options(parser)
     parser.add_argument(
         "--focus",
         metavar="F",

@@ -6,7 +6,6 @@ import argparse
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.errors import Usage
 from node.base.operations.unheard import absent_labels, unheard_note
 from node.base.projects.work_tree import working_folder
 from node.cli.client import call
@@ -18,57 +17,31 @@ from node.cli.unheard import role_note
 from node.limits.hold.stop import require_sessions
 from node.sessions.share.named_repositories import note_named
 
-_WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain": "off"}
+
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``fleet hold``."""
+    parser.add_argument("--reason", metavar="TEXT", help="a reason, which is shown with each task that waits")
+    declare_release(parser)
+    parser.set_defaults(word="on")
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of these commands."""
-    parser.set_defaults(act=_hold, word=_WORDS.get(name), reason=None, all=False, release=False)
-    if name.startswith("session "):
-        parser.set_defaults(word="on" if name == "session pause" else "off", here=False, project=None, sessions=False)
-        parser.add_argument(
-            "session", metavar="SESSION", type=_not_empty, help="a session or its terminal, as a list prints it"
-        )
-        if name == "session pause":
-            parser.add_argument("--reason", metavar="TEXT", help="shown to the agent, and in lists")
-        return
-    if name == "hold":
-        parser.add_argument(
-            "word",
-            nargs="?",
-            choices=_WORDS,
-            metavar="on|off|status",
-            help="start nothing new, start again, or show the holds (the default)",
-        )
-    if name != "undrain":
-        parser.add_argument("--reason", metavar="TEXT", help="a reason, which is shown with each task that waits")
+def declare_release(parser: argparse.ArgumentParser) -> None:
+    """Declare ``fleet release``."""
+    declare_holds(parser)
     scope = parser.add_mutually_exclusive_group()
     scope.add_argument("--here", action="store_true", help="only this machine")
     scope.add_argument("--project", metavar="P", help="only the tasks of this project, on all machines")
-    scope.add_argument("--session", metavar="ID", help="pause this session at its next tool call")
     scope.add_argument("--sessions", action="store_true", help="also pause, or resume, the agents that run now")
-    if name == "hold":
-        scope.add_argument("--all", action="store_true", help="the same as on")
-        parser.add_argument("--release", action="store_true", help="the same as off")
+    parser.set_defaults(word="off")
 
 
-def _not_empty(name: str) -> str:
-    if not name:
-        raise argparse.ArgumentTypeError("the name is empty")
-    return name
-
-
-def _word(arguments: argparse.Namespace) -> str:
-    word = _WORDS.get(arguments.word) or ("off" if arguments.release else "on" if arguments.all else "status")
-    if arguments.release and word != "off":
-        raise Usage(f"hold: --release means off, not {word}", hint="hivemesh fleet release")
-    if arguments.reason is not None and word != "on":
-        raise Usage("hold: --reason belongs to on", hint='hivemesh fleet hold --reason "TEXT"')
-    return word
+def declare_holds(parser: argparse.ArgumentParser) -> None:
+    """Declare ``fleet holds``."""
+    parser.set_defaults(act=_hold, word="status", reason=None, here=False, project=None, sessions=False, session=None)
 
 
 def _hold(arguments: argparse.Namespace, console: Console) -> int:
-    word = _word(arguments)
+    word = arguments.word
     args = {name: getattr(arguments, name) for name in ("here", "project", "sessions", "reason")}
     args["session"] = arguments.session and session_named(console, arguments.session)
     if word == "on" and arguments.project:
@@ -79,8 +52,6 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     console.show(found, _print_holds, word)
     if arguments.session and word == "off" and not (found["ended"] or found["resumed"] or console.as_json):
         console.note("if a spending limit has stopped it, allow more in: hivemesh inbox")
-    if arguments.session and arguments.word is None and word == "status" and not console.as_json:
-        console.note(f"nothing was changed; to pause it: hivemesh stop {shown(arguments.session)}")
     return 0
 
 

@@ -21,7 +21,7 @@ WHAT_CHARS = 100
 _Row = Mapping[str, Any]
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument(
         "--since", metavar="WHEN", default="away", help="away (the default), an age such as 8h, or a date or time"

@@ -8,11 +8,10 @@ from pathlib import Path
 from typing import NoReturn
 
 from mesh.base.errors import Usage
-from node.base.command_names import SHOWN_AS, released_spelling
-from node.cli.commands import WITH_OPERAND
+from node.base.command_names import OLD_OPTIONS, SHOWN_AS, released_spelling, shown_spelling
 from node.cli.commands.help.pages import find_page, list_pages
 from node.cli.commands.help.screens import help_text, listed
-from node.cli.commands.help.texts import children, find_command, load_texts
+from node.cli.commands.help.texts import arguments_at, children, find_command, load_texts
 from node.cli.console import Console
 from node.cli.parser import HELP_OPTIONS, closest, masked
 
@@ -44,6 +43,13 @@ _SYNONYMS = (
     {"show", "view", "get", "status", "info"},
 )
 """Words for one sub-command."""
+_WITH_OPERAND = {
+    "task": "hivemesh task show ID",
+    "inbox": "hivemesh inbox show ID",
+    "claim": "hivemesh claim add PATH",
+    "share": "hivemesh share add PROJECT",
+}
+"""The command that was probably meant if an operand follows the noun."""
 _HEADINGS = {
     "commands": "Commands (hivemesh COMMAND --help)",
     "settings": "Settings (hivemesh config set KEY VALUE)",
@@ -51,7 +57,7 @@ _HEADINGS = {
 }
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``help``."""
     parser.add_argument("words", metavar="WORD", nargs=argparse.REMAINDER, help="a page, a command, or words to search")
     parser.set_defaults(act=_help)
@@ -64,9 +70,8 @@ def print_help(words: list[str], console: Console) -> int:
         Usage: The command is mistyped.
     """
     path, rest = find_command(words)
-    if other := _other_name(words):
-        path = other
-    elif rest and rest[0] not in HELP_OPTIONS and (not path or nearest_command(words)):
+    _refuse_old_name(words)
+    if rest and rest[0] not in HELP_OPTIONS and (not path or nearest_command(words)):
         _refuse(words)
     console.line(help_text(path, _columns(console)))
     return 0
@@ -79,9 +84,17 @@ def explain_line(words: list[str], console: Console) -> bool:
         Usage: The command is mistyped or incomplete.
     """
     path, rest = find_command(words)
-    if all(name.startswith("-") for name in children(path)) or _other_name(words):
+    _refuse_old_name(words)
+    own = [option for one in arguments_at(path) for option in one.option_strings] if path else []
+    for option in {word.partition("=")[0] for word in rest}.difference(own):
+        new = OLD_OPTIONS.get(option)
+        if new in own:
+            raise Usage(f"{path}: {option} is now {new}", hint=f"hivemesh {path} --help")
+        if option == "--session" and path in ("fleet hold", "fleet release"):
+            raise Usage(f"{path} takes no --session", hint="hivemesh session pause ID, or: hivemesh session resume ID")
+    if all(name.startswith("-") for name in children(path)):
         return False
-    if not path or (rest and not rest[0].startswith("-") and (path not in WITH_OPERAND or nearest_command(words))):
+    if not path or (rest and not rest[0].startswith("-")):
         _refuse(words)
     if words != path.split() or console.as_json:
         return False
@@ -107,18 +120,21 @@ def nearest_command(words: list[str]) -> str:
     return f"did you mean {close}? hivemesh {path} {close} --help" if close else ""
 
 
-def _other_name(words: list[str]) -> str:
-    """Return the command of a line that mixes both spellings, such as ``lesson forget``; else nothing."""
-    path, rest = find_command(released_spelling(words))
-    return path if len(rest) < len(find_command(words)[1]) else ""
+def _refuse_old_name(words: list[str]) -> None:
+    """Name today's command for an old name, also below a noun of today, as in ``lesson forget``."""
+    path, rest = find_command(shown_spelling(released_spelling(words)))
+    if len(rest) < len(find_command(words)[1]):
+        raise Usage(f"this command is now `{path}`", hint=f"hivemesh {path} --help")
 
 
 def _refuse(words: list[str]) -> NoReturn:
     path, rest = find_command(words)
     typed = repr(masked(rest[0])[:40])
+    hints = [nearest_command(words), _WITH_OPERAND.get(path)]
     raise Usage(
         f"{path}: {typed} is not one of its commands" if path else f"{typed} is not a command of hivemesh",
-        hint=nearest_command(words) or (f"hivemesh {path} --help" if path else "list all commands: hivemesh --help"),
+        hint="; else ".join(filter(None, hints))
+        or (f"hivemesh {path} --help" if path else "list all commands: hivemesh --help"),
     )
 
 

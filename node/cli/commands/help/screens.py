@@ -6,7 +6,6 @@ import argparse
 from collections.abc import Sequence
 
 from node.cli.commands.help.texts import all_texts, arguments_at, children, parser_at
-from node.cli.parser import shown_options
 from node.cli.text_width import wrapped
 
 _HEADINGS = {
@@ -124,7 +123,7 @@ def _operand(action: argparse.Action) -> str:
 
 
 def _option(action: argparse.Action) -> str:
-    return ", ".join(shown_options(action)) + ("" if action.nargs == 0 else f" {_operand(action)}")
+    return ", ".join(action.option_strings) + ("" if action.nargs == 0 else f" {_operand(action)}")
 
 
 def _about(action: argparse.Action) -> str:

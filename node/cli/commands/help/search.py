@@ -10,7 +10,6 @@ from mesh.base.db import Connection
 from node.base.config.settings import SETTINGS
 from node.cli.commands.help.pages import list_pages
 from node.cli.commands.help.texts import arguments_at, load_texts
-from node.cli.parser import shown_options
 
 RESULTS_MAX = 6
 """Results of each kind."""
@@ -45,7 +44,7 @@ def _is_about(results: list[tuple[str, str]], words: list[str]) -> bool:
 
 def _options(path: str) -> Iterator[str]:
     for argument in arguments_at(path):
-        yield from shown_options(argument)
+        yield from argument.option_strings
         yield argument.help or ""
 
 

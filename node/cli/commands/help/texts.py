@@ -9,9 +9,8 @@ from collections.abc import Sequence
 from functools import cache
 from typing import NamedTuple
 
-from node.base.command_names import released_spelling, shown_spelling
 from node.cli.commands import command_parser, split_command
-from node.cli.parser import ArgumentParser, shown_options
+from node.cli.parser import ArgumentParser
 
 
 class Text(NamedTuple):
@@ -23,8 +22,6 @@ class Text(NamedTuple):
         usage: What follows its name, if the parser's operands do not say it.
         text: Paragraphs.
         examples: Command lines; a comment can follow `` # ``.
-        only: Of a parser that serves several commands, the arguments of this one.
-        without: Or those that are not of this one.
         settings: Settings that govern it.
         guide: A page of the manual; default: that of its parent.
         hidden: Only programs call it.
@@ -35,8 +32,6 @@ class Text(NamedTuple):
     usage: Sequence[str] = ()
     text: str = ""
     examples: Sequence[str] = ()
-    only: Sequence[str] | None = None
-    without: Sequence[str] = ()
     settings: Sequence[str] = ()
     guide: str = ""
     hidden: bool = False
@@ -65,8 +60,8 @@ def children(path: str) -> dict[str, Text]:
 
 
 def find_command(words: list[str]) -> tuple[str, list[str]]:
-    """Split a line of any spelling into its command in the help, which is empty if it has none, and the rest."""
-    words, texts = shown_spelling(words), all_texts()
+    """Split a line into its command in the help, which is empty if it has none, and the rest."""
+    texts = all_texts()
     count = next((count for count in range(min(len(words), 4), 0, -1) if " ".join(words[:count]) in texts), 0)
     path, rest = " ".join(words[:count]), words[count:]
     option = next((word for word in rest if word.startswith("--") and f"{path} {word}" in texts), None)
@@ -81,7 +76,7 @@ def _shared_parser(name: str) -> ArgumentParser:
 
 def parser_at(path: str) -> ArgumentParser | None:
     """Return the parser of a command; None for a group that has none."""
-    name, rest = split_command(released_spelling(path.split()))
+    name, rest = split_command(path.split())
     if not name:
         return None
     parser = _shared_parser(name)
@@ -92,6 +87,5 @@ def parser_at(path: str) -> ArgumentParser | None:
 
 def arguments_at(path: str) -> list[argparse.Action]:
     """List the operands and options of a command."""
-    parser, text = parser_at(path), all_texts()[path]
-    named = [(one, [str(one.metavar), *shown_options(one)][-1]) for one in (parser.arguments() if parser else ())]
-    return [one for one, name in named if name not in text.without and (text.only is None or name in text.only)]
+    parser = parser_at(path)
+    return parser.arguments() if parser else []

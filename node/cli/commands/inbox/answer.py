@@ -29,8 +29,9 @@ ANSWER_BYTES_MAX = 4096
 ITEMS_NAMED_MAX = 5
 
 
-def register(name: str, parser: ArgumentParser) -> None:
+def register(parser: ArgumentParser) -> None:
     """Declare the arguments of these commands."""
+    name = parser.prog.split()[-1]
     parser.add_argument("id", metavar="NAME", help="id from `hivemesh inbox`, or the session, task or job that asks")
     parser.needs = "the id of a request"
     parser.if_missing = "to see what is waiting, and how to answer it: hivemesh inbox"
@@ -100,7 +101,6 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
         "reason": getattr(arguments, "reason", None),
         "mode": getattr(arguments, "mode", None),
         "also": getattr(arguments, "also", None),
-        "literal": arguments.is_old_spelling and text not in ("allow", "deny"),
     }
     args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {
         name: value for name, value in more.items() if value

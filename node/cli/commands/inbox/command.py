@@ -22,7 +22,7 @@ from node.cli.unheard import empty_note
 from node.cli.watch import watch
 
 LISTED_BYTES_MAX = 4096
-"""Bytes of an item that the table shows in full; of a longer one it shows the start, and ``inbox ID`` all."""
+"""Bytes of an item that the table shows in full; of a longer one it shows the start, and ``inbox show`` all."""
 ALL_BYTES = 1 << 31
 ITEMS = Listing(
     "inbox",
@@ -33,19 +33,25 @@ ITEMS = Listing(
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``inbox``."""
-    parser.add_argument("id", metavar="ID", nargs="?", help="show this item in full")
     ITEMS.add_options(parser)
     about = "only those of this kind, such as permission, question, task or result"
-    parser.add_argument("--state", "--kind", metavar="KIND", type=str.lower, choices=ITEMS.states, help=about)
-    parser.set_defaults(act=_inbox)
+    parser.add_argument("--state", metavar="KIND", type=str.lower, choices=ITEMS.states, help=about)
+    parser.set_defaults(act=_inbox, id=None)
+
+
+def declare_show(parser: argparse.ArgumentParser) -> None:
+    """Declare ``inbox show``."""
+    parser.add_argument("id", metavar="ID", help="show this item in full")
+    parser.add_argument("--watch", action="store_true", help="keep running and show changes")
+    parser.set_defaults(act=_inbox, state=None, limit=None)
 
 
 def _inbox(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.state == "result":
-        if arguments.id or arguments.watch:
-            raise Usage("--state result goes with neither an id nor --watch", hint="for one result: hivemesh diff TASK")
+        if arguments.watch:
+            raise Usage("--state result does not go with --watch", hint="for one result: hivemesh diff TASK")
         results = list_results(console, with_copies=console.on_terminal)
         return console.show(ITEMS.select(console, arguments, results), print_results)
     everything = arguments.id or console.as_json or (arguments.watch and not console.on_terminal)

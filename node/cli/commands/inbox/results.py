@@ -23,7 +23,7 @@ _HEADS = (
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``inbox dismiss``."""
     parser.add_argument("ids", metavar="TASK", nargs="*", default=[], help="id from `hivemesh inbox --state result`")
     parser.add_argument("--runs", action="store_true", help="the results of all runs; those of agents stay")

@@ -53,7 +53,7 @@ _MODES = {
 }
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``init``."""
     modes = parser.add_mutually_exclusive_group()
     for mode, about in _MODES.items():

@@ -41,16 +41,12 @@ _GATE = "only if this kind of approval is asked for, such as spec or plan"
 _REASONS = {"retry": "words for the next attempt", "pause": "why; a step gets these words at its next turn"}
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
-    if name in ("jobs", "goals"):
-        _add_list(parser)
-        return
     from node.cli.commands.job import diff_accept_apply, stats
 
     commands = parser.add_subparsers(required=True)
     _add_starts(commands)
-    _add_list(commands.add_parser("list"))
     show = _command(commands, "show", "list_show.show")
     _add_id(show)
     show.add_argument("--log", action="store_true", help="print every transition and verdict")
@@ -74,13 +70,14 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     discard = _command(commands, "discard", "orders.discard")
     _add_id(discard)
     discard.add_argument("--reason", metavar="TEXT", default="", help="why; later jobs learn from it")
-    _add_pull_requests(commands)
+    _add_pull_requests(commands.add_parser("pr").add_subparsers(required=True))
     stats.register_stats(commands.add_parser("stats"))
 
 
-def _command(commands: Any, name: str, act: str) -> argparse.ArgumentParser:
+def _command(commands: Any, name: str, act: str, verb: str = "") -> argparse.ArgumentParser:
+    """Add a sub-command; ``verb`` is the node's word for it, if that differs."""
     parser: argparse.ArgumentParser = commands.add_parser(name)
-    parser.set_defaults(act=_lazy(act), verb=name)
+    parser.set_defaults(act=_lazy(act), verb=verb or name)
     return parser
 
 
@@ -131,15 +128,14 @@ def _add_id(parser: argparse.ArgumentParser, metavar: str = "JOB") -> None:
     parser.add_argument("id", metavar=metavar, help=f"id of the job, or the start of the id{more[metavar]}")
 
 
-def _add_list(parser: argparse.ArgumentParser) -> None:
+def declare_list(parser: argparse.ArgumentParser) -> None:
+    """Declare ``job list``."""
     JOBS.add_options(parser)
     parser.add_argument("--here", action="store_true", help="only the jobs of this machine")
     parser.set_defaults(act=_lazy("list_show.list_jobs"))
 
 
 def _add_starts(commands: Any) -> None:
-    run = _command(commands, "run", "start.run")
-    run.add_argument("file", metavar="FILE", help="TOML or JSON; - reads it from stdin")
     start = _command(commands, "start", "start.start")
     start.add_argument("text", metavar="TEXT", nargs="*", help="the goal, in quotes; - reads it from stdin")
     start.add_argument("--plan", metavar="FILE", help="take this plan instead of a goal")
@@ -154,7 +150,24 @@ def _add_starts(commands: Any) -> None:
     )
     start.add_argument("--lead", metavar="AGENT[:MODEL]", help="the agent that plans and leads")
     start.add_argument("--plan-only", action="store_true", help="print the plan as a file, and run none of its steps")
-    add = _command(commands, "add", "start.add")
+    _add_start_options(start)
+    files = commands.add_parser("file").add_subparsers(required=True)
+    check = _command(files, "check", "file.check")
+    check.add_argument("file", metavar="FILE", help="TOML or JSON; - reads it from stdin")
+    init = _command(files, "init", "file.init")
+    init.add_argument("file", metavar="FILE", nargs="?", default="tasks.toml", help="default: tasks.toml")
+    init.add_argument("--force", action="store_true", help="overwrite the file")
+
+
+def declare_file(parser: argparse.ArgumentParser) -> None:
+    """Declare ``job start --file``."""
+    parser.add_argument("--file", metavar="FILE", required=True, help="TOML or JSON; - reads it from stdin")
+    _add_start_options(parser)
+    parser.set_defaults(act=_lazy("start.run"))
+
+
+def declare_single(add: argparse.ArgumentParser) -> None:
+    """Declare ``job start --single``."""
     add.add_argument(
         "text", metavar="PROMPT", nargs="*", help="what the agent should do, in quotes; - reads it from stdin"
     )
@@ -172,28 +185,27 @@ def _add_starts(commands: Any) -> None:
         add.add_argument(option, metavar=metavar, help=about)
     add.add_argument("--max-retries", metavar="2", type=int, help="attempts after the first")
     add.add_argument("--timeout-min", metavar="45", type=_minutes, help="minutes of one attempt")
-    for parser in (run, start, add):
-        add_auto_option(parser)
-        parser.add_argument("--on", metavar="MACHINE", help="let this machine keep the job, so that this one may sleep")
-        parser.add_argument(
-            "--where", metavar="WISH", action="append", help="only machines that meet this, as for run; repeatable"
-        )
-        parser.add_argument("--after", metavar="JOB", help="follow up this job, which must be accepted")
-        parser.add_argument(
-            "--deliver",
-            metavar="local|pr",
-            choices=("local", "pr"),
-            help="pr: a pull request for each stage; default: as the profile says",
-        )
-        parser.add_argument("--parallel", metavar="N", type=int, help="steps at one time")
-        parser.add_argument("--budget-usd", metavar="5", type=_usd, help="money for the whole job")
-        parser.add_argument("--dry-run", action="store_true", help="show what would run, and start nothing")
-        parser.add_argument("-d", "--detach", action="store_true", help="print the id of the job and return")
-    check = _command(commands, "check", "file.check")
-    check.add_argument("file", metavar="FILE", help="TOML or JSON; - reads it from stdin")
-    init = _command(commands, "init", "file.init")
-    init.add_argument("file", metavar="FILE", nargs="?", default="tasks.toml", help="default: tasks.toml")
-    init.add_argument("--force", action="store_true", help="overwrite the file")
+    _add_start_options(add)
+    add.set_defaults(act=_lazy("start.add"))
+
+
+def _add_start_options(parser: argparse.ArgumentParser) -> None:
+    add_auto_option(parser)
+    parser.add_argument("--on", metavar="MACHINE", help="let this machine keep the job, so that this one may sleep")
+    parser.add_argument(
+        "--where", metavar="WISH", action="append", help="only machines that meet this, as for run; repeatable"
+    )
+    parser.add_argument("--after", metavar="JOB", help="follow up this job, which must be accepted")
+    parser.add_argument(
+        "--deliver",
+        metavar="local|pr",
+        choices=("local", "pr"),
+        help="pr: a pull request for each stage; default: as the profile says",
+    )
+    parser.add_argument("--parallel", metavar="N", type=int, help="steps at one time")
+    parser.add_argument("--budget-usd", metavar="5", type=_usd, help="money for the whole job")
+    parser.add_argument("--dry-run", action="store_true", help="show what would run, and start nothing")
+    parser.add_argument("-d", "--detach", action="store_true", help="print the id of the job and return")
 
 
 def _minutes(text: str) -> float:
@@ -213,36 +225,46 @@ def _usd(text: str) -> float:
 
 
 def _add_pull_requests(commands: Any) -> None:
-    _add_id(_command(commands, "prs", "pr.run"))
-    _add_id(_command(commands, "deliver", "pr.run"))
+    _add_id(_command(commands, "list", "pr.run", "prs"))
+    _add_id(_command(commands, "open", "pr.run", "deliver"))
     watch = _command(commands, "watch", "pr.run")
     _add_id(watch)
     watch.add_argument("--off", action="store_true", help="stop: push, poll and fix nothing")
     _add_id(_command(commands, "comment", "pr.comment"))
 
 
+def declare_finish(parser: argparse.ArgumentParser) -> None:
+    """Declare ``job cancel --finish``."""
+    _add_id(parser)
+    parser.set_defaults(act=_lazy("orders.on_step"), verb="finish", step="", reason="")
+
+
 def _add_orders(commands: Any) -> None:
+    revise = commands.add_parser("revise").add_subparsers(required=True)
     for verb, text in _AT_GATE.items():
-        parser = _command(commands, verb, "orders.at_gate")
+        is_verdict = verb in ("approve", "reject")
+        parser = _command(
+            commands if is_verdict else revise, "plan" if verb == "changes" else verb, "orders.at_gate", verb
+        )
         _add_id(parser, "JOB[/APPROVAL]")
         parser.set_defaults(text=[], hold=None, gate=None)
         if text:
             parser.add_argument("text", metavar="TEXT", nargs="*", help=text)
         parser.add_argument("--digest", metavar="D", default="", help="only if this is still the version that waits")
-        if verb in ("approve", "reject"):
+        if is_verdict:
             parser.add_argument("--hold", metavar="NAME", help="the steps that were added later under this name")
         parser.add_argument("--gate", metavar="KIND", help=_GATE)
-    edit = _command(commands, "edit", "orders.edit")
+    edit = _command(revise, "edit", "orders.edit")
     _add_id(edit, "JOB[/APPROVAL]")
     edit.add_argument("file", metavar="FILE", nargs="?", help="take this file instead of opening $EDITOR")
     edit.add_argument("--gate", metavar="KIND", help=_GATE)
-    change = _command(commands, "change", "orders.change")
+    change = _command(revise, "replace", "orders.change")
     _add_id(change)
     change.add_argument(
         "file", metavar="FILE", help="the whole new plan, or a list of [[edit]] tables; - reads it from stdin"
     )
-    for verb, metavar in (("say", "JOB[/STEP]"), ("more", "JOB")):
-        parser = _command(commands, verb, "orders.with_text")
+    for group, verb, metavar in ((commands, "say", "JOB[/STEP]"), (revise, "more", "JOB")):
+        parser = _command(group, verb, "orders.with_text")
         _add_id(parser, metavar)
         parser.add_argument("text", metavar="TEXT", nargs="+", help="in quotes; - reads it from stdin")
         if verb == "say":
@@ -254,10 +276,7 @@ def _add_orders(commands: Any) -> None:
         parser.add_argument(
             "--reason", metavar="TEXT", default="", help=_REASONS.get(verb, "why; it stands in the job's log")
         )
-    finish = _command(commands, "finish", "orders.on_step")
-    _add_id(finish)
-    finish.set_defaults(step="", reason="")
-    promote = _command(commands, "promote", "orders.promote")
+    promote = _command(revise, "promote", "orders.promote")
     _add_id(promote)
     promote.add_argument(
         "text", metavar="TEXT", nargs="*", help="what is to be planned; default: what the goal still needs"

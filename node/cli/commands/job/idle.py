@@ -14,7 +14,7 @@ from node.cli.folder import current_folder
 _READ_BYTES_MAX = (256 << 10) + 1
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``idle``."""
     parser.add_argument(
         "word",

@@ -13,7 +13,7 @@ from node.cli.table import Column, print_table
 _ROLE = "lead, writer.small, writer.medium, writer.hard, reviewer, helper or brainstorm"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``models``."""
     parser.add_argument("--refresh", action="store_true", help="ask the installed agents for their models again")
     parser.set_defaults(act=_show)

@@ -12,7 +12,7 @@ from node.cli.table import print_table
 
 
 def run(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job prs``, ``job deliver`` or ``job watch``, which all end with the list."""
+    """Run ``job pr list|open|watch``, which all end with the list."""
     found: Any = call(
         console.home,
         f"job.{arguments.verb}",

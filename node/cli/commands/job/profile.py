@@ -26,7 +26,7 @@ _AFTER_SETUP = (
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``profile``."""
     inner = parser.add_subparsers(required=True)
     inner.add_parser("status").set_defaults(act=_status)
@@ -34,7 +34,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     detect.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
     detect.set_defaults(act=_detect)
     inner.add_parser("show").set_defaults(act=_show)
-    inner.add_parser("use", aliases=["confirm"]).set_defaults(act=_use)
+    inner.add_parser("use").set_defaults(act=_use)
     inner.add_parser("reject").set_defaults(act=_reject)
     edit = inner.add_parser("edit")
     edit.add_argument(

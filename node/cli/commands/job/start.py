@@ -35,12 +35,12 @@ EXIT_OF_ANTHREX_WITHOUT_PROFILE = 3
 
 
 def run(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job run``."""
+    """Run ``job start --file``."""
     return _start_plan(load_plan(read_file(arguments.file), arguments.file, console), {}, arguments, console)
 
 
 def add(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job add``, which is ``job run`` with a file of one step."""
+    """Run ``job start --single``, which is like a file of one step."""
     if bool(arguments.text) == (arguments.prompt is not None):
         raise Usage(
             "job start --single takes one prompt", hint='hivemesh job start --single "PROMPT" --verify "COMMAND"'

@@ -13,9 +13,8 @@ from node.cli.commands.lesson.list_add_remove import SLOW_S
 from node.cli.console import Console, counted, shown
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the subcommand."""
-    parser = inner.add_parser("promote")
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``lesson add --evidence``."""
     parser.add_argument(
         "message", nargs="?", metavar="MESSAGE", help="id of a message; of a handoff, what was tried is taken"
     )

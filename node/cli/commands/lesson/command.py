@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.commands.lesson import add_evidence, export_import, list_add_remove, list_prompt, share, show_mute, sync
+from node.cli.commands.lesson import export_import, list_add_remove, show_mute, sync
 
-SUBCOMMANDS = (list_add_remove, show_mute, list_prompt, add_evidence, share, export_import, sync)
+SUBCOMMANDS = (list_add_remove, show_mute, export_import, sync)
 """Modules of the subcommands, in the order of the help."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``hive``."""
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``lesson``."""
     inner = parser.add_subparsers(required=True)
     for module in SUBCOMMANDS:
         module.add_to(inner)

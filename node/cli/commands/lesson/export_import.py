@@ -103,7 +103,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
         return import_departed(console, arguments.departed)
     if arguments.clear == (arguments.file is not None):
         raise Usage("lesson import needs either FILE or --clear")
-    if arguments.clear and not arguments.is_old_spelling:
+    if arguments.clear:
         console.confirm_deletion("Remove all imported lessons?")
     operation, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))
     return console.show(call(console.home, operation, timeout_s=600.0, data=data), _print_imported, arguments)

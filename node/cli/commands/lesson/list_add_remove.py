@@ -46,9 +46,8 @@ SLOW_S = 600.0
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
     inner.add_parser("status").set_defaults(act=_status)
-    inner.add_parser("stats").set_defaults(act=_stats)
-    _list_arguments(inner.add_parser("lessons", aliases=["knowledge"]))
-    learn = inner.add_parser("learn")
+    _list_arguments(inner.add_parser("list"))
+    learn = inner.add_parser("add")
     learn.add_argument("text", nargs="?", metavar="TEXT", help="the lesson in words, or a remark on a verdict")
     verdicts = learn.add_mutually_exclusive_group()
     for verdict in ("approve", "deny"):
@@ -68,21 +67,17 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     learn.set_defaults(act=_learn)
     accept = _id_arguments(inner.add_parser("accept"), _accept)
     accept.add_argument("--undo", action="store_true", help="withdraw the acceptance")
-    forget = inner.add_parser("forget")
+    _id_arguments(inner.add_parser("reject"), _withdraw).set_defaults(undo=False)
+    forget = inner.add_parser("remove")
     forget.add_argument("lessons", nargs="*", metavar="LESSON", help="id of a lesson, or the start of the id")
     forget.add_argument("--reset", action="store_true", help="let new decisions teach all forgotten lessons again")
     forget.set_defaults(act=_forget)
     inner.add_parser("distill").set_defaults(act=_distill)
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``lessons``."""
-    parser.set_defaults(undo=False, reset=False)
-    inner = parser.add_subparsers()
-    _list_arguments(inner.add_parser("list"))
-    _id_arguments(inner.add_parser("approve"), _accept)
-    _id_arguments(inner.add_parser("reject"), _withdraw)
-    _id_arguments(inner.add_parser("forget"), _forget)
+def declare_counts(parser: argparse.ArgumentParser) -> None:
+    """Declare ``lesson status --counts``."""
+    parser.set_defaults(act=_stats)
 
 
 def _list_arguments(parser: argparse.ArgumentParser) -> None:
@@ -388,9 +383,9 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
         return console.show(
             done, lambda *_: console.text(f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again")
         )
-    if is_one and not arguments.is_old_spelling:
+    if is_one:
         console.confirm_deletion(f"Forget lesson {shown(named[0])} on all your machines?")
-    elif not is_one and console.asks_person():
+    elif console.asks_person():
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
     args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
     found: Any = call(console.home, "hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)

@@ -12,9 +12,8 @@ from node.cli.console import Console
 from node.learning.lessons.wording import left_out_note
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the subcommand."""
-    parser = inner.add_parser("curriculum")
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``lesson list --prompt``."""
     parser.add_argument("--project", metavar="PROJECT", help="for this project (default: that of this folder)")
     parser.add_argument(
         "--files", nargs="+", action="extend", metavar="PATH", help="for work on these files or folders"

@@ -22,7 +22,7 @@ _MACHINE_STATES = {
 }
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``lesson memory``."""
     parser.add_argument("--project", metavar="NAME", help="only this project; for --restore, default: this folder's")
     parser.add_argument("--restore", metavar="NOTE", help="undo the last deletion or change of a note")

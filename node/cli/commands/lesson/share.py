@@ -8,6 +8,7 @@ from typing import Any
 
 from node.base.projects.work_tree import working_folder
 from node.cli.client import call
+from node.cli.commands.lesson.show_mute import declare_trust
 from node.cli.console import Console, counted, shown
 
 REASONS = {
@@ -23,20 +24,22 @@ REASONS = {
 """Reasons why a lesson is withheld, in words."""
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the subcommands of this module."""
-    for verb, option, whom in (
-        ("share", "--with", "the person; without one, the lessons are no longer hidden"),
-        ("hide", "--from", "only from this person; default: from everybody"),
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``lesson share``."""
+    inner = parser.add_subparsers(required=True)
+    declare_trust(inner.add_parser("trust"))
+    for name, verb, option, whom in (
+        ("add", "share", "--with", "the person; without one, the lessons are no longer hidden"),
+        ("remove", "hide", "--from", "only from this person; default: from everybody"),
     ):
-        one = inner.add_parser(verb)
+        one = inner.add_parser(name)
         one.add_argument("lesson", nargs="?", metavar="LESSON", help="id of one lesson, or the start of the id")
         one.add_argument("--project", metavar="NAME", help="all lessons of this project, later ones too")
         one.add_argument("--language", metavar="NAME", help="all lessons for this language, later ones too")
         one.add_argument("--global", action="store_true", help="all global lessons, later ones too")
         one.add_argument(option, dest="person", metavar="PERSON", help=whom)
         one.set_defaults(act=_change, verb=f"hive.{verb}")
-    preview = inner.add_parser("preview")
+    preview = inner.add_parser("list")
     preview.add_argument("--with", dest="person", metavar="PERSON", help="only what this person gets")
     preview.set_defaults(act=_preview)
 

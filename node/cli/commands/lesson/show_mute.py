@@ -43,24 +43,30 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     show = inner.add_parser("show")
     show.add_argument("lesson", metavar="LESSON", help="id of the lesson, or the start of the id")
     show.set_defaults(act=_show)
-    advise = inner.add_parser("advise")
-    advise.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
-    advise.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")
-    advise.add_argument("--project", metavar="NAME", help="use this project's lessons; default: those of this folder's")
-    advise.set_defaults(act=_advise)
-    trust = inner.add_parser("trust")
-    trust.add_argument("person", metavar="PERSON", nargs="?", help="another person of the fleet")
-    trust.add_argument(
+    mute = inner.add_parser("mute")
+    mute.add_argument("target", metavar="PERSON|LESSON", help="a person's name, or the id of a lesson")
+    mute.add_argument("--undo", action="store_true", help="use them again")
+    mute.set_defaults(act=_mute)
+
+
+def declare_advise(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule test --lessons``."""
+    parser.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
+    parser.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")
+    parser.add_argument("--project", metavar="NAME", help="use this project's lessons; default: those of this folder's")
+    parser.set_defaults(act=_advise)
+
+
+def declare_trust(parser: argparse.ArgumentParser) -> None:
+    """Declare ``lesson share trust``."""
+    parser.add_argument("person", metavar="PERSON", nargs="?", help="another person of the fleet")
+    parser.add_argument(
         "level",
         nargs="?",
         choices=("high", "normal", "none"),
         help="half of your weight, a quarter, or not even listed",
     )
-    trust.set_defaults(act=_trust)
-    mute = inner.add_parser("mute")
-    mute.add_argument("target", metavar="PERSON|LESSON", help="a person's name, or the id of a lesson")
-    mute.add_argument("--undo", action="store_true", help="use them again")
-    mute.set_defaults(act=_mute)
+    parser.set_defaults(act=_trust)
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:

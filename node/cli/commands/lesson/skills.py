@@ -20,7 +20,7 @@ SLOW_S = 120.0
 """Longest wait for the node, which asks the other machines and reads transcripts."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``skills``."""
     parser.set_defaults(act=_list)
     inner = parser.add_subparsers()

@@ -12,7 +12,7 @@ from node.cli.console import Console, shown
 from node.cli.table import Column, print_table
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the subcommands of ``cluster``."""
     parser.set_defaults(act=_list)
     commands = parser.add_subparsers()

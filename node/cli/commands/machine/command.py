@@ -11,7 +11,7 @@ from mesh.base.quantities import parse_duration_s
 from node.base import replies
 from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, age, shown, size
-from node.cli.lists import Listing, fields, filters_of, refuse_list_options
+from node.cli.lists import Listing, fields, filters_of
 from node.cli.table import Column, local_time, machine, print_fields, print_table
 
 DISCOVER_S_MAX = 30
@@ -48,39 +48,40 @@ MEMBERS_HEADS = (
 DISCOVER_HEADS = (Column("MACHINE"), Column("NETWORK ID", 2), Column("ADDRESSES"), Column("PORT", 1))
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of these commands."""
-    if name == "discover":
-        parser.add_argument("--timeout", metavar="3s", default="3s", help="how long to listen, at most 30s")
-        parser.set_defaults(act=_discover)
-    elif name == "mesh":
-        inner = parser.add_subparsers(required=True)
-        inner.add_parser("show").set_defaults(act=_mesh_show)
-        renew = inner.add_parser("renew")
-        renew.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
-        renew.set_defaults(act=_renew)
-        inner.add_parser("identity").set_defaults(act=_mesh_identity)
-        from node.cli.commands.machine.key_promote import declare_promote
-        from node.cli.commands.machine.key_root import declare
-        from node.cli.commands.machine.key_rotate import declare_approve, declare_rotate
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``machine list|discover|forget``."""
+    inner = parser.add_subparsers(required=True)
+    listing = inner.add_parser("list")
+    MACHINES.add_options(listing)
+    listing.add_argument(
+        "--rights", action="store_true", help="show what each machine may do on this one, and the setting behind it"
+    )
+    listing.set_defaults(act=_peers)
+    discover = inner.add_parser("discover")
+    discover.add_argument("--timeout", metavar="3s", default="3s", help="how long to listen, at most 30s")
+    discover.set_defaults(act=_discover)
+    forget = inner.add_parser("forget")
+    forget.add_argument("nodes", metavar="MACHINE", nargs="*", help="name or fingerprint of a gone or expelled machine")
+    forget.add_argument("--gone", action="store_true", help="all of them")
+    forget.set_defaults(act=_forget)
 
-        declare_promote(inner.add_parser("promote"))
-        declare_rotate(inner.add_parser("rotate-key"))
-        declare_approve(inner.add_parser("approve"))
-        declare(inner.add_parser("root"))
-    else:
-        MACHINES.add_options(parser)
-        parser.add_argument(
-            "--rights", action="store_true", help="show what each machine may do on this one, and the setting behind it"
-        )
-        parser.set_defaults(act=_peers)
-        inner = parser.add_subparsers()
-        forget = inner.add_parser("forget")
-        forget.add_argument(
-            "nodes", metavar="MACHINE", nargs="*", help="name or fingerprint of a gone or expelled machine"
-        )
-        forget.add_argument("--gone", action="store_true", help="all of them")
-        forget.set_defaults(act=_forget)
+
+def declare_key(parser: argparse.ArgumentParser) -> None:
+    """Declare ``machine key``."""
+    from node.cli.commands.machine.key_promote import declare_promote
+    from node.cli.commands.machine.key_root import declare
+    from node.cli.commands.machine.key_rotate import declare_approve, declare_rotate
+
+    inner = parser.add_subparsers(required=True)
+    inner.add_parser("list").set_defaults(act=_mesh_show)
+    renew = inner.add_parser("renew")
+    renew.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
+    renew.set_defaults(act=_renew)
+    inner.add_parser("show").set_defaults(act=_mesh_identity)
+    declare_promote(inner.add_parser("promote"))
+    declare_rotate(inner.add_parser("rotate"))
+    declare_approve(inner.add_parser("approve"))
+    declare(inner.add_parser("root"))
 
 
 def _peers(arguments: argparse.Namespace, console: Console) -> int:
@@ -143,7 +144,6 @@ def _link(row: replies.Peer) -> str | None:
 
 
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
-    refuse_list_options(arguments, "machine list")
     if bool(arguments.nodes) == arguments.gone:
         raise Usage("machine forget needs machines or --gone", hint="hivemesh machine forget --gone")
     found: Any = call(console.home, "peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})

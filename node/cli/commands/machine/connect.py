@@ -18,7 +18,7 @@ HEADS = (Column("STATE"), Column("MACHINE"), Column("SSH ROUTE"))
 _ADD = "hivemesh machine connect MACHINE ssh://USER@HOST"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``connect``."""
     parser.add_argument("node", metavar="MACHINE", nargs="?", help="name or fingerprint of a machine")
     parser.add_argument(

@@ -74,7 +74,7 @@ def invite_by_ssh(arguments: argparse.Namespace, invite: Mapping[str, object], c
     """
     others = {
         "--uses": arguments.uses != 1,
-        "--ttl": arguments.ttl is not None,
+        "--expires": arguments.ttl is not None,
         "--code": arguments.code,
         "--words": arguments.words,
         "--qr": arguments.qr,
@@ -413,7 +413,7 @@ class RemoteMachine:
             raise Refused(
                 f"{self._host} is in another mesh, with {counted(others, 'other machine')}",
                 reason="in_a_mesh",
-                hint=f"to leave that mesh: {self._there('leave')}",
+                hint=f"to leave that mesh: {self._there('machine', 'leave')}",
             )
         return None
 
@@ -445,7 +445,7 @@ class RemoteMachine:
             return self._judge(output), issuer is None
         except NodeError as error:
             if error.reason == "in_a_mesh":
-                error.hint = f"to leave it: {self._there('leave')}"
+                error.hint = f"to leave it: {self._there('machine', 'leave')}"
             raise
 
     def _reach(self, added: Mapping[str, Any], *, is_relay: bool, must: bool) -> None:
@@ -498,7 +498,7 @@ class RemoteMachine:
     def _start_at_boot(self, name: str) -> None:
         """Install the service of a relay, at which nobody logs in."""
         try:
-            facts = self._call("service", "install", "--yes")
+            facts = self._call("self", "service", "install", "--yes")
         except NodeError as error:
             problem = error.message.removeprefix(f"{self._host}: ")
             fix = f"add the line `@reboot {self._command} up -d` with `crontab -e`"
@@ -590,7 +590,7 @@ class RemoteMachine:
                 )
             else:
                 self._advise("it has the hooks already, or no agent; after installing one", self._there("init"))
-        self._check_service(self._try("service", "install", "--yes"))
+        self._check_service(self._try("self", "service", "install", "--yes"))
 
     def _offer_tasks(self, name: str, sandbox: str) -> None:
         """Ask whether the user's other machines may run tasks there; without a terminal, print how to allow it."""
@@ -611,7 +611,7 @@ class RemoteMachine:
         found = self._offer(
             "Start its node at every boot?",
             "to start its node at every boot",
-            ("service", "install", "--yes"),
+            ("self", "service", "install", "--yes"),
             default=True,
         )
         self._check_service(found)

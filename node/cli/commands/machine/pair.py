@@ -51,7 +51,7 @@ _AGAIN = {
 }
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``pair``, which has no arguments."""
     parser.set_defaults(act=_pair)
 

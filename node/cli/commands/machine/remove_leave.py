@@ -21,11 +21,13 @@ from node.cli.shared.tasks.unclaimed import unclaimed_lines
 from node.cli.table import local_time, machine
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of these commands."""
-    if name == "leave":
-        parser.set_defaults(act=_leave)
-        return
+def declare_leave(parser: argparse.ArgumentParser) -> None:
+    """Declare ``machine leave``."""
+    parser.set_defaults(act=_leave)
+
+
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``machine remove``."""
     parser.add_argument("nodes", metavar="MACHINE", nargs="+", help="names or fingerprints of machines")
     parser.add_argument(
         "--keep",

@@ -19,7 +19,7 @@ _BY_NAME = {
 _RIGHTS = _FOR_ALL | _BY_NAME
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``machine trust``."""
     parser.add_argument("node", metavar="MACHINE", nargs="?", help="another machine; default: list all")
     for right, words in _FOR_ALL.items():

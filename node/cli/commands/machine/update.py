@@ -23,7 +23,7 @@ _WORDS = {
 }
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``update``."""
     parser.add_argument("nodes", nargs="*", metavar="MACHINE", help="machines of yours that get this machine's version")
     parser.add_argument("--all", action="store_true", help="all your other machines")

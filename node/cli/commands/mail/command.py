@@ -47,11 +47,8 @@ MAIL = Listing(
 Row = Mapping[str, Any]
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``send``, or the subcommands of ``mail``."""
-    if name == "send":
-        _register_send(parser)
-        return
+def declare_list(parser: argparse.ArgumentParser) -> None:
+    """Declare ``mail list``."""
     parser.add_argument(
         "--role",
         metavar="ROLE",
@@ -64,11 +61,19 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kind", metavar="KIND", help="only this kind; interrupt means all interrupts")
     MAIL.add_options(parser)
     parser.set_defaults(act=_read)
+
+
+def declare_sent(parser: argparse.ArgumentParser) -> None:
+    """Declare ``mail list --sent``."""
+    MAIL.add_options(parser)
+    parser.add_argument("--all", action="store_true", help=f"the newest {LISTED_MAX}, not only 100")
+    parser.set_defaults(act=_sent)
+
+
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``mail``."""
+    declare_list(parser)
     commands = parser.add_subparsers()
-    sent = commands.add_parser("sent")
-    MAIL.add_options(sent)
-    sent.add_argument("--all", action="store_true", help=f"the newest {LISTED_MAX}, not only 100")
-    sent.set_defaults(act=_sent)
     for word, act in (("show", _show), ("take", _take), ("ack", _ack)):
         one = commands.add_parser(word)
         one.add_argument("message", metavar="ID", help="the id of the message, or its start")
@@ -83,7 +88,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         one.set_defaults(act=_subscribe, off=word == "unsubscribe")
 
 
-def _register_send(parser: argparse.ArgumentParser) -> None:
+def declare_send(parser: argparse.ArgumentParser) -> None:
+    """Declare ``mail send``."""
     parser.add_argument(
         "to",
         metavar="TO",
@@ -112,7 +118,7 @@ def _register_send(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--reply", metavar="ID", help="answer this message, in its thread")
     parser.add_argument("--dedupe", metavar="KEY", help="send nothing while a message with this key is unread")
     parser.add_argument(
-        "--expires", "--ttl", dest="ttl", metavar="DURATION", help="let it expire after this time; default and most: 7d"
+        "--expires", dest="ttl", metavar="DURATION", help="let it expire after this time; default and most: 7d"
     )
     parser.add_argument("--wait", metavar="DURATION", help="wait so long until it is done, and print the result")
     parser.add_argument("--from", dest="from_session", help=argparse.SUPPRESS)  # Never the sender, which is proven.

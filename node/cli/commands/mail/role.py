@@ -26,7 +26,7 @@ ROLES = Listing(
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the subcommands of ``role``."""
     parser.set_defaults(act=_show)
     commands = parser.add_subparsers()

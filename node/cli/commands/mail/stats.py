@@ -12,7 +12,7 @@ from node.cli.console import Console, age, shown
 from node.cli.since import parse_since_ms
 
 
-def register_stats(parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument(
         "--since", metavar="WHEN", default="24h", help="an age such as 7d, or a date or time; default: 24h"

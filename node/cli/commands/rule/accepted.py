@@ -11,13 +11,20 @@ from node.cli.console import Console, shown
 from node.cli.table import print_table
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the commands of the accepted lines."""
-    for name, act in (("starter", _starter), ("lines", _lines)):
-        parser = inner.add_parser(name)
-        parser.add_argument("--project", metavar="P", help="only for this project")
-        parser.set_defaults(act=act)
-    parser = inner.add_parser("remove")
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule list --accepted``."""
+    parser.add_argument("--project", metavar="P", help="only for this project")
+    parser.set_defaults(act=_lines)
+
+
+def declare_starter(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule suggest --starter``."""
+    register(parser)
+    parser.set_defaults(act=_starter)
+
+
+def declare_remove(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule remove --accepted``."""
     parser.add_argument(
         "ids",
         metavar="ID",

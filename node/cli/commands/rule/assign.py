@@ -14,22 +14,20 @@ from node.cli.client import call
 from node.cli.console import Console, counted, shown
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``project``."""
-    inner = parser.add_subparsers(required=True)
-    assign = inner.add_parser("assign")
-    assign.add_argument(
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``rule assign``."""
+    parser.add_argument(
         "folder",
         metavar="FOLDER",
         nargs="?",
         help="a git repository, or its id in a warning; default: the current directory",
     )
-    assign.add_argument(
+    parser.add_argument(
         "--project", metavar="NAME", help="the name in the lines and shares; default: that of the repository"
     )
-    assign.add_argument("--carry", action="store_true", help="assign the project's files of tasks.carry instead")
-    assign.add_argument("--lessons", action="store_true", help="assign its lessons without a repository instead")
-    assign.set_defaults(act=_assign)
+    parser.add_argument("--carry", action="store_true", help="assign the project's files of tasks.carry instead")
+    parser.add_argument("--lessons", action="store_true", help="assign its lessons without a repository instead")
+    parser.set_defaults(act=_assign)
 
 
 def _assign(arguments: argparse.Namespace, console: Console) -> int:

@@ -16,6 +16,7 @@ from typing import Any
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.text import text_of
 from node.base.agents.registry import NAMES, refusal
+from node.base.command_names import shown_spelling
 from node.base.config.file import read_keys
 from node.base.config.gate_rules import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
 from node.base.config.lost_settings import lost_warnings, remember_settings
@@ -36,7 +37,7 @@ from node.cli.commands.rule.everywhere import (
     shared_lines,
     widening_command,
 )
-from node.cli.commands.rule.test import compiled_rules, declare_question
+from node.cli.commands.rule.test import compiled_rules
 from node.cli.console import Console, counted, shown
 from node.cli.folder import current_folder
 from node.cli.shared.agents.coverage import print_coverage
@@ -64,8 +65,8 @@ _ORIGINS = {"HEAD": "only in HEAD", "remembered": "no longer in the file; holds 
 Row = dict[str, Any]
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``rules``."""
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``rule``."""
     parser.set_defaults(act=_list)
     inner = parser.add_subparsers()
     inner.add_parser("list")
@@ -83,7 +84,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     remove.set_defaults(act=_remove)
     inner.add_parser("init").set_defaults(act=_init)
     inner.add_parser("check").set_defaults(act=_check)
-    declare_question(inner.add_parser("test"))
     taking = inner.add_parser("import")
     taking.add_argument("file", metavar="FILE", nargs="?", help=f"default: {' and '.join(OWN_FILES)}")
     taking.set_defaults(act=_import)
@@ -135,7 +135,17 @@ def _rows(console: Console) -> list[Row]:
 
 def _doubt(line: str) -> Row:
     found = find_unmatched(line)
-    return {"warning": found and found.why, "instead": found.instead if found else []}
+    return {"warning": found and found.why, "instead": found.instead if found else [], "renamed": _renamed(line)}
+
+
+def _renamed(line: str) -> str | None:
+    """Return today's spelling of a rule's ``hivemesh`` command, if it has an old one."""
+    pattern = parse_rule_untrusted(line).pairs.get("command", "") if line and not _fault(line) else ""
+    words = pattern.replace("*", " ").split()
+    if words[:1] != ["hivemesh"]:
+        return None
+    today = ["hivemesh", *shown_spelling(words[1:])]
+    return None if today == words else " ".join(today)
 
 
 def _print_doubt(row: Row, console: Console) -> None:
@@ -205,6 +215,11 @@ def _print(rows: list[Row], console: Console) -> None:
                 console.text(shown(f"      ^ {remark}"), indent=8)
             if row["warning"]:
                 _print_doubt(row, console)
+            if row["renamed"]:
+                effect = "does not allow" if row["rule"].lower().startswith("allow") else "covers"
+                console.text(
+                    shown(f"      ^ this command is now `{row['renamed']}`, which the rule {effect}"), indent=8
+                )
     console.flush()
     invalid = [row for row in rows if row["state"] == "invalid"]
     if invalid and invalid[0]["origin"] == "own":
@@ -257,10 +272,11 @@ def _check(arguments: argparse.Namespace, console: Console) -> int:
                 "active": len(rows) - len(problems),
                 "problems": _masked(problems),
                 "warnings": _masked(doubted),
+                "renamed": _masked([row for row in rows if row["renamed"]]),
             }
         )
     else:
-        _print([row for row in rows if row["state"] != "active" or row["warning"]], console)
+        _print([row for row in rows if row["state"] != "active" or row["warning"] or row["renamed"]], console)
         never = f"; {len(doubted)} may never match" if doubted else ""
         console.line(
             f"{counted(len(rows) - len(problems), 'valid rule')}, {invalid} invalid, {len(problems) - invalid} "

@@ -12,9 +12,8 @@ from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``gate drill``."""
-    parser = inner.add_parser("drill")
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule drill``."""
     parser.add_argument(
         "--instructions",
         dest="act",

@@ -38,9 +38,8 @@ _HEADS = (
 _ROW = "{:<8.8} {:<12} {:<10} {:<7} {:<8.8} {:<5.5} {}"
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the subcommands of this module."""
-    parser = inner.add_parser("decisions")
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule log``."""
     declare_filter(parser)
     parser.add_argument("--tool", metavar="TOOL", help="only those about this tool, such as Bash")
     parser.add_argument(

@@ -20,12 +20,13 @@ MODES = {
 }
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the commands of the modes."""
-    for name in ("status", *MODES, "reset"):
-        parser = inner.add_parser(name)
-        parser.add_argument("--project", metavar="P", required=name == "reset", help="only for this project")
-        parser.set_defaults(act=show_status if name == "status" else _set, mode=name if name in MODES else None)
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule mode``."""
+    inner = parser.add_subparsers(required=True)
+    for name in ("show", *MODES, "reset"):
+        one = inner.add_parser(name)
+        one.add_argument("--project", metavar="P", required=name == "reset", help="only for this project")
+        one.set_defaults(act=show_status if name == "show" else _set, mode=name if name in MODES else None)
 
 
 def show_status(arguments: argparse.Namespace, console: Console) -> int:

@@ -9,10 +9,9 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``notify``."""
-    inner = parser.add_subparsers(required=True)
-    inner.add_parser("test").set_defaults(act=_test)
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule test --notices``."""
+    parser.set_defaults(act=_test)
 
 
 def _test(arguments: argparse.Namespace, console: Console) -> int:

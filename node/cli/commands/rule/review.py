@@ -29,9 +29,8 @@ STILL_HOLDS = {
 }
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the subcommands of this module."""
-    parser = inner.add_parser("review")
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule review``."""
     parser.add_argument("decision", metavar="ID", nargs="?", help="start of the id of one decision")
     parser.add_argument("verdict", nargs="?", choices=tuple(_OPPOSITE), help="the right answer to it")
     declare_filter(parser)

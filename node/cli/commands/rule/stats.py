@@ -7,7 +7,6 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from node.cli.commands.mail.stats import register_stats
 from node.cli.commands.rule.log import chosen, declare_filter
 from node.cli.console import Console, counted
 from node.cli.table import Column, print_table
@@ -26,9 +25,9 @@ _COLUMNS = (
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stats``."""
-    inner = parser.add_subparsers()
+    inner = parser.add_subparsers(required=True)
     for view in ("impact", "learning", "accuracy", "times"):
         declare_filter(command := inner.add_parser(view))
         command.set_defaults(act=_stats, view=view, by=None)
@@ -36,7 +35,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
             command.add_argument(
                 "--by", metavar="FIELD", choices=_GROUPS, action="append", help=f"{', '.join(_GROUPS)}; repeatable"
             )
-    register_stats(inner.add_parser("coordination"))
 
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:

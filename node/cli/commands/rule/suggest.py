@@ -9,9 +9,8 @@ from node.cli.client import call
 from node.cli.console import Console, counted, shown
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the subcommands of this module."""
-    parser = inner.add_parser("insights")
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``rule suggest``."""
     parser.add_argument("--all", action="store_true", help="also those that were shown before")
     parser.set_defaults(act=_insights)
 

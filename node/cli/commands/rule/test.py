@@ -36,12 +36,7 @@ _SOURCES = {
 }
 
 
-def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the subcommands of this module."""
-    declare_question(inner.add_parser("ask"))
-
-
-def declare_question(parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments that describe a tool call."""
     parser.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
     parser.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")

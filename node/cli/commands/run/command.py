@@ -28,7 +28,7 @@ _NAMES_MAX = 1_000
 _OF_PLACE = ("PATH", "PWD", "TZ", "TERM", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV")
 
 
-def register(name: str, parser: ArgumentParser) -> None:
+def register(parser: ArgumentParser) -> None:
     """Declare the arguments of ``run``."""
     parser.needs = "a machine and a command"
     parser.if_missing = "for example: hivemesh run any -- make test; to list your machines: hivemesh machine list"

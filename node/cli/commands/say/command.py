@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from node.cli.parser import ArgumentParser
 
 
-def register(name: str, parser: ArgumentParser) -> None:
+def register(parser: ArgumentParser) -> None:
     """Declare the arguments of ``say``."""
     parser.advice = "a text that begins with - needs -- before it, and quotes"
     parser.add_argument("id", metavar="NAME", help=NAME_HELP)
@@ -65,7 +65,7 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
         step = Target("job", target.task["job"] or "", step=target.task["step"] or "")
         return _say_to_other(arguments, console, step, text)
     if _reads_mail(target) and not wants_task:
-        return run_instead(arguments, console, ("send",), target.id, text)
+        return run_instead(arguments, console, ("mail", "send"), target.id, text)
     if target.facts.get("kind") == "terminal":
         raise Usage("that terminal was removed", hint="hivemesh fleet")
     check_known_here(target, "say")

@@ -26,28 +26,36 @@ NODE_S = 5.0
 """Longest wait for the node; a backup does not need it."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``backup`` and ``restore``."""
-    if name == "backup":
-        parser.add_argument(
-            "file", metavar="FILE", nargs="?", help="file or folder to write to; default: a new file in this folder"
-        )
-        parser.add_argument(
-            "--with-owner-key", action="store_true", help="include the key with which you invite your own machines"
-        )
-        parser.add_argument(
-            "--with-root-key", action="store_true", help="include the key that overrules all admins of the fleet"
-        )
-    else:
-        parser.add_argument("file", metavar="FILE", help="the backup")
-        parser.add_argument(
-            "--check", action="store_true", help="only check that the file is whole and the passphrase right"
-        )
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``self backup``."""
+    parser.add_argument(
+        "file", metavar="FILE", nargs="?", help="file or folder to write to; default: a new file in this folder"
+    )
+    parser.add_argument(
+        "--with-owner-key", action="store_true", help="include the key with which you invite your own machines"
+    )
+    parser.add_argument(
+        "--with-root-key", action="store_true", help="include the key that overrules all admins of the fleet"
+    )
+    _add_passphrase(parser)
+    parser.set_defaults(act=_backup)
+
+
+def declare_restore(parser: argparse.ArgumentParser) -> None:
+    """Declare ``self restore``."""
+    parser.add_argument("file", metavar="FILE", help="the backup")
+    parser.add_argument(
+        "--check", action="store_true", help="only check that the file is whole and the passphrase right"
+    )
+    _add_passphrase(parser)
+    parser.set_defaults(act=_restore)
+
+
+def _add_passphrase(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--passphrase-file", metavar="F", help=f"read the passphrase from this file; default: {VARIABLE}, else stdin"
     )
     parser.add_argument("--passphrase", nargs="*", help=argparse.SUPPRESS)
-    parser.set_defaults(act=_backup if name == "backup" else _restore)
 
 
 def refuse_agents(console: Console, operation: str) -> Any:

@@ -11,7 +11,7 @@ from node.cli.console import Console
 BASH = """\
 _hivemesh() {
     local IFS=$'\\n' found
-    if found=$(hivemesh completion bash -- "${COMP_WORDS[@]:0:COMP_CWORD+1}" 2>/dev/null); then
+    if found=$(hivemesh self completion bash -- "${COMP_WORDS[@]:0:COMP_CWORD+1}" 2>/dev/null); then
         COMPREPLY=($found)
     else
         compopt -o default 2>/dev/null || COMPREPLY=($(compgen -f -- "${COMP_WORDS[COMP_CWORD]}"))
@@ -24,7 +24,7 @@ ZSH = """\
 _hivemesh() {
     local found
     local -a lines
-    found=$(hivemesh completion zsh -- "${(@)words[1,CURRENT]}" 2>/dev/null) || { _files; return }
+    found=$(hivemesh self completion zsh -- "${(@)words[1,CURRENT]}" 2>/dev/null) || { _files; return }
     [[ -n $found ]] && lines=("${(@f)found}") && _describe -V hivemesh lines
 }
 if [[ $funcstack[1] == _hivemesh ]]; then _hivemesh "$@"; else compdef _hivemesh hivemesh; fi
@@ -33,21 +33,20 @@ FISH = """\
 function __hivemesh
     set -l typed (commandline -ct)
     test -n "$typed"; or set typed ""
-    set -l found (hivemesh completion fish -- (commandline -opc) $typed 2>/dev/null)
+    set -l found (hivemesh self completion fish -- (commandline -opc) $typed 2>/dev/null)
     and printf '%s\\n' $found
     or __fish_complete_path $typed
 end
 complete -c hivemesh -f -k -a '(__hivemesh)'
 """
 TCSH = """\
-complete hivemesh 'p/*/`hivemesh completion tcsh -- "$COMMAND_LINE"`/'
+complete hivemesh 'p/*/`hivemesh self completion tcsh -- "$COMMAND_LINE"`/'
 """
 SCRIPTS = {"bash": BASH, "zsh": ZSH, "fish": FISH, "tcsh": TCSH}
-"""Scripts by shell. Each calls ``hivemesh completion SHELL -- WORDS``; exit code 1 means that file names are expected.
-"""
+"""Scripts by shell. Each calls this command with ``-- WORDS``; exit code 1 means that file names are expected."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``completion``."""
     parser.add_argument("shell", choices=tuple(SCRIPTS))
     parser.add_argument("words", nargs="*", help=argparse.SUPPRESS)

@@ -20,13 +20,12 @@ DOCTOR_S = 60.0
 """Longest wait for ``doctor``; then the bundle is written without its rows."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``debug``."""
-    bundle = parser.add_subparsers(required=True).add_parser("bundle")
-    bundle.add_argument(
+    parser.add_argument(
         "file", metavar="FILE", nargs="?", help="new file to write, or - for stdout; default: one in this folder"
     )
-    bundle.set_defaults(act=_bundle)
+    parser.set_defaults(act=_bundle)
 
 
 def _bundle(arguments: argparse.Namespace, console: Console) -> int:

@@ -40,7 +40,7 @@ _HEADS = ("KIND", Column("PROJECT", least=12), "COUNT", "SIZE", Column("WHAT", 1
 _DELETED_HEADS = ("DELETED", Column("ID", 2), "WHY", Column("PROJECT", least=10), "SIZE", Column("FILES", least=16))
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``self disk``."""
     parser.add_argument("machine", nargs="?", metavar="MACHINE", help="only this machine")
     action = parser.add_mutually_exclusive_group()

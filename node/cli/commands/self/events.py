@@ -18,9 +18,9 @@ from node.cli.since import parse_since_ms
 SINCE = "24h"
 """Age of the oldest event that is printed without ``--since`` and ``--follow``."""
 LAST_MAX = 10_000
-"""Largest N of ``--last``; more is a usage error."""
+"""Largest N of ``--limit``; more is a usage error."""
 _AGES = (SINCE, "7d", "1970-01-02")
-"""Ages that ``--last`` tries in turn, so that a long journal is seldom read whole."""
+"""Ages that ``--limit`` tries in turn, so that a long journal is seldom read whole."""
 _FIRST = ("at", "event", "session", "task")
 _DETAILS = (
     "node",
@@ -40,19 +40,14 @@ _DETAILS = (
 """Fields that only ``-v`` and ``--json`` print."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument(
         "--since", metavar="WHEN", help=f"an age such as 15m, or a date or time; default: {SINCE}, with --follow now"
     )
     parser.add_argument("-f", "--follow", action="store_true", help="keep running and print new events")
     parser.add_argument(
-        "--limit",
-        "--last",
-        dest="last",
-        type=int,
-        metavar="N",
-        help="only the last N events, of any age unless --since is given",
+        "--limit", dest="last", type=int, metavar="N", help="only the last N events, of any age unless --since is given"
     )
     parser.add_argument(
         "--event", metavar="NAME", help="only this event or family of events, such as claim.taken or mail"
@@ -84,7 +79,7 @@ def _events(arguments: argparse.Namespace, console: Console) -> int:
 def _check(arguments: argparse.Namespace) -> None:
     if arguments.last is not None and (arguments.follow or not 1 <= arguments.last <= LAST_MAX):
         raise Usage(
-            "--last does not go with --follow" if arguments.follow else f"--last must be from 1 to {LAST_MAX}",
+            "--limit does not go with --follow" if arguments.follow else f"--limit must be from 1 to {LAST_MAX}",
             hint="hivemesh self events --help",
         )
     if arguments.event is not None:

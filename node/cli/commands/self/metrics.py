@@ -15,7 +15,7 @@ from node.cli.console import Console, shown
 HOST, PORT = "127.0.0.1", 9464
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     what = parser.add_mutually_exclusive_group()
     what.add_argument(

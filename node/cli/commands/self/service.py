@@ -46,7 +46,7 @@ TOOLS = ("git", "bwrap", *PROGRAMS, "node", "python3", "uv", "cargo", "go")
 LINGER = "loginctl enable-linger"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``service``."""
     inner = parser.add_subparsers(required=True)
     install = inner.add_parser("install")

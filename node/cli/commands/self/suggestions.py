@@ -11,12 +11,12 @@ from typing import Any
 
 from mesh.base.errors import MeshError
 from mesh.base.printable import one_line
-from node.base.command_names import GLOBAL_OPTIONS, released_spelling
+from node.base.command_names import GLOBAL_OPTIONS
 from node.base.home.paths import Home, find_home
 from node.cli.client import call
 from node.cli.commands.help.pages import list_pages
 from node.cli.commands.help.texts import arguments_at, children, find_command
-from node.cli.parser import GlobalOptions, shown_options
+from node.cli.parser import GlobalOptions
 
 NODE_S = 0.5
 """Longest wait for the node; then nothing is suggested."""
@@ -53,7 +53,7 @@ def suggest(words: Sequence[str], environ: Mapping[str, str]) -> list[Suggestion
     arguments = arguments_at(path) if path else []
     action = _expected(arguments, rest)
     if typed.startswith("-") and (action is None or not action.option_strings):
-        own = [(option, one.help or "") for one in arguments for option in shown_options(one) if option[1] == "-"]
+        own = [(option, one.help or "") for one in arguments for option in one.option_strings if option[1] == "-"]
         return _matching(typed, [*own, *_commands(path, typed), *((one, "") for one in (*GLOBAL_OPTIONS, "--help"))])
     if action is None and path == "run":
         return _matching(typed, [("--", "the command follows")])
@@ -61,7 +61,7 @@ def suggest(words: Sequence[str], environ: Mapping[str, str]) -> list[Suggestion
         return [] if rest else _matching(typed, _commands(path, typed))
     if str(action.metavar) in _FILES:
         return None
-    return _matching(typed, _values(released_spelling(path.split())[0], action, rest, find_home(given.home, environ)))
+    return _matching(typed, _values(path, action, rest, find_home(given.home, environ)))
 
 
 def _commands(path: str, typed: str) -> list[Suggestion]:
@@ -121,22 +121,22 @@ def _ids(command: str, action: argparse.Action, home: Home) -> list[Suggestion]:
     """List the names and ids that the node has for an argument."""
     if command in _VERBS and action.metavar == "NAME":
         return _names(home, command)
-    if (action.dest == "session" and action.option_strings) or (command, action.dest) == ("send", "to"):
-        return _from_node(home, *(_RECEIVERS if command == "send" else _PLACES))
-    if command == "mail" and action.metavar == "ID":
+    if (action.dest == "session" and action.option_strings) or (command, action.dest) == ("mail send", "to"):
+        return _from_node(home, *(_RECEIVERS if command == "mail send" else _PLACES))
+    if command.startswith("mail ") and action.metavar == "ID":
         return _from_node(home, "mail.read", _message, {"all": True, "peek": True})
-    if command == "kill" and action.metavar == "ID":
+    if command == "terminal kill" and action.metavar == "ID":
         return [*_from_node(home, *_TASKS), *_from_node(home, *_TERMINALS)]
-    source = _SOURCES.get(
-        str(action.metavar) if action.metavar != "ID" and command != "task" else command,
-        _TASKS if action.metavar == "ID" else None,
-    )
+    if action.metavar == "ID" or command == "task show":
+        source = next((_SOURCES[word] for word in reversed(command.split()) if word in _SOURCES), None)
+    else:
+        source = _SOURCES.get(str(action.metavar))
     return _from_node(home, *source) if source else []
 
 
 def _names(home: Home, verb: str) -> list[Suggestion]:
     """List what a verb takes. Jobs are known by their tasks, so that a Tab loads no feature and asks no machine."""
-    if verb in ("answer", "allow", "deny"):
+    if verb in _ANSWERS:
         return _from_node(home, *_INBOX)
     jobs = _from_node(home, "tasks", lambda row: ((row["job"] or "")[:12], "job"))
     return [*_from_node(home, *_PLACES), *_from_node(home, *_TASKS), *jobs]
@@ -159,7 +159,8 @@ def _message(row: Any) -> Suggestion:
 
 _LISTS = {"job.list": "jobs", "mail.read": "messages"}
 """Operations that return their list as a field."""
-_VERBS = ("show", "logs", "say", "stop", "wait", "open", "diff", "apply", "answer", "allow", "deny")
+_ANSWERS = ("inbox answer", "allow", "deny")
+_VERBS = ("show", "machine show", "logs", "job logs", "say", "stop", "wait", "open", "diff", "apply", *_ANSWERS)
 _OWN = {"all": True, "own": True, "without_git": True}
 _TASKS = ("tasks", lambda row: (row["task"][:12], f"{row['state']}: {' '.join(row['argv']) or row['prompt']}"))
 _TERMINALS = ("fleet", lambda row: (row["terminal_name"] or "", f"{row['agent']} on {row['name']}"), _OWN)
@@ -185,8 +186,8 @@ _SOURCES: dict[
         lambda row: (row["session"] or "", f"{row['project']}: {row['title'] or row['status']}"),
         _OWN,
     ),
-    **dict.fromkeys(("type", "screen", "rename", "restart", "rm"), _TERMINALS),
-    **dict.fromkeys(("attach", "put", "move", "SESSION"), _PLACES),
+    "terminal": _TERMINALS,
+    **dict.fromkeys(("attach", "put", "tui", "SESSION"), _PLACES),
     "inbox": _INBOX,
     "task": _TASKS,
     "invite": ("invite.list", lambda row: (row["id"][:12], row["owner"])),
@@ -198,4 +199,4 @@ _SOURCES: dict[
     "LESSON": ("hive.lessons", lambda row: (row["lesson"][:12], f"{row['tool']}({row['pattern']})")),
     "GRANT": ("access.list", lambda row: (row["grant"], f"{row['project']} {row['label']}")),
 }
-"""By command or metavar: the operation of the node that lists the ids, and how to read one of its rows."""
+"""By a word of the command, or by metavar: the node's operation that lists the ids, and how to read a row."""

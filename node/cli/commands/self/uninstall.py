@@ -43,7 +43,7 @@ _REOPEN_S = 60.0
 _LOOK_S = 0.1
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument("--dry-run", action="store_true", help="only list what would be saved, ended and deleted")
     parser.set_defaults(act=_uninstall)

@@ -28,7 +28,7 @@ BRIEF_PARTS = 20
 """Prompts, texts and tool calls that are shown without ``--turns``."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``session``."""
     inner = parser.add_subparsers(required=True)
     show = inner.add_parser("show")

@@ -16,7 +16,7 @@ from node.cli.names.any_name import with_any_name
 MAY_ASK = "the agent may first ask whether to trust the folder; see hivemesh inbox"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of the command."""
     parser.add_argument("session", metavar="SESSION", help="the start of its id, or the name of its terminal")
     parser.add_argument("node", metavar="MACHINE", nargs="?", help="machine on which it continues")

@@ -15,7 +15,7 @@ from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.commands.share.remove_outsider import ProjectLinks
 from node.cli.console import Console, counted, shown
-from node.cli.lists import Listing, fields, refuse_list_options
+from node.cli.lists import Listing, fields
 from node.cli.table import Column, local_time, machine, print_table
 
 SEEN = {
@@ -35,43 +35,43 @@ _LINK_HEADS = (
     Column("UNTIL"),
 )
 SHARES = Listing(
-    "shares",
-    ("active", "suspended"),
-    fields("project", "person", "see", "id", "name", "session"),
-    without=("machine", "watch"),
+    "shares", ("active", "suspended"), fields("project", "person", "see", "id", "name", "session"), without=("machine",)
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``share`` or ``unshare``."""
-    other = "the id of a link or its session" if name == "unshare" else "with --watch, the id of a session"
-    parser.add_argument("subject", metavar="PROJECT", help=f"name of the project, as fleet shows it; or {other}")
-    if name == "unshare":
-        parser.add_argument(
-            "--with", dest="person", metavar="PERSON", help="only for this person; default: all but outsiders"
-        )
-        parser.set_defaults(act=_unshare)
-        return
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``share add``."""
+    about = "name of the project, as fleet shows it; or with --watch, the id of a session"
+    parser.add_argument("subject", metavar="PROJECT", help=about)
     parser.add_argument("--with", dest="person", metavar="PERSON", help="the person, as `machine list` shows them")
     about = (
         "status (default); detail adds titles, folders, branches, current commands and lessons; "
         "cost adds tokens and cost to that"
     )
     parser.add_argument("--see", metavar="LEVEL", choices=SEEN, help=about)
-    parser.add_argument(
-        "--watch",
-        metavar="DURATION",
-        nargs="?",
-        const=True,
-        help="print a link that shows this session, read-only and redacted, for a time such as 1h; "
-        "in share list, without a time: keep running and show changes",
-    )
+    about = "print a link that shows this session, read-only and redacted, for a time such as 1h"
+    parser.add_argument("--watch", metavar="DURATION", help=about)
     parser.add_argument("--name", metavar="NAME", help="with --watch: name of the link in share list")
     parser.add_argument(
         "--tool-output", action="store_true", help="with --watch: also show what tools printed and read"
     )
-    SHARES.add_options(parser)
     parser.set_defaults(act=_share)
+
+
+def declare_list(parser: argparse.ArgumentParser) -> None:
+    """Declare ``share list``."""
+    SHARES.add_options(parser)
+    parser.set_defaults(act=_list)
+
+
+def declare_remove(parser: argparse.ArgumentParser) -> None:
+    """Declare ``share remove``."""
+    about = "name of the project, as fleet shows it; or the id of a link or its session"
+    parser.add_argument("subject", metavar="PROJECT", help=about)
+    parser.add_argument(
+        "--with", dest="person", metavar="PERSON", help="only for this person; default: all but outsiders"
+    )
+    parser.set_defaults(act=_unshare)
 
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
@@ -114,13 +114,6 @@ def _print_link(console: Console, found: Any) -> None:
 
 
 def _share(arguments: argparse.Namespace, console: Console) -> int:
-    # With an option that shares something, list is the name of a project or terminal.
-    sharing = (arguments.person, arguments.see, arguments.name, arguments.watch)
-    if arguments.subject == "list" and not any(isinstance(value, str) for value in sharing):
-        return _list(arguments, console)
-    if arguments.watch is True:
-        raise Usage("--watch needs the time for which the link works", hint="hivemesh share add ID --watch 1h")
-    refuse_list_options(arguments, "share list")
     if arguments.watch is not None or arguments.name is not None or arguments.tool_output:
         return _watch(arguments, console)
     if arguments.person is None:

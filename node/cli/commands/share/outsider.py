@@ -49,47 +49,55 @@ _GRANT = "its label, the start of its id, or - for its token on stdin"
 _URL = "address at which the outsider reaches the server; default: that of `share index serve`"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``access``."""
-    inner = parser.add_subparsers(required=True)
-    grant = inner.add_parser("grant")
-    grant.add_argument("project", metavar="PROJECT", nargs="?", help="default: this one, or that of --parent")
-    grant.add_argument(
+def declare_add(parser: argparse.ArgumentParser) -> None:
+    """Declare ``share add --outsider``."""
+    parser.add_argument("project", metavar="PROJECT", nargs="?", help="default: this one, or that of --parent")
+    parser.add_argument(
         "--scope",
         metavar="query|docs",
         action="append",
         default=[],
         help="ask questions, or read whole documents; default: both, or those of --parent",
     )
-    grant.add_argument("--expires", metavar="30d", help="how long it is valid, or until when: 2030-01-31")
-    grant.add_argument("--label", metavar="L", default="", help="a name for the token, such as who gets it")
-    grant.add_argument("--rate", metavar="N", type=int, help="questions a minute; default: 20")
-    grant.add_argument("--per-day", metavar="N", type=int, help="questions a day; default: 500")
-    grant.add_argument("--parent", metavar="GRANT", help="share the limits of this token, and end with it")
-    grant.add_argument("--url", metavar="URL", help=_URL)
-    grant.add_argument("--no-index", action="store_true", help="do not offer to index the project")
-    grant.add_argument(
+    parser.add_argument("--expires", metavar="30d", help="how long it is valid, or until when: 2030-01-31")
+    parser.add_argument("--label", metavar="L", default="", help="a name for the token, such as who gets it")
+    parser.add_argument("--rate", metavar="N", type=int, help="questions a minute; default: 20")
+    parser.add_argument("--per-day", metavar="N", type=int, help="questions a day; default: 500")
+    parser.add_argument("--parent", metavar="GRANT", help="share the limits of this token, and end with it")
+    parser.add_argument("--url", metavar="URL", help=_URL)
+    parser.add_argument("--no-index", action="store_true", help="do not offer to index the project")
+    parser.add_argument(
         "--via", metavar="MACHINE", help="publish the index to this machine of yours, and serve it there"
     )
-    grant.add_argument("--self-signed", action="store_true", help="start a server without a certificate authority")
-    grant.set_defaults(act=_grant)
-    listing = inner.add_parser("list")
-    TOKENS.add_options(listing)
-    listing.set_defaults(act=_list)
-    show = inner.add_parser("show")
-    audit.add_to(inner)
-    explain.add_to(inner)
-    rotate = inner.add_parser("rotate")
+    parser.add_argument("--self-signed", action="store_true", help="start a server without a certificate authority")
+    parser.set_defaults(act=_grant)
+
+
+def declare_list(parser: argparse.ArgumentParser) -> None:
+    """Declare ``share list --outsider``."""
+    TOKENS.add_options(parser)
+    parser.set_defaults(act=_list)
+
+
+def declare_remove(parser: argparse.ArgumentParser) -> None:
+    """Declare ``share remove --outsider``."""
+    parser.add_argument("grant", metavar="GRANT", help=f"{_GRANT}; or a project, for all its links")
+    parser.add_argument("--via", metavar="MACHINE", help="end a project's links, and delete its index from this host")
+    parser.set_defaults(act=_revoke)
+
+
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``share show|audit|explain|rotate|reset-clock``."""
+    inner = parser.add_subparsers(required=True)
+    show, rotate = inner.add_parser("show"), inner.add_parser("rotate")
+    for command, act in ((show, _show), (rotate, _rotate)):
+        command.add_argument("grant", metavar="GRANT", help=_GRANT)
+        command.set_defaults(act=act)
     rotate.add_argument("--overlap", metavar="1h", default="1h", help="how long the old token stays valid: 0 to 24h")
     rotate.add_argument("--url", metavar="URL", help=_URL)
-    revoke = inner.add_parser("revoke")
-    for command, act in ((show, _show), (rotate, _rotate), (revoke, _revoke)):
-        about = f"{_GRANT}; or a project, for all its links" if command is revoke else _GRANT
-        command.add_argument("grant", metavar="GRANT", help=about)
-        command.set_defaults(act=act)
-    revoke.add_argument("--via", metavar="MACHINE", help="end a project's links, and delete its index from this host")
+    audit.add_to(inner)
+    explain.add_to(inner)
     inner.add_parser("reset-clock").set_defaults(act=_reset_clock)
-    inner.metavar = "|".join(inner.choices)
 
 
 def _grant(arguments: argparse.Namespace, console: Console) -> int:
@@ -123,7 +131,6 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
             else {"parent": grant_name(console, arguments.parent), "child_project": project}
         ),
         "scopes": sorted(scope.removeprefix("project.") for scope in scopes),
-        "query_by_default": arguments.is_old_spelling or None,
         "expires": expires,
         "label": arguments.label,
         "rate_per_min": arguments.rate,

@@ -24,14 +24,14 @@ SINCE = "7d"
 """Age of the oldest use that counts without ``--since``."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument(
         "--since", metavar="WHEN", default=SINCE, help=f"an age such as 24h, or a date or time; default: {SINCE}"
     )
     parser.add_argument(
         "--by",
-        type=lambda text: "machine" if text == "node" else text.lower(),
+        type=str.lower,
         choices=("project", "machine", "model", "day"),
         default="project",
         help="one row for each; default: project",

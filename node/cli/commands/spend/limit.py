@@ -26,7 +26,7 @@ _UNITS = {"usd": "${}", "tokens": "{} tokens", "quota": "{}% of quota"}
 _EXAMPLE = "hivemesh spend limit 20 --per day"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument(
         "usd", metavar="USD", nargs="?", type=typed_usd, help="dollars; without an amount, the limits are listed"

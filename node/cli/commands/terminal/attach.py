@@ -21,12 +21,11 @@ from node.cli.names.resolve import run_instead
 from node.cli.names.targets import Target
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``attach``."""
     parser.add_argument(
         "id",
         metavar="ID",
-        nargs="?",
         help="name or id of a terminal or session, also as MACHINE:NAME; or JOB[/STEP], for its page",
     )
     parser.add_argument("--watch", action="store_true", help="only look: send no keys, and leave the size as it is")
@@ -34,8 +33,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _attach(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.id is None:  # The entry point turns a bare ``attach`` into ``tui``.
-        raise Usage("attach --watch needs a terminal to watch", hint="hivemesh terminal attach ID --watch")
     enter, open_job = partial(attach, console, watch=arguments.watch), partial(_open_job, arguments, console)
     return int(with_any_name(console, "terminal attach", arguments.id, enter, open_job))
 
@@ -46,7 +43,7 @@ def _open_job(arguments: argparse.Namespace, console: Console, job: Target) -> i
             "the page of a job needs a terminal",
             hint=f"to follow it here: hivemesh wait {arguments.id.partition('/')[0]}",
         )
-    return run_instead(arguments, console, ("tui",), job.whole_name)
+    return run_instead(arguments, console, ("fleet", "tui"), job.whole_name)
 
 
 def attach(console: Console, terminal: str, *, watch: bool = False) -> int:

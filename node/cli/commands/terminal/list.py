@@ -31,7 +31,7 @@ TERMINALS = Listing(
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``terminal list``."""
     TERMINALS.add_options(parser)
     parser.set_defaults(act=_list)

@@ -26,7 +26,7 @@ START_S = 3.0
 _TEXTS = ("node", "agent", "name", "worktree", "start", "dir", "model", "effort", "login", "resume")
 
 
-def register(name: str, parser: ArgumentParser) -> None:
+def register(parser: ArgumentParser) -> None:
     """Declare the arguments of ``new``."""
     parser.advice = "the agent's own options go after --"
     parser.add_argument(
@@ -34,13 +34,12 @@ def register(name: str, parser: ArgumentParser) -> None:
     )
     parser.add_argument(
         "--agent",
-        "--runtime",
         choices=(*names_with("terminal"), "shell"),
         help="program in the terminal; default: the setting terminals.agent",
     )
     parser.add_argument("--name", metavar="N", help="name of the terminal")
     parser.add_argument("--role", metavar="NAME", help="role of the agent's session in it, by which it gets mail")
-    parser.add_argument("--dir", "--cwd", metavar="DIR", help="start in this folder of the terminal's machine")
+    parser.add_argument("--dir", metavar="DIR", help="start in this folder of the terminal's machine")
     parser.add_argument("--there", action="store_true", help="start in that machine's own checkout of this repository")
     parser.add_argument(
         "--worktree", metavar="BRANCH", help="start in a new work tree with this local, remote or new branch"
@@ -143,8 +142,6 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
         args["dir"] = "~" + arguments.dir.removeprefix(home)
     args |= {"cwd": current_folder(), "there": arguments.there, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
     args |= {"options": arguments.tail} if arguments.tail else {}
-    if arguments.worktree and arguments.is_old_spelling:
-        args["no_guess"] = True
     if arguments.auto:
         args["auto"] = True
     if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):

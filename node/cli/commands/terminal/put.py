@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument("terminal", metavar="ID", help="name or id of a terminal, or id of a session; also MACHINE:ID")
     parser.add_argument("file", metavar="FILE", help="the file; - reads standard input")

@@ -15,19 +15,22 @@ from node.cli.set_aside import print_set_aside
 ID_HELP = "name or id of a terminal, also as MACHINE:NAME"
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of these commands."""
-    if name == "rm":
-        parser.add_argument(
-            "ids", metavar="ID", nargs="+", help=f"{ID_HELP}; with --worktree also the branch or path of a work tree"
-        )
-        parser.add_argument("--worktree", action="store_true", help="remove its work tree too; the branch stays")
-        parser.add_argument("--force", action="store_true", help="also if in use; uncommitted work is saved for undo")
-    else:
-        parser.add_argument("id", metavar="ID", help=ID_HELP + ("; or the id of a task" if name == "kill" else ""))
-    if name == "rename":
-        parser.add_argument("name", metavar="NAME", help="the new name")
-    parser.set_defaults(act={"rename": _rename, "restart": _restart, "kill": _kill, "rm": _remove}[name])
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``terminal rename|restart|kill|remove``."""
+    inner = parser.add_subparsers(required=True)
+    for name, act in (("rename", _rename), ("restart", _restart), ("kill", _kill)):
+        one = inner.add_parser(name)
+        one.add_argument("id", metavar="ID", help=ID_HELP + ("; or the id of a task" if name == "kill" else ""))
+        if name == "rename":
+            one.add_argument("name", metavar="NAME", help="the new name")
+        one.set_defaults(act=act)
+    remove = inner.add_parser("remove")
+    remove.add_argument(
+        "ids", metavar="ID", nargs="+", help=f"{ID_HELP}; with --worktree also the branch or path of a work tree"
+    )
+    remove.add_argument("--worktree", action="store_true", help="remove its work tree too; the branch stays")
+    remove.add_argument("--force", action="store_true", help="also if in use; uncommitted work is saved for undo")
+    remove.set_defaults(act=_remove)
 
 
 def _order(console: Console, act: str, terminal: str, **more: object) -> Any:

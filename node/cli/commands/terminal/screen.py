@@ -19,7 +19,7 @@ ANSWER_S = 60.0
 """Longest wait for the node, which first waits for a link and for the other machine."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``screen``."""
     parser.add_argument(
         "id", metavar="ID", help="name or id of a terminal, also as MACHINE:NAME, or the id of a session in tmux"

@@ -14,7 +14,7 @@ from node.cli.console import Console
 from node.cli.names.any_name import with_any_name
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``type``."""
     parser.add_argument("id", metavar="ID", help="name or id of a terminal or session, also as MACHINE:NAME")
     parser.add_argument(

@@ -24,7 +24,7 @@ HEADS = (
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``worktrees``."""
     parser.add_argument(
         "--merged",

@@ -33,7 +33,7 @@ def test_every_advised_command_and_option_exists():
         actions = parser.arguments() if (parser := parser_at(path)) else []
         options = GLOBAL.union(*(action.option_strings for action in actions))
         first = next((action for action in actions if not action.option_strings), None)
-        is_word = bool(rest) and rest[0][0].islower()
+        is_word = bool(rest) and rest[0][0].islower() and path != "job start --file"
         if {word for word in rest if word[0] == "-"} - options or (
             is_word and (first is None or (first.choices and rest[0] not in first.choices))
         ):

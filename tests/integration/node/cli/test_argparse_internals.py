@@ -12,7 +12,6 @@ import pytest
 
 from node.cli.commands import COMMANDS, command_parser
 from node.cli.commands.self.suggestions import suggest
-from node.cli.compat.commands import _own_options
 from tests.fakes.commands import ROOT, call_here
 from tests.installed import check_help
 
@@ -54,7 +53,7 @@ def test_a_text_that_begins_like_the_option_d_stays_a_text():
 
 def test_the_value_of_a_clusters_option_may_begin_with_dashes():
     """``_negative_number_matcher``."""
-    found = command_parser("cluster").parse_args(
+    found = command_parser("machine cluster").parse_args(
         ["add", "slurm", "big", "--option", "--exclusive", "--option", "--mem=8G", "--option", "-N1", "--account", "a"]
     )
     assert (found.option, found.account) == (["--exclusive", "--mem=8G", "-N1"], "a")
@@ -70,13 +69,6 @@ def test_suggestions_see_subcommands_options_and_their_values(tmp_path):
     assert list(after("hivemesh machine cluster add --p")) == ["--partition"]
     assert list(after("hivemesh machine cluster add --partition ")) == []
     assert list(after("hivemesh machine cluster add --partition p ")) == ["slurm"]
-
-
-def test_an_old_command_line_may_have_the_options_of_its_subcommand():
-    """``_actions``."""
-    assert "--partition" in _own_options(command_parser("cluster"), ["add"]) - _own_options(
-        command_parser("cluster"), ["remove"]
-    )
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,6 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault, Refused, Unreachable
-from node.base.command_names import shown_spelling
 from node.base.home.paths import find_home
 from node.base.operations.questions import Question, answers_of
 from node.cli.commands import COMMANDS
@@ -355,7 +354,7 @@ def test_the_fleet_puts_what_needs_a_person_first(homes):
     lines = call_here(homes["many"], "fleet").out.splitlines()
     assert lines[0].startswith("STATUS")
     assert lines[1].startswith("needs_you")
-    assert "terminal remove -rf x" in lines[1]
+    assert "rm -rf x" in lines[1]
     assert "1h" in lines[2]
 
 
@@ -462,7 +461,6 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                 {
                     "project": "p",
                     "scopes": ["query"],
-                    "query_by_default": True,
                     "expires": "2d",
                     "label": "l",
                     "rate_per_min": 3,
@@ -624,10 +622,7 @@ def test_one_limit_has_one_answer(tmp_path, length):
     """A request to the node has a limit of its own, which was reported for the longest commands and values."""
     with FakeDaemon(find_home(str(tmp_path), {}), MANY):
         ran = call_here(tmp_path, "run", "mini", "--", "x" * length)
-        assert (ran.code, ran.err.splitlines()[-1].strip()) == (
-            125,
-            "terminal put it into a script in the tree and run that",
-        )
+        assert (ran.code, ran.err.splitlines()[-1].strip()) == (125, "put it into a script in the tree and run that")
         assert "at most 1024 arguments and 49152 bytes" in ran.err
         ran = call_here(tmp_path, "run", "mini", "--env", "A_LIST", "--", "true", environ={"A_LIST": "x" * length})
         assert ran.code == 125
@@ -658,7 +653,7 @@ def test_a_missing_program_is_named_with_the_way_to_get_it(tmp_path, argv, detai
 
 def test_hints_can_be_followed(tmp_path):
     """What a usage error recommends works as it stands there."""
-    for words in ("stauts", "config get rns", "access gra", "fleet --wat", "config set runs all"):
+    for words in ("stauts", "config get rns", "lesson shw", "fleet --wat", "config set runs all"):
         ran = call_here(tmp_path, *shlex.split(words))
         hint = ran.err.splitlines()[-1].strip()
         found = re.search(r"hivemesh [a-z].*|hivemesh --help", hint)
@@ -677,7 +672,7 @@ def test_the_version(tmp_path):
 def test_every_command_has_help(tmp_path, command):
     ran = call_here(tmp_path, *command.split(), "--help")
     assert ran.code == 0
-    assert " ".join(["Usage: hivemesh", *shown_spelling(command.split())]) in ran.out
+    assert f"Usage: hivemesh {command}" in ran.out
     assert "--json" in ran.out
 
 

@@ -9,11 +9,10 @@ import pytest
 from mesh.base.errors import Usage
 from node.base.messages import mail as mail_messages
 from node.base.messages.tasks import STATES as TASK_STATES
-from node.cli.commands import parse_line
+from node.cli.commands import parse_words
 from node.cli.commands.lesson.list_add_remove import LESSONS
 from node.cli.commands.mail import command as mail
-from node.cli.commands.task import TASKS
-from node.cli.parser import GlobalOptions, shown_options
+from node.cli.commands.task.command import TASKS
 from node.coordination.mail.message import State as MailState
 from node.jobs.state.job import JobState
 
@@ -29,14 +28,14 @@ LISTS = {
 
 
 def parsed(line: str, *more: str):
-    return parse_line(GlobalOptions([*line.split(), *more]))
+    return parse_words([*line.split(), *more])
 
 
 @pytest.mark.parametrize("line", LISTS)
 def test_a_list_has_the_shared_options(line: str) -> None:
     found = parsed(line, "--all", "--limit", "3", "--search", "x", "--watch")
     assert (found.all, found.limit, found.search, found.watch) == (True, 3, "x", True)
-    shown = {name for action in found.subparser.arguments() for name in shown_options(action)}
+    shown = {name for action in found.subparser.arguments() for name in action.option_strings}
     assert OPTIONS - shown == set(LISTS[line].split())
     for limit in ("0", "-1", "x"):
         with pytest.raises(Usage, match="a number above 0"):

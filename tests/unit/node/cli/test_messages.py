@@ -43,11 +43,11 @@ CASES = [
         '$0.25\n  hivemesh say aaaabbbbcccc "TEXT"\n',
     ),
     (
-        "task a",
+        "task show a",
         {"task": {**TASK, "state": "running", "asks": "wait-1"}},
         "hivemesh allow wait-1, or hivemesh deny wait-1",
     ),
-    ("task a", {"task": {**TASK, "continues": "ddddeeeeffff"}}, "ddddeeeeffff"),
+    ("task show a", {"task": {**TASK, "continues": "ddddeeeeffff"}}, "ddddeeeeffff"),
     (
         "apply a",
         {"apply": {**MANY["apply"], "not_deleted": ["q/c"]}},

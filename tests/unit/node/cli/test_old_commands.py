@@ -5,10 +5,9 @@ import shlex
 
 import pytest
 
-from node.base.command_names import shown_spelling
 from node.base.config.file import read_keys
 from node.base.home.paths import find_home
-from node.cli.commands import command_parser
+from node.cli.commands import parse_words
 from node.cli.compat.brain import lite_lines
 from node.cli.compat.commands import TABLE, _find, translate
 from node.cli.console import Console
@@ -64,16 +63,16 @@ def test_every_row_has_a_line_that_is_run():
 )
 def test_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch):
     monkeypatch.setattr("node.cli.shared.node.autostart.start_node", lambda *_: None)
-    words = translate(shlex.split(old), Console(str(tmp_path), {}, quiet=True), command_parser)
+    words = translate(shlex.split(old), Console(str(tmp_path), {}, quiet=True))
     assert words == shlex.split(new)
-    command_parser(words[0]).parse_args(words[1:])
+    parse_words(words)
 
 
 def test_a_message_to_the_supervisor_becomes_a_task(tmp_path, monkeypatch):
     monkeypatch.setattr("node.cli.shared.node.autostart.start_node", lambda *_: None)
     line = ["claudectl", "bus", "send", "supervisor", "go"]
-    words = translate(line, Console(str(tmp_path), {}, quiet=True), command_parser)
-    assert words == ["send", "supervisor", "go", "--kind", "task.created"]
+    words = translate(line, Console(str(tmp_path), {}, quiet=True))
+    assert words == ["mail", "send", "supervisor", "go", "--kind", "task.created"]
 
 
 @pytest.mark.parametrize(("old", "new"), ASKING.items())
@@ -85,7 +84,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
     asked = list(daemon.asked)
     daemon.asked.clear()
     assert (ran.code, call_here(home, *shlex.split(new)).out, daemon.asked) == (0, ran.out, asked)
-    assert f"runs: hivemesh {' '.join(shown_spelling(new.split()))}\n" in ran.err
+    assert f"runs: hivemesh {new}\n" in ran.err
 
 
 @pytest.mark.parametrize(
@@ -160,9 +159,7 @@ def test_several_standing_options_are_all_carried_out_and_stdout_is_the_main_com
 
 
 def test_own_lines_are_not_translated_and_old_ones_are_not_in_the_help(served):
-    assert (
-        "runs:" not in call_here(served[0], "hive", "status").err + call_here(served[0], "access", "grant", "shop").err
-    )
+    assert "runs:" not in call_here(served[0], "lesson", "status").err
     assert "relay" not in call_here(served[0], "--help").out
     assert "relay invite" in call_here(served[0], "claudectl", "--help").out
 

@@ -1,76 +1,57 @@
-"""A command has one behaviour and the same rights in each of its spellings."""
+"""The parser refuses old names, and stored rules that have them keep their meaning."""
 
 from __future__ import annotations
 
 import json
-from functools import cache
 
 import pytest
 
-from node.base.command_names import RELEASED_AS, SUPERSEDED_BY, shown_spelling, spellings
-from node.base.home.paths import find_home
-from node.cli import commands
-from node.cli.parser import GlobalOptions
-from tests.fakes.answers import MANY
+from node.base.command_names import RELEASED_AS, SHOWN_AS, SUPERSEDED_BY, spellings
 from tests.fakes.commands import call_here
-from tests.fakes.daemon import FakeDaemon
-from tests.unit.node.cli.test_released_lines import LINES
 
 
-def parsed(words: list[str]) -> dict[str, object]:
-    return vars(commands.parse_line(GlobalOptions(words))) | dict.fromkeys(
-        ("command_line", "subparser", "is_old_spelling")
-    )
-
-
-def test_every_released_line_has_the_same_arguments_in_the_words_of_the_help(monkeypatch):
-    monkeypatch.setattr(commands, "command_parser", cache(commands.command_parser))
-    lines = [f"{line} {more}".split() for line, one in LINES.items() for more in ("", *one["more"])]
-    renamed = [
-        line for line in lines if any(f"{' '.join(line)} ".startswith(f"{old} ") for old in RELEASED_AS.values())
-    ]
-    renamed = [line for line in renamed if " ".join(line[:2]) not in SUPERSEDED_BY]
-    assert len(renamed) > 400
-    assert [line for line in renamed if parsed(shown_spelling(line)) != parsed(line)] == []
+def test_an_old_name_is_refused_and_the_command_of_today_named(tmp_path):
+    for old, new in SHOWN_AS.items():
+        if old != new:
+            ran = call_here(tmp_path, *old.split())
+            assert (ran.code, ran.out, f"hivemesh {new} --help" in ran.err) == (2, "", True), (old, ran.err)
 
 
 @pytest.mark.parametrize(
-    ("line", "field", "value"),
+    ("line", "today"),
     [
-        ("share index --with bob", "subject", "index"),
-        ("share --see cost --with=bob remove", "subject", "remove"),
-        ("share add --watch 1h", "subject", "add"),
-        ("share add index --with bob", "subject", "index"),
-        ("share index build --watch", "watch", True),
-        ("share", "subject", "list"),
-        ("task --state done", "state", "done"),
-        ("task", "id", None),
-        ("claim add", "words", ["add"]),
-        ("claim add --for 1h", "words", ["add"]),
-        ("claim add list", "words", ["./list"]),
-        ("claim add -- -x", "words", ["-x"]),
-        ("job start --file=a.toml", "file", "a.toml"),
-        ("job start -- --file", "text", ["--file"]),
+        ("peers --help", "hivemesh machine list"),
+        ("lesson forget a", "hivemesh lesson remove"),
+        ("job run tasks.toml", "hivemesh job start --file"),
+        ("task 3f2a", "hivemesh task show ID"),
+        ("inbox 3f2a", "hivemesh inbox show ID"),
+        ("claim src/a.py", "hivemesh claim add PATH"),
+        ("share shop --with ben", "hivemesh share add PROJECT"),
+        ("fleet --node=mini", "--node is now --machine"),
+        ("invite --ttl 1h", "--ttl is now --expires"),
+        ("claim add a --for 1h", "--for is now --expires"),
+        ("fleet hold --session a", "hivemesh session pause ID"),
     ],
 )
-def test_a_new_word_stays_the_operand_of_a_complete_released_line(line, field, value):
-    assert parsed(line.split())[field] == value
+def test_an_old_form_is_refused_and_that_of_today_named(tmp_path, line, today):
+    ran = call_here(tmp_path, *line.split())
+    assert (ran.code, today in ran.err) == (2, True), ran.err
 
 
-def test_a_file_task_or_item_that_is_named_like_a_sub_command_keeps_its_released_line(tmp_path, monkeypatch):
-    def asked(answers: dict[str, object], *words: str) -> tuple[str, dict[str, object]]:
-        with FakeDaemon(find_home(str(tmp_path), {}), answers) as daemon:
-            call_here(tmp_path, "--json", *words)
-        return daemon.asked[-1]
+def test_an_installed_completion_script_still_gets_suggestions(tmp_path):
+    assert call_here(tmp_path, "completion", "bash", "--", "hivemesh", "mach") == (0, "machine\n", "")
 
-    monkeypatch.chdir(tmp_path)
-    assert asked({"claim.take": {}}, "claim", "add", "src")[1]["paths"] == ["src"]
-    (tmp_path / "add").touch()
-    assert asked({"claim.take": {}}, "claim", "add", "src")[1]["paths"] == ["add", "src"]
-    assert asked(MANY, "task", "list") == ("task", {"task": "list", "ignored": "folded"})
-    assert asked({"tasks": []}, "task", "list")[0] == "tasks"
-    assert asked(MANY, "inbox", "list")[1]["id"] == "list"
-    assert asked({"inbox": []}, "inbox", "list")[1]["id"] is None
+
+def test_the_check_of_rules_names_the_spelling_of_today(tmp_path):
+    rules = [
+        f'{action} command="hivemesh {words}"'
+        for action, words in (("deny", "expel*"), ("allow", "tasks"), ("ask", "up"))
+    ]
+    (tmp_path / "config.toml").write_text(f"rules = {json.dumps(rules)}\n")
+    ran = call_here(tmp_path, "rule", "check")
+    assert (ran.code, ran.out.count("is now")) == (0, 2)
+    assert "`hivemesh machine remove`, which the rule covers" in ran.out
+    assert "`hivemesh task list`, which the rule does not allow" in ran.out
 
 
 def test_exit_codes_follow_the_handler(tmp_path):
@@ -93,6 +74,14 @@ def test_the_gate_knows_each_spelling_of_a_command():
         ("deny hold", "session pause api", "deny"),
         ("deny session pause api", "drain --session=api", "deny"),
         ("deny access grant*", "share add shop --outsider", "deny"),
+        ("deny expel*", "machine remove mini", "deny"),
+        ("deny down", "self down", "deny"),
+        ("deny hold --release", "fleet release", "deny"),
+        ("ask claim secret.txt", "claim add secret.txt", "ask"),
+        ("deny new --runtime shell", "terminal new --agent shell", "deny"),
+        ("deny invite --ttl", "machine invite --expires=9d", "deny"),
+        ("allow expel *", "machine remove mini", "none"),
+        ("allow invite --ttl 1h", "invite --expires 1h", "none"),
         ("deny fleet", "session list", "deny"),
         ("deny delegate", "claudectl relay delegate box fix", "deny"),
         ("ask job list", "--json --home /h claudectl supervisor status", "ask"),

@@ -65,8 +65,8 @@ def test_a_rule_means_the_same_however_its_amounts_are_typed(typed: str, plain: 
 
 
 def test_a_budget_takes_a_dollar_sign_and_a_status_any_case() -> None:
-    assert command_parser("job").parse_args(["add", "--budget-usd", "$20,50", "x"]).budget_usd == 20.5
-    assert command_parser("fleet").parse_args(["--status", "NEEDS_YOU"]).state == "needs_you"
+    assert command_parser("job start --single").parse_args(["--budget-usd", "$20,50", "x"]).budget_usd == 20.5
+    assert command_parser("fleet").parse_args(["--state", "NEEDS_YOU"]).state == "needs_you"
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_an_expiry_is_a_duration_or_a_time_to_come() -> None:
 
 @pytest.mark.parametrize("text", ["90", "90,0", "1.5h", "1h30m"])
 def test_minutes_may_be_a_duration(text: str) -> None:
-    assert command_parser("job").parse_args(["add", "--timeout-min", text, "x"]).timeout_min == 90
+    assert command_parser("job start --single").parse_args(["--timeout-min", text, "x"]).timeout_min == 90
 
 
 def test_a_point_that_may_group_thousands_is_not_read_in_silence(capsys: pytest.CaptureFixture[str]) -> None:

@@ -293,7 +293,7 @@ class _Repository:
         except Usage as error:
             return Item("lesson", f"{self._name} {lesson.id}", note=error.message)
         args = {"text": taken.text, "project": self._name, "files": list(taken.files), "subject": NOT_TYPED}
-        words = ["hive", "learn", taken.text, "--project", self._name, *["--files"] * bool(files), *taken.files]
+        words = ["lesson", "add", taken.text, "--project", self._name, *["--files"] * bool(files), *taken.files]
         item = self._item("lesson", lesson.id, taken.text, "hive.teach", args, words)
         note = "; ".join(
             filter(None, ("shortened" * (text != redact(lesson.text)), "about " * bool(files) + ", ".join(taken.files)))

@@ -20,7 +20,7 @@ SOURCES = ("claudectl", "anthrex")
 _STATES = ("new", "ask", "added", "present", "off", "skipped", "failed")
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``import``."""
     inner = parser.add_subparsers(required=True)
     for source in SOURCES:

@@ -25,7 +25,7 @@ TIME_MS_MAX = (1 << 47) - 1
 _DOCUMENTS = {"md": "md", "markdown": "md", "html": "html", "htm": "html"}
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``record``."""
     parser.add_argument("id", metavar="ID", help="id of the session, the start of the id, or the name of its terminal")
     parser.add_argument("out", metavar="OUT", help="file to write; its name ends in .gif, .svg or .cast")

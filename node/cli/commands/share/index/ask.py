@@ -23,7 +23,6 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     )
     ask.add_argument(
         "--machine",
-        "--node",
         dest="node",
         metavar="MACHINE",
         help="ask the index on this machine: yours, or that of a person who shares the project",

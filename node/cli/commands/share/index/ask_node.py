@@ -12,7 +12,7 @@ from query.search.question import BadQuestion, question_untrusted
 
 
 def ask_node(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
-    """Return the answer of the machine that ``--node`` names, and note if its index is stale.
+    """Return the answer of the machine that ``--machine`` names, and note if its index is stale.
 
     Raises:
         Usage: The question is invalid.

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from query.indexing.indexer import IndexReport
 
 PROGRESS_S = 0.2
-"""Seconds between two updates of the progress that ``query index`` shows."""
+"""Seconds between two updates of the progress that ``share index build`` shows."""
 LOGGED_PROGRESS_S = 10.0
 """The same without a terminal, where each update is a line."""
 WATCH_S = 0.5
@@ -34,8 +34,8 @@ _WIDENING = ("allow", "add-languages", "add-notebooks", "add-openapi")
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query index`` and its arguments."""
-    index = inner.add_parser("index")
+    """Declare ``share index build`` and its arguments."""
+    index = inner.add_parser("build")
     index.add_argument("path", metavar="PATH", nargs="?", help="a git repository; default: the current directory")
     index.add_argument("--project", metavar="NAME", help="name of the project; default: that of the repository")
     index.add_argument("--rebuild", action="store_true", help="read every file again, not only the changed ones")

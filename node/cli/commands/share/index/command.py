@@ -14,9 +14,8 @@ SUBCOMMANDS = (build, status, ask, evaluate, verify, semantic, serve, stdio, pub
 """Modules of the subcommands, in the order of the help."""
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``query``."""
     inner = parser.add_subparsers(required=True)
     for module in SUBCOMMANDS:
         module.add_to(inner)
-    inner.metavar = "|".join(inner.choices)

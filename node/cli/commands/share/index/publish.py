@@ -52,7 +52,7 @@ def warn_old_tokens(console: Console, published: Any) -> None:
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     given = {"project": arguments.project, "node": arguments.source}
     console.show(client.call(console.home, "query.accept", given), _print_accepted)
-    if console.on_terminal and console.asks_person() and not arguments.is_old_spelling:
+    if console.on_terminal and console.asks_person():
         from node.cli.commands.share.index.start_server import offer_server
 
         offer_server(console)

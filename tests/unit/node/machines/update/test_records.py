@@ -56,7 +56,6 @@ def test_a_restart_keeps_every_option_of_up() -> None:
         "discovery": False,
     }
     found = vars(parser.parse_args(up_options(given | {"git.enabled": False, "log.level": "debug", "relay": False})))
-    del found["is_old_spelling"]
     assert (found["name"], found["listen"], found["api"]) == ("-a b", [":1", ":2"], "off")
     assert [name for name, value in found.items() if not value] == ["detach", "api_token_file"], (
         "the token goes by a file"

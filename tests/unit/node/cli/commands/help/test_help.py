@@ -18,7 +18,7 @@ from node.cli.commands.help.markdown import render
 from node.cli.commands.help.pages import find_page, list_pages
 from node.cli.commands.help.screens import help_text
 from node.cli.commands.help.texts import all_texts, arguments_at, children, find_command, load_texts
-from node.cli.parser import ArgumentParser, GlobalOptions, shown_options
+from node.cli.parser import ArgumentParser, GlobalOptions
 from tests.fakes.commands import ROOT, call_here
 
 
@@ -33,7 +33,8 @@ def test_every_command_has_an_example_and_every_example_parses():
         lines = [shlex.split(example, comments=True)[1:] for example in text.examples]
         assert any(f"{find_command(line)[0]} ".startswith(f"{path} ") for line in lines), path
         for line in lines:
-            assert callable(commands.parse_line(GlobalOptions(line)).act)
+            given = GlobalOptions(line)
+            assert callable(commands.parse_words(given.head, given.tail).act)
             if line[:2] == ["rule", "add"]:
                 parse_rule_untrusted(line[2])
             if line[0] == "config" and line[2:]:
@@ -48,6 +49,7 @@ def test_every_parser_has_its_place_in_the_help():
 
     lines = [words for name in commands.COMMANDS for words in below(commands.command_parser(name), name.split())]
     assert [words for words in lines if find_command(words)[1]] == []
+    assert [path for path in all_texts() if not children(path) and path.split() not in lines] == []
     assert [path for path in all_texts() if " " in path and path.rpartition(" ")[0] not in all_texts()] == []
 
 
@@ -59,7 +61,7 @@ def test_help_fits_80_columns_and_has_the_words_of_the_manual():
 
 
 def test_one_meaning_has_one_option():
-    shown = [(path, shown_options(one)) for path in load_texts() for one in arguments_at(path)]
+    shown = [(path, one.option_strings) for path in load_texts() for one in arguments_at(path)]
     assert [one for one in shown if {"--node", "--status", "--ttl", "--why", "--last"} & {*one[1]}] == []
     assert [one for one in shown if one[1] == ["--detach"]] == []
 
@@ -82,11 +84,8 @@ def test_the_top_level_describes_each_of_its_commands(tmp_path):
 @pytest.mark.parametrize(
     ("line", "path"),
     [
-        ("peers --help", "machine list"),
-        ("goal run -h", "job start --file"),
         ("help job start --file", "job start --file"),
         ("job start tasks.toml --file --help", "job start --file"),
-        ("lesson forget --help", "lesson remove"),
         ("run mini --help -- ls", "run"),
         ("self", "self"),
         ("machine key", "machine key"),
@@ -103,7 +102,7 @@ def test_a_line_leads_to_its_help(tmp_path, line, path):
         ("machnie", "did you mean: hivemesh machine"),
         ("uninstall", "did you mean: hivemesh self uninstall"),
         ("machine add", "did you mean invite? hivemesh machine invite --help"),
-        ("terminal rm api", "did you mean remove? hivemesh terminal remove --help"),
+        ("terminal delete api", "did you mean remove? hivemesh terminal remove --help"),
         ("task cancle a", "did you mean cancel? hivemesh task cancel --help"),
         ("task logs a", "did you mean: hivemesh logs"),
         ("share lsit", "did you mean list? hivemesh share list --help"),

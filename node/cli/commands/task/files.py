@@ -12,7 +12,7 @@ from node.cli.folder import current_folder
 _WORDS = {True: "yes", False: "no", None: "not asked yet"}
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
+def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``task files``."""
     yes_no = ("yes", "no")
     parser.add_argument("--ignored", choices=yes_no, help="whether your commands get the ignored files")

@@ -32,23 +32,22 @@ TASKS = Listing(
 )
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of these commands."""
-    if name == "tasks":
-        TASKS.add_options(parser)
-        parser.add_argument(
-            "--terminals", action="store_true", help="include the terminals that this machine has or opened"
-        )
-        parser.add_argument("--unclaimed", action="store_true", help="instead, the work of machines that are gone")
-        parser.set_defaults(act=_tasks)
-        return
-    if name == "task":
-        add_task_id(parser, "id of the task, or the start of the id")
-    else:
-        parser.add_argument("ids", metavar="ID", nargs="+", help="id of a task, or the start of the id")
-    if name == "retry":
-        parser.add_argument("-d", "--detach", action="store_true", help="print the id and return; this is the default")
-    parser.set_defaults(act={"task": _task, "cancel": _cancel, "retry": _retry}[name])
+def register(parser: argparse.ArgumentParser) -> None:
+    """Declare ``task``."""
+    inner = parser.add_subparsers(required=True)
+    listing, show, cancel, retry = map(inner.add_parser, ("list", "show", "cancel", "retry"))
+    TASKS.add_options(listing)
+    listing.add_argument(
+        "--terminals", action="store_true", help="include the terminals that this machine has or opened"
+    )
+    listing.add_argument("--unclaimed", action="store_true", help="instead, the work of machines that are gone")
+    listing.set_defaults(act=_tasks)
+    add_task_id(show, "id of the task, or the start of the id")
+    show.set_defaults(act=_task)
+    for one, act in ((cancel, _cancel), (retry, _retry)):
+        one.add_argument("ids", metavar="ID", nargs="+", help="id of a task, or the start of the id")
+        one.set_defaults(act=act)
+    retry.add_argument("-d", "--detach", action="store_true", help="print the id and return; this is the default")
 
 
 def _tasks(arguments: argparse.Namespace, console: Console) -> int:
@@ -89,8 +88,6 @@ def _print_tasks(console: Console, found: list[replies.Task]) -> None:
 
 def _task(arguments: argparse.Namespace, console: Console) -> int:
     named = task_id(arguments, console)
-    if arguments.id is None:
-        console.note("this is the newest; for all: hivemesh task list")
     args = {"ignored": "all" if console.verbose else "folded"}
     found = with_any_name(
         console, "task show", named, lambda id_: call(console.home, replies.TASK, args | {"task": id_})
