@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from mesh.base.printable import duration
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
@@ -30,9 +31,8 @@ def show_keeper(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(f"{name} is the keeper of {project}", indent=2)
         if waits_s:
-            span = f"{waits_s} s" if waits_s < 120 else f"{-(-waits_s // 60)} min"
             console.text(
-                f"it grants nothing for up to {span}, while earlier claims may last on "
+                f"it grants nothing for up to {duration(waits_s)}, while earlier claims may last on "
                 f"{shown(', '.join(found['waits_for']))}",
                 indent=2,
             )

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
+from mesh.base.printable import duration
 from node.cli.commands.rule.log import chosen, declare_filter
 from node.cli.console import Console, counted
 from node.cli.table import Column, print_table
@@ -131,7 +132,7 @@ def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
         figure("Dangerous calls stopped", sum(stopped.values())),
         f"{stopped['critical']} critical | {stopped['high']} high-risk",
         "",
-        figure("Time saved", _duration(found["saved_s"])),
+        figure("Time saved", "-" if found["saved_s"] is None else duration(found["saved_s"])),
         f"{counted(found['prompts_answered'], 'prompt')} answered for you"
         + ("" if answer_ms is None else f" x {answer_ms / 1000:.1f}s"),
         "",
@@ -155,12 +156,6 @@ def _pct(value: float | None) -> str:
 
 def _bar(pct: float | None) -> str:
     return ("█" * round(_BAR * (pct or 0) / 100)).ljust(_BAR, "░")
-
-
-def _duration(seconds: int | None) -> str:
-    if seconds is None:
-        return "-"
-    return f"{seconds}s" if seconds < 120 else f"{seconds // 60}m" if seconds < 7200 else f"{seconds / 3600:.1f}h"
 
 
 def _trend(now_pct: float | None, before_pct: float | None) -> str:

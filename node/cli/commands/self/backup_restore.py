@@ -103,7 +103,7 @@ def _backup(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
         return 0
-    console.line(f"wrote {shown(target)} ({size(written.size)}), and checked it")
+    console.line(f"wrote {shown(target)} ({size(written.size)}B), and checked it")
     _print_contents(console, found)
     console.flush()
     console.warn_each(written.warnings)

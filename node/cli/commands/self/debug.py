@@ -53,7 +53,7 @@ def _bundle(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json({"file": target, "bytes": len(data)})
         return 0
-    console.line(f"wrote {shown(target)} ({size(len(data))})")
+    console.line(f"wrote {shown(target)} ({size(len(data))}B)")
     console.text(
         "  in it     versions, doctor's rows, states of machines and tasks, settings that are numbers or choices, "
         "the log's fixed words",

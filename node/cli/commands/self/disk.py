@@ -80,13 +80,10 @@ def _call(console: Console, operation: str, args: dict[str, Any]) -> Any:
     return answer
 
 
-def _bytes(count: int) -> str:
-    return f"{size(count)}B"
-
-
 def _print_rows(console: Console, rows: list[Any]) -> None:
     cells = [
-        (row["kind"], row["project"], row["count"], _bytes(row["bytes"]), _ABOUT.get(row["kind"], "")) for row in rows
+        (row["kind"], row["project"], row["count"], f"{size(row['bytes'])}B", _ABOUT.get(row["kind"], ""))
+        for row in rows
     ]
     print_table(console, _HEADS, cells, empty="")
 
@@ -139,7 +136,7 @@ def _deleted_cells(entry: Any) -> tuple[object, ...]:
     more = entry["files_count"] - len(entry["files"])
     files = ", ".join(entry["files"]) + (f" +{more}" if more else "") if entry["files"] else entry["what"]
     why = _REASONS.get(entry["reason"], entry["reason"])
-    return entry["at"][:10], entry["id"], why, entry["project"], _bytes(entry["bytes"]), files
+    return entry["at"][:10], entry["id"], why, entry["project"], f"{size(entry['bytes'])}B", files
 
 
 def _going(machine: Any) -> list[Any]:
@@ -169,7 +166,7 @@ def _print_freed(console: Console, answer: Any, typed: str | None) -> None:
     if not machine["stored"]:
         console.line(f"{shown(machine['name'])} stores nothing of that")
     elif not answer["dry_run"]:
-        console.text(f"{shown(machine['name'])}: freed {_bytes(machine['freed_bytes'])}, now {usage_line(machine)}")
+        console.text(f"{shown(machine['name'])}: freed {size(machine['freed_bytes'])}B, now {usage_line(machine)}")
     for row in machine["stored"]:
         if row["stays"]:
             why = {"recorded": "their tasks or jobs still need them", "in_use": "in use"}.get(row["stays"], "it failed")

@@ -9,6 +9,7 @@ import time
 from typing import Any
 
 from mesh.base.errors import Usage
+from mesh.base.text import text_of
 from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.messages.prompt import PROMPT_BYTES_MAX
@@ -168,10 +169,7 @@ def _prompt(given: str | None) -> str | None:
             f"the prompt is longer than {PROMPT_BYTES_MAX >> 10} KiB",
             hint="put the text into a file, and name that in the prompt",
         )
-    try:
-        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
-    except UnicodeDecodeError:
-        raise Usage("the prompt is not UTF-8 text") from None
+    text = text_of(data, "the prompt")
     if given is not None and not text.strip():
         raise Usage("the prompt is empty")
-    return text.replace("\r\n", "\n").strip() or None
+    return text.strip() or None
