@@ -32,7 +32,6 @@ from node.base.peers.machine_names import find_other
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.policy import TOO_LONG
-from node.tasks.requester.agent_builds import lacking_note
 from node.tasks.requester.change_answer import show_or_change
 from node.tasks.requester.clone_question import as_me_question
 from node.tasks.requester.given_up import GivenUpTasks
@@ -340,8 +339,6 @@ class TaskHandlers:
         return task
 
     async def _with_advice(self, call: Call, task: Task) -> replies.Task:
-        not_in_folder = self.told.start_of(task.key).not_in_folder
-        builds = self.notes(call).missing_builds(task)
         shown = await self.notes(call).at_end(task, self.tasks.json(task))
         if task.reason == NO_FOLDER and task.origin:
             return shown | {"hint": way_to_make_folder(task, self._run_like(call, task))}
@@ -352,9 +349,7 @@ class TaskHandlers:
         if build := missing_build(self.tasks.context, task):
             way = way_to_make_folder(task, self._run_like(call, task), build)
             return shown | {"hint": f"your {build}/ works only here; {way}"}
-        hint = await unsent_hint(self.tasks.context, task, not_in_folder, builds)
-        if builds and not hint and "notes" in shown:
-            shown["notes"].append(lacking_note(builds, task.spec.folder, may_advise=True))
+        hint = await unsent_hint(self.tasks.context, task)
         # A run with input cannot be repeated, and one of another commit would not get the option.
         may_offer = call.operation == "run" and answers_of(call).may_offer and not call.args.get("ref")
         if may_offer and not hint and await take_as_me_offer(self.tasks.context, task):

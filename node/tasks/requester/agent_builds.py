@@ -1,4 +1,4 @@
-"""Chooses the builds that go with a delegated agent, and names those that a task lacks.
+"""Chooses the builds that go with a delegated agent, and names those that it lacks.
 
 A model reads what its agent gets, so the yes to the folder as it is does not apply here.
 """
@@ -6,9 +6,8 @@ A model reads what its agent gets, so the yes to the folder as it is does not ap
 from __future__ import annotations
 
 import os
-import shlex
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -104,6 +103,7 @@ async def _add_agreed(
             await request.answers.tell(await after_no(context, repository))
     for part in offered:
         if is_sent(answer, part.root):
+            builds.roots.append(part.root)
             builds.files |= part.files
             builds.has_native |= bool(part.native)
             del builds.lacking[part.root]
@@ -164,18 +164,3 @@ def with_lacking(spec: TaskSpec, builds: Builds) -> TaskSpec:
         return spec
     named = truncate(first_few(list(builds.lacking), NAMED_MAX, escaped_exactly), LACKING_BYTES_MAX)
     return replace(spec, agent=replace(spec.agent, lacking=named))
-
-
-def lacking_note(lacking: Mapping[str, str], start: bytes, *, may_advise: bool) -> str:
-    """Name all builds that a task lacks, for a caller in some folder."""
-
-    def named(root: str) -> str:
-        if lacking[root]:
-            return f"{escaped_exactly(root)} ({lacking[root]})"
-        return escaped_exactly(root)
-
-    note = "builds that were not sent, which may cause a failure: " + first_few(list(lacking), NAMED_MAX, named)
-    paths = [os.path.relpath(f"/{root}", f"/{os.fsdecode(start)}") for root, why in lacking.items() if not why]
-    if may_advise and 0 < len(paths) <= NAMED_MAX:
-        note += "; add " + " ".join(f"--with {escaped_exactly(shlex.quote(path))}" for path in paths)
-    return note

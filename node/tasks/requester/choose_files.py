@@ -27,11 +27,11 @@ from node.tasks.requester.extra_files import (
     split_attached,
 )
 from node.tasks.requester.file_rule import Kind, goes
-from node.tasks.requester.folder_notes import not_sent_rows, reason_of
+from node.tasks.requester.folder_notes import IGNORED, is_among, not_sent_rows, reason_of
 from node.tasks.requester.folder_search import folder_for
 from node.tasks.requester.ignored_here import artifact_test, find_unsent, has_secret_name, list_ignored
 from node.tasks.requester.request import Draft, RunRequest, folder_in
-from node.tasks.requester.whole_folder import DECLINED, Part
+from node.tasks.requester.whole_folder import DECLINED, Part, without_tools_files
 from node.tasks.requester.withheld_copies import SECRET
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -70,7 +70,7 @@ async def choose_ignored(context: TaskContext, draft: Draft, snapshot: Snapshot)
     if is_command and has_room and goes(answer, "", Kind.IGNORED, request.use, member):
         start = folder_in(repository.top, request.cwd or repository.top)
         draft.whole = await folder_for(context, request.node, parts, request.artifacts, start)
-    elif request.terminal is None:
+    elif request.agent is not None:
         draft.builds = await choose_builds(context, request, snapshot)
 
 
@@ -109,25 +109,24 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
     """Add to a task the files that it does not get and may miss, and to its draft their descriptions."""
     request, repository, extra = draft.request, snapshot.repository, task.spec.extra_files
     reasons = dict.fromkeys(snapshot.declined, DECLINED)
-    if request.terminal or (snapshot.ignored is None and not request.compares):
-        return dataclasses.replace(task, not_sent=not_sent_rows(reasons))
     ignored = snapshot.ignored
-    if ignored is None:
+    if ignored is None and request.compares:
         ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
     sent = beyond_tree(context, repository, extra.names) if extra else []
     if extra and extra.is_whole:
         sent.remove(".")
-    left_out = draft.whole.left_out if draft.whole else None
-    listed = ignored if left_out is None else list(left_out)
-    draft.unsent = await find_unsent(repository.top, listed, context.ignored_hashes, sent)
-    if left_out is not None:
-        reasons |= {path: reason_of(path, left_out) for path in left_out}
-    elif not request.ref:
+    if request.compares:
+        listed = draft.whole.left_out if draft.whole else ignored
+        draft.unsent = await find_unsent(repository.top, listed or (), context.ignored_hashes, sent)
+    if draft.whole:
+        reasons |= {path: reason_of(path, draft.whole.left_out) for path in draft.whole.left_out}
+    elif snapshot.ignored and not request.terminal and "." not in sent:
         answer = load_answer(context.store, repository)
-        roots = [file.root for path, file in draft.unsent.items() if path not in draft.builds.files]
-        reasons |= {root: _why_not(answer, root) for root in roots}
-        reasons |= {root: why or _why_not(answer, root) for root, why in draft.builds.lacking.items()}
-    is_output = artifact_test(draft.unsent, request.artifacts, task.spec.folder)
+        have = {*sent, *(f"{name}/" for name in sent), *draft.builds.roots}
+        for root in await trio.to_thread.run_sync(without_tools_files, repository.top, snapshot.ignored):
+            if not is_among(root, have):
+                reasons[root] = draft.builds.lacking.get(root) or _why_not(answer, root)
+    is_output = artifact_test(draft.unsent or {}, request.artifacts, task.spec.folder)
     reasons = {path: why for path, why in reasons.items() if not is_output(path)}
     return dataclasses.replace(task, not_sent=not_sent_rows(reasons))
 
@@ -135,4 +134,4 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
 def _why_not(answer: CloneAnswer, root: str) -> str:
     if answer.withholds(root):
         return DECLINED
-    return SECRET if has_secret_name(root.removesuffix("/")) else "ignored"
+    return SECRET if has_secret_name(root.removesuffix("/")) else IGNORED

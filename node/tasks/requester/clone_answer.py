@@ -145,11 +145,11 @@ async def after_no(context: TaskContext, repository: Repository, paths: Collecti
     return await drop(repository, paths) if drop else []
 
 
-async def first_named(store: TaskStore, repository: Repository, topic: str, names: Collection[str]) -> list[str]:
-    """Return those of some names that no note of a clone has had on a topic; from now on they count as named."""
+async def first_named(store: TaskStore, repository: Repository, names: Collection[str]) -> list[str]:
+    """Return those of some sent paths that no note of a clone has named; from now on they count as named."""
     start = _start("named", _clone_id(repository))
     named = set(store.agreed_setups(start)) if names else set()
-    rows = {name: start + b":" + digest(os.fsencode(f"{topic} {name}"), size=8) for name in names}
+    rows = {name: start + b":" + digest(os.fsencode(f"sent {name}"), size=8) for name in names}
     new = [name for name, row in rows.items() if row not in named]
     if new and len(named) < NAMED_MAX:
         with suppress(MeshError):  # On a full disk they are named again.

@@ -241,7 +241,7 @@ class CloneQuestions:
         top, parts = self.repository.top, await self.search()
         if offer := await self._folder_offer(parts):
             await self._ask_about_folder(offer)
-        dependencies = {one.path: one.size_bytes for one in await find_dependencies(self.context.own_git, top)}
+        dependencies = await find_dependencies(self.context.own_git, top)
         await self._ask_about_paths("dependency", {path: dependencies[path] for path in self._open(dependencies)}, ())
         await self._ask_about_secrets(parts)
         ports = await run_sync(_find_ports, top, self.request.cwd or top, [*secrets_in(parts), *self._answer.paths])

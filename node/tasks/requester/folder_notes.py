@@ -18,20 +18,22 @@ from node.tasks.requester.ignored_secrets import is_log
 from node.tasks.requester.whole_folder import (
     BOUND,
     DECLINED,
-    FOREIGN,
     INSTALLED,
+    LARGE,
     PARTIAL,
     WITHHELD,
     Part,
     is_build_output,
 )
+from node.tasks.requester.withheld_copies import SECRET
 from node.tasks.state.differences import Difference
 from node.tasks.state.ignored_files import is_of_editor
 from node.tasks.state.left_output import parents
 from node.tasks.state.store import TaskStore
 from node.tasks.state.task import NOT_SENT_BYTES_MAX, NOT_SENT_MAX, NotSent, Task
 
-_SEARCHED_MAX = 1_000
+IGNORED = "ignored"
+"""The reason for an ordinary file that a task does not get, because it does not get the folder."""
 _TREES_MAX = 8
 _NAMED_MAX = 6
 _last_sent: dict[Path, set[str]] = {}
@@ -77,25 +79,24 @@ async def first_sent(store: TaskStore, repository: Repository, parts: Sequence[P
     paths = roots.union(*(part.files for part in parts if not (part.is_build or part.is_generated)))
     unseen = paths - _last_sent.get(repository.top, set())
     put_newest(_last_sent, repository.top, paths, _TREES_MAX)
-    new = await first_named(store, repository, "sent", sorted(unseen))
+    new = await first_named(store, repository, sorted(unseen))
     folders = roots.intersection(new)
     return [path for path in new if path in folders or not is_among(path, folders)]
 
 
-def mentioned_hint(left_out: Mapping[str, str], output: str, start: str) -> str:
-    """Name a left-out path that the output of a failed command mentions; empty without one."""
-    # The worker has its own of the others, so that every traceback names them.
-    paths = [path for path, why in left_out.items() if why not in (INSTALLED, BOUND)]
-    for path in sorted(paths, key=lambda path: left_out[path] in (FOREIGN, PARTIAL))[:_SEARCHED_MAX]:
-        name = os.path.basename(path.removesuffix("/"))
+def mentioned_hint(not_sent: Sequence[NotSent], output: str, start: str) -> str:
+    """Name the left-out paths that the output of a failed command mentions; empty without one."""
+    reasons = {}
+    for row in not_sent:
+        name = os.path.basename(row.path.removesuffix("/"))
         word = re.escape(name)
         # A name that is a plain word counts only in a path or in quotes.
         pattern = rf"(?<![\w.-]){word}(?![\w-]|\.\w)" if "." in name else rf"[/'\"`]{word}[/'\"`:]|\b{word}/"
         if name in output and re.search(pattern, output):
-            typed = escaped_exactly(shlex.quote(os.path.relpath(f"/{path}", f"/{start}")))
-            advice = "" if left_out[path] in (FOREIGN, PARTIAL) else f"; add --with {typed}"
-            return f"{typed} was not sent ({left_out[path]}){advice}"
-    return ""
+            reasons[shlex.quote(os.path.relpath(f"/{row.path}", f"/{start}"))] = row.why
+    hint = ", ".join(f"{typed} was not sent ({why})" for typed, why in reasons.items())
+    advised = [f"--with {typed}" for typed, why in reasons.items() if why in (IGNORED, SECRET, LARGE, DECLINED)]
+    return f"{hint}; add {' '.join(advised)}" if advised else hint
 
 
 def is_news_in_folder(difference: Difference, left_out: Mapping[str, str]) -> bool:

@@ -6,9 +6,7 @@ import os
 import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
 
 from trio.to_thread import run_sync
 
@@ -25,15 +23,6 @@ _SETTINGS = re.compile(
     r"(\b|_)(env|envrc|settings|conf|config|local|secrets?|lock|db|sqlite3?)(\b|_)|^\.\w+rc$", re.IGNORECASE
 )
 SETTINGS_FORMATS = (".cfg", ".ini", ".toml", ".yml", ".yaml", ".json", ".properties", ".mk", ".tfvars")
-
-
-@dataclass(frozen=True, slots=True)
-class OfferedPath:
-    """A file or folder that could be sent with ``--with``; its path is relative to the top of the work tree."""
-
-    path: str
-    kind: Literal["secret", "dependency"]
-    size_bytes: int
 
 
 async def list_ignored(git: Git, own_git: Git, top: Path, depth: int = 0) -> list[str]:

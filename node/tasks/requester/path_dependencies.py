@@ -20,7 +20,7 @@ from node.base.messages.extra_files import EXTRA_FILES_MAX, EXTRA_PATH_BYTES_MAX
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml, upwards
 from node.tasks.requester.extra_listing import Listing
-from node.tasks.requester.ignored_here import OfferedPath, list_files
+from node.tasks.requester.ignored_here import list_files
 
 SEARCH_S_MAX = 5.0
 """Longest search for them; what was found until then is offered."""
@@ -34,15 +34,15 @@ _UPWARDS = re.compile(r"""["']((?:\./)?\.\./[^"'\[]+)|(?:^|[\s:=]|-e|\}/)((?:\./
 _WHOLE_PATH = re.compile(r"(?:file:|link:|portal:)?((?:\./)?\.\./.*)")
 
 
-async def find_dependencies(git: Git, top: Path) -> list[OfferedPath]:
-    """Find the packages beside a work tree that its manifests name. Whatever cannot be read or sent is left out."""
-    offers: list[OfferedPath] = []
+async def find_dependencies(git: Git, top: Path) -> dict[str, int]:
+    """Return the size of each package beside a work tree that its manifests name, if it can be read and sent."""
+    offers: dict[str, int] = {}
     with trio.move_on_after(SEARCH_S_MAX), suppress(MeshError):
         sent = await list_files(git, top, "--cached", "--others", "--exclude-standard")
         manifests = sorted(filter(_MANIFEST.search, sent), key=lambda path: (path.count("/"), path))
         left_files = EXTRA_FILES_MAX
         for path in await trio.to_thread.run_sync(_dependencies, top, manifests):
-            if len(os.fsencode(path)) > EXTRA_PATH_BYTES_MAX or any(is_below(path, offer.path) for offer in offers):
+            if len(os.fsencode(path)) > EXTRA_PATH_BYTES_MAX or any(is_below(path, offer) for offer in offers):
                 continue
             listing = Listing(top)
             try:
@@ -50,7 +50,7 @@ async def find_dependencies(git: Git, top: Path) -> list[OfferedPath]:
             except (MeshError, OSError):
                 continue
             if len(listing.files) <= left_files and not _has_secret(listing, path):
-                offers.append(OfferedPath(path, "dependency", listing.size_bytes))
+                offers[path] = listing.size_bytes
                 left_files -= len(listing.files)
     return offers
 

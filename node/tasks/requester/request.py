@@ -125,7 +125,6 @@ class SubmittedTask:
         left_out: The line, if any, that names what its agent has at home and not in the task.
         unsent: The ignored files that it does not get; None if they were not listed.
         not_in_folder: If it gets its folder as it is, the reason for each path that is left out.
-        builds: Otherwise, the builds that it lacks, as in :class:`Builds`.
     """
 
     task: Task
@@ -134,7 +133,6 @@ class SubmittedTask:
     left_out: tuple[str, ...] = ()
     unsent: Files | None = None
     not_in_folder: Mapping[str, str] | None = None
-    builds: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -143,11 +141,12 @@ class Builds:
 
     Attributes:
         lacking: The folders that it does not get, each with the reason if there is a special one.
-        files: The files of the others.
+        roots, files: The others, and their files.
         has_native: Some of these are machine code.
     """
 
     lacking: dict[str, str] = field(default_factory=dict)
+    roots: list[str] = field(default_factory=list)
     files: dict[str, os.stat_result] = field(default_factory=dict)
     has_native: bool = False
 

@@ -38,7 +38,7 @@ from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.requester.unsent_variables import VARIABLES_MAX, find_unsent_variables
-from node.tasks.requester.whole_folder import BOUND, INSTALLED, is_build_folder
+from node.tasks.requester.whole_folder import is_build_folder
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
@@ -83,8 +83,6 @@ class RunNotes:
         notes = [*begun.notes, *begun.left_out]
         if begun.not_in_folder is not None:
             self.memory.start_of(task.key).not_in_folder = begun.not_in_folder
-        if begun.builds:
-            self.memory.start_of(task.key).builds = begun.builds
         if task.spec.workspace and task.spec.workspace.is_fresh:
             self.memory.forget(task)
         if unsent is not None:
@@ -144,8 +142,7 @@ class RunNotes:
             due = differences if has_failed else new
             if "cwd" in self.call.args and self.call.flag("once") and not has_failed:  # Its start has named them.
                 due = [one for one in due if one.kind != "not_sent"]
-            lacks_builds = bool(_sendable(start.builds)) and (has_failed or task.spec.agent is not None)
-            notes += self._sentences(task, due, lacks_builds=lacks_builds)
+            notes += self._sentences(task, due)
         # Packages that only the install there has added say nothing about a success.
         is_relevant = not packages or any(package.here for package in packages)
         if of_packages and (has_failed or (is_relevant and told.is_new(tuple(packages or [of_packages])))):
@@ -164,12 +161,6 @@ class RunNotes:
             if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.
                 result = news
         return result | {"notes": notes}
-
-    def missing_builds(self, task: Task) -> dict[str, str]:
-        """Return the builds that a person could send with a command that has ended without them."""
-        if task.spec.agent or not self._may_advise(task):
-            return {}
-        return _sendable(_not_built_there(task, self.memory.start_of(task.key).builds))
 
     def of_parts(self, tasks: Mapping[str, Task]) -> str:
         """Say in which ignored files the parts of a split run differed at their start; empty if that is not new.
@@ -280,7 +271,7 @@ class RunNotes:
         """Nobody is advised to give files to another person's machine, or to code that is not trusted."""
         return self.context.is_mine(task.worker) and not (task.spec.access.isolated or task.spec.cluster)
 
-    def _sentences(self, task: Task, differences: Sequence[Difference], *, lacks_builds: bool = False) -> Iterator[str]:
+    def _sentences(self, task: Task, differences: Sequence[Difference]) -> Iterator[str]:
         is_brief = self.call.flag("once")
         kinds = _by_kind(differences, NOTES_MAX if is_brief else len(_WORDS))
         for kind, of_kind in kinds.items():
@@ -292,21 +283,8 @@ class RunNotes:
             elif kind in ("only_there", "changed_there"):
                 sentence += "; --fresh starts anew"
             elif kind != "other" and self._may_advise(task) and self.call.agent is None:
-                # Beside missing builds, only settings are a likely cause.
-                advised = [one for one in of_kind if not lacks_builds or looks_like_settings(one.path)]
-                if advised:
-                    sentence += f"; to send yours, add {_with_options(task, advised)}"
+                sentence += f"; to send yours, add {_with_options(task, of_kind)}"
             yield sentence
-
-
-def _sendable(builds: Mapping[str, str]) -> dict[str, str]:
-    """Leave out the builds that work only here, and so are no news to the person."""
-    return {root: why for root, why in builds.items() if why not in (INSTALLED, BOUND)}
-
-
-def _not_built_there(task: Task, builds: Mapping[str, str]) -> dict[str, str]:
-    there = {f"{os.fsdecode(build.path)}/" for build in (task.ignored or IgnoredFiles()).builds}
-    return {root: why for root, why in builds.items() if root not in there}
 
 
 def _is_in_build(task: Task, path: str) -> bool:

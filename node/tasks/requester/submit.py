@@ -348,9 +348,7 @@ class TaskSubmitter:
         if sent_parts and (sent := await first_sent(context.store, snapshot.repository, sent_parts)):
             notes = (*notes, f"ignored, and sent from now on: {some_paths(sent)}; to choose: hivemesh task files")
         not_in_folder = draft.whole.left_out if draft.whole else None
-        return SubmittedTask(
-            task, snapshot.untracked, notes, left_out, draft.unsent, not_in_folder, draft.builds.lacking
-        )
+        return SubmittedTask(task, snapshot.untracked, notes, left_out, draft.unsent, not_in_folder)
 
     async def with_present_tree(
         self, spec: TaskSpec, request: RunRequest, folder: Path, agreed: Collection[str]

@@ -52,13 +52,11 @@ class Start:
         unsent: The ignored files that it did not get; None if they were not listed.
         held_back: Its notes that were told before, and come again if it fails.
         not_in_folder: If it got its folder as it is, the reason for each path that was left out.
-        builds: Otherwise the builds that it lacks, each with the reason if there is a special one.
     """
 
     unsent: Files | None = None
     held_back: list[str] = field(default_factory=list)
     not_in_folder: Mapping[str, str] | None = None
-    builds: Mapping[str, str] = field(default_factory=dict)
 
 
 class ToldNotes:

@@ -5,23 +5,20 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 
 from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError
 from node.base.config.sandbox_paths import is_below
-from node.base.git.command import GitFailed, split_paths
-from node.base.git.repository import Repository, find_repository
+from node.base.git.repository import find_repository
 from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
-from node.tasks.environment.detect import upwards
-from node.tasks.requester.agent_builds import lacking_note
 from node.tasks.requester.clone_answer import changing_answer, is_first_note, load_answer
-from node.tasks.requester.folder_notes import is_among, mentioned_hint
-from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.folder_notes import mentioned_hint
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
@@ -29,7 +26,6 @@ from node.tasks.state.failure_clues import SEARCHED_BYTES, Clues, find_clues_unt
 from node.tasks.state.output_reader import read_tail
 from node.tasks.state.task import Task
 
-_MADE_THERE = frozenset((".git", ".venv", "venv", "node_modules", "__pycache__", "site-packages"))
 _REFUSED_ACCESS = re.compile(
     rb"(?i)permission denied|not permitted|read-only file system|\bE(ACCES|PERM|ROFS|CONNREFUSED|NETUNREACH)\b|"
     rb"connection refused|(can ?not|could ?not|couldn't|failed to) (connect|resolve host)|network is unreachable"
@@ -63,22 +59,20 @@ def missing_build(context: TaskContext, task: Task) -> str:
     return next((path for path in folders if not path.startswith("..") and is_configured_build(top / path)), "")
 
 
-async def unsent_hint(
-    context: TaskContext, task: Task, not_in_folder: Mapping[str, str] | None, builds: Mapping[str, str]
-) -> str:
-    """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one.
-
-    ``not_in_folder`` has the paths that were left out of a folder that was sent as it is. Of the missing
-    ``builds``, all are named at once.
-    """
+async def unsent_hint(context: TaskContext, task: Task) -> str:
+    """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one."""
     output = os.fsdecode(_output_to_explain(context, task) or b"")
-    if hint := mentioned_hint(not_in_folder or {}, output, os.fsdecode(task.spec.folder)):
+    top, start = Path(os.fsdecode(task.origin)), os.fsdecode(task.spec.folder)
+    if hint := mentioned_hint(task.not_sent, output, start):
         return hint
-    top = os.fsdecode(task.origin)
     clues = _clues(context, task)
     with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.
-        if (clues.paths or clues.variables) and (repository := await find_repository(context.own_git, Path(top))):
-            return await _find_unsent(context, task, repository, clues, not_in_folder, builds)
+        for row in task.not_sent:
+            is_settings = os.path.basename(row.path).startswith(".env")
+            if is_settings and (name := _first_defined(top / row.path, clues.variables)):
+                return _hint(top, start, row.path, f", which sets {name},")
+        if clues.paths and (sibling := await _unsent_sibling(context, task, top, clues)):
+            return _hint(top, start, sibling)
     return ""
 
 
@@ -119,63 +113,26 @@ async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
     return False
 
 
-async def _find_unsent(
-    context: TaskContext,
-    task: Task,
-    repository: Repository,
-    clues: Clues,
-    not_in_folder: Mapping[str, str] | None,
-    builds: Mapping[str, str],
-) -> str:
-    top, start = repository.top, os.fsdecode(task.spec.folder)
-    extra = task.spec.extra_files
-    sent = [name for name in extra.names if not (extra.is_whole and name == ".")] if extra else []
-    is_whole = not_in_folder is not None or bool(extra and extra.is_whole)
-    existing = await run_sync(lambda: list(dict.fromkeys(_existing(top, start, clues, sent))))
-    unsent = [path for path in existing if path.startswith("../")]
-    if inside := [f"./{path}" for path in existing if path not in unsent and not is_whole]:
-        with suppress(GitFailed):  # It also fails if none is ignored.
-            feed = os.fsencode("\0".join(inside))
-            ignored = await context.own_git.run(["check-ignore", "--stdin", "-z"], cwd=top, feed=feed)
-            unsent += [path.removeprefix("./") for path in split_paths(ignored)]
-    if len(builds) > 1 and any(is_among(f"{path}/", builds) for path in unsent):
-        return lacking_note(builds, task.spec.folder, may_advise=True)
-    git = context.own_git
-    listed = list(not_in_folder or ()) if is_whole else await list_ignored(git, git, top)
-    ignored_files = await find_unsent(top, listed, context.ignored_hashes, sent)
-    for path in sorted(ignored_files, key=lambda path: (path.count("/"), path)):
-        is_settings = os.path.basename(path).startswith(".env")
-        if is_settings and (name := _first_defined(top / path, clues.variables)):
-            return _hint(top, start, path, f", which sets {name},")
-    for offer in await find_dependencies(git, top):
-        if any(is_below(offer.path, one) for one in sent):
-            continue
-        is_named = any(is_below(path, offer.path) for path in unsent) or _names_package(clues, offer.path)
-        if is_named or task.reason == "setup":
-            return _hint(top, start, offer.path)
-    for root in sorted({file.root.removesuffix("/") for file in ignored_files.values()}):
-        if any(is_below(path, root) for path in unsent):
-            return _hint(top, start, root)
-    return _hint(top, start, unsent[0]) if unsent else ""
+async def _unsent_sibling(context: TaskContext, task: Task, top: Path, clues: Clues) -> str:
+    """Return the package or repository beside the work tree that a failure points to; else nothing."""
+    sent = task.spec.extra_files.names if task.spec.extra_files else []
+    unsent = await run_sync(lambda: list(_siblings(top, os.fsdecode(task.spec.folder), clues)))
+    for path in await find_dependencies(context.own_git, top):
+        if task.reason == "setup" or _names_package(clues, path) or any(is_below(path, one) for one in unsent):
+            unsent.insert(0, path)
+    return next((path for path in unsent if not any(is_below(path, one) for one in sent)), "")
 
 
-def _existing(top: Path, start: str, clues: Clues, sent: Collection[str]) -> Iterator[str]:
-    """Yield the named paths that exist in the work tree or in a repository beside it, from the top."""
-    for named in clues.paths:
-        for folder in (start, ""):
-            path = os.path.relpath(top / folder / named, top)
-            if "node_modules" in path.split("/"):  # A workspace links its own packages there.
-                path = os.path.relpath(os.path.realpath(top / path), os.path.realpath(top))
-            parts = path.split("/")
-            if path in (".", "..") or _MADE_THERE.intersection(parts) or not os.path.exists(top / path):
-                continue
-            if parts[0] == "..":
-                path = f"../{parts[1]}"
-                if os.path.isabs(named) or parts[1].startswith(".") or not os.path.exists(top / path / ".git"):
-                    continue
-            is_built = any(is_configured_build(top / above) for above in upwards(path)[:-1])
-            if not is_built and not any(is_below(path, one) for one in sent):
-                yield path
+def _siblings(top: Path, start: str, clues: Clues) -> Iterator[str]:
+    """Yield the repositories beside the work tree in which a named path exists."""
+    for named, folder in product(clues.paths, (start, "")):
+        path = os.path.relpath(top / folder / named, top)
+        if "node_modules" in path.split("/"):  # A workspace links its own packages there.
+            path = os.path.relpath(os.path.realpath(top / path), os.path.realpath(top))
+        sibling = "/".join(path.split("/")[:2])
+        is_beside = sibling.startswith("../") and not (sibling.startswith("../.") or os.path.isabs(named))
+        if is_beside and os.path.exists(top / path) and os.path.exists(top / sibling / ".git"):
+            yield sibling
 
 
 def _names_package(clues: Clues, path: str) -> bool:

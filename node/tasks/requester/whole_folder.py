@@ -255,6 +255,17 @@ def _find_around(top: str, reasons: Mapping[str, str], folder: str) -> Part | No
     return None
 
 
+def without_tools_files(top: Path, ignored: Iterable[str]) -> list[str]:
+    """Drop those of git's ignored entries that a worker makes itself or never needs, without a search. It blocks."""
+    is_of_tool = cache(lambda folder: why_not_tools(f"{top}/{folder}") or _INSTALLED.search(folder))
+    return [
+        root
+        for root in ignored
+        if not (_BY_PRODUCT.search(root.removesuffix("/")) or OF_EDITOR.fullmatch(os.path.basename(root)))
+        and not any(map(is_of_tool, parents(root)))
+    ]
+
+
 def why_not_tools(folder: str) -> str:
     """Return the reason to leave out a folder that works only here; empty for another one."""
     if is_configured_build(Path(folder)):

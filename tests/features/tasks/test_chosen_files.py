@@ -199,7 +199,6 @@ def test_the_hint_after_a_failure_names_all_builds_and_no_other_folder(person: P
     person.is_typing = False
     top = person.project("hint", {"a/a.ts": "", "b/b.ts": ""}, "dist api-surface")
     write(top, {"a/dist/a.js": "a", "b/dist/b.js": "b", "api-surface/a": "c"})
-    for script in ("cat a/dist/a.js", "echo Failed to resolve entry; exit 1"):
-        said = person.sh(top, script, "--no-ignored", code=1).err
-        assert (said.count("add --with a/dist --with b/dist"), said.count("--with")) == (1, 2)
+    said = person.sh(top, "cat a/dist/a.js", "--no-ignored", code=1).err.splitlines()
+    assert said[-1].endswith("; add --with a/dist --with b/dist")
     assert "--with" not in person.sh(top, "true", "--no-ignored").err

@@ -70,7 +70,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
 
 
 def test_an_unsent_file_is_named_at_each_run_and_a_difference_when_it_changes(fleet: Fleet):
-    output = ["node_modules/a/b.js", "src/app.o", "py/pyvenv.cfg", ".idea/a.xml", "src/.app.py.swp"]
+    output = ["node_modules/a/b.js", "src/a.pyc", "py/pyvenv.cfg", ".idea/a.xml", "src/.app.py.swp"]
     top = fleet.project("once", dict.fromkeys(["src/local_settings.py", *output], "1"), "uv.lock")
     assert [fleet.sh(top).err for _ in range(2)] == ["not sent: src/local_settings.py (ignored)\n"] * 2
     assert "to send yours, add --with local_settings.py\n" in fleet.sh(top / "src", "false", code=1).err
@@ -147,7 +147,7 @@ def test_indexes_and_artifacts_are_not_named(fleet: Fleet):
     fleet.sh(top / "src", options="--artifact reports/*.xml")
     *named, more = (row["path"] for row in fleet.laptop.ask("task", "list")[0]["not_sent"])
     assert named[0] == "src/z_settings.py"
-    assert len(named) + int(more.split()[0]) == len(built) + len(generated) + 2
+    assert len(named) + int(more.split()[0]) == len(built) + len(generated) + 3
     whole = fleet.sh(top, options="-v").err
     assert [path for path in (*built, *generated, *of_tools) if path not in whole] == of_tools
     fleet.sh(top, "mkdir .ipynb_checkpoints; echo only >.ipynb_checkpoints/a.ipynb")

@@ -181,6 +181,12 @@ def test_each_result_is_that_of_the_same_steps_in_place_or_its_cause_is_named(fl
 
 def test_an_older_build_is_named_each_time_unless_it_may_be_current_and_never_in_the_usual_loop(fleet: Fleet):
     top = fleet.project("loop", {}, IGNORED)
+
+    def notes(script: str = "true") -> str:
+        not_sent, _, others = fleet.sh(top, script).err.partition("\n")
+        assert not_sent.startswith("not sent: ")
+        return others
+
     write(top, {"build/tracked.sh": "1"})
     build_all = "; ".join(map(build, BUILDS))
     in_place(top, build_all)
@@ -190,24 +196,24 @@ def test_an_older_build_is_named_each_time_unless_it_may_be_current_and_never_in
     write(top, {"src/app.py": "new"})
     fleet.sh(top, build_all)
     fleet.laptop.run("apply", last_task(fleet), "--artifact", ".", cwd=top)
-    assert fleet.sh(top).err == ""
+    assert notes() == ""
     fleet.sh(top, build_all, on="tower")
-    assert fleet.sh(top).err == ""
+    assert notes() == ""
 
     in_place(top, build_all)
     line = "older build on mini than here: dist, tabix, target, bin/app; this run did not build it\n"
-    assert [fleet.sh(top, script).err for script in (": lint", ": test", ": test")] == [line, line, ""]
+    assert [notes(script) for script in (": lint", ": test", ": test")] == [line, line, ""]
     task = fleet.laptop.lines("run", "mini", "--warm", "--", "sh", "-c", build("target"), cwd=top)[-1]
     assert task["differences"]["older_builds"] == ["dist", "tabix", "bin/app"]
 
     make = f"test -e made.log || {{ {build_all}; }} >made.log"
     fleet.sh(top, make)
     in_place(top, build_all)
-    assert fleet.sh(top, make).err == ""
+    assert notes(make) == ""
 
     write(top, {"src/app.py": "newer"})
     in_place(top, build_all)
-    assert [fleet.sh(top, script).err for script in (": test", ": test", make, make)] == [line, line, line, ""]
+    assert [notes(script) for script in (": test", ": test", make, make)] == [line, line, line, ""]
 
 
 def test_the_printed_commands_fetch_the_reports_of_all_parts_and_nothing_warns(fleet: Fleet):
@@ -257,7 +263,8 @@ def test_a_run_from_a_folder_that_is_not_sent_starts_nowhere_else(fleet: Fleet):
 
 def test_a_missing_build_behind_a_workspaces_link_is_named(fleet: Fleet):
     top = fleet.project("workspace", {"packages/codec/dist/index.js": ""}, "node_modules")
+    write(top, {"packages/codec/package.json": "{}"})
     (top / "node_modules").mkdir()
     (top / "node_modules/codec").symlink_to("../packages/codec")
     script = "echo Error: Cannot find module \\'$PWD/node_modules/codec/dist/index.js\\'; false"
-    assert "add --with packages/codec/dist/index.js" in fleet.sh(top, script, code=1).err
+    assert "add --with packages/codec/dist" in fleet.sh(top, script, code=1).err

@@ -314,7 +314,7 @@ def test_notes_are_about_the_command(fleet: Fleet):
     top = fleet.project("notes", {".phpunit.result.cache": "{}"}, "dist")
     fleet.sh(top, "mkdir dist; echo 1 >dist/a.js")
     write(top, {"dist/a.js": "2"})
-    assert fleet.laptop.run("run", "mini", "--warm", "--", "ls", cwd=top).err == ""
+    assert fleet.laptop.run("run", "mini", "--warm", "--", "ls", cwd=top).err == "not sent: dist/ (ignored)\n"
     assert "older build" in fleet.laptop.run("run", "mini", "--warm", "--", "cat", "dist/a.js", cwd=top).err
 
 

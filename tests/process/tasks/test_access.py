@@ -229,14 +229,14 @@ def test_the_last_line_of_a_failure_names_a_flag_that_works(scene: Scene):
         ("cat ~/data.csv", "~/data.csv exists", "--as-me"),
         (f"cat {scene.mini.user}/data.csv", "data.csv exists", "--as-me"),
         ("set -u; (echo $SDK_ROOT) || exit 1", "SDK_ROOT is set", "--as-me"),
-        ("cat $PWD/out/rows.csv", "out/rows.csv was not sent", "--with out/rows.csv"),
+        ("cat $PWD/out/rows.csv", "out was not sent", "--with out"),
         ("set -u; . .env 2>&-; (: $DATABASE_URL) || exit 1", "which sets DATABASE_URL", "--with .env"),
     ):
         last = scene.run(shop, "--", "bash", "-c", line, code=1).err.splitlines()[-1]
         assert cause in last
         assert f"add {flags}" in last
         scene.run(shop, *flags.split(), "--", "bash", "-c", line)
-    for line, environ in (("cat ~/absent out/absent", {}), ("cat ~/data.csv", AGENT)):
+    for line, environ in (("cat ~/absent src/absent", {}), ("cat ~/data.csv", AGENT)):
         assert scene.run(shop, "--", "sh", "-c", line, code=1, **environ).err.endswith("with exit code 1\n")
     untrusted = scene.run(shop, "--isolated", "--", "sh", "-c", "cat .env ~/data.csv", code=1)
     assert untrusted.err.endswith("with exit code 1\n")

@@ -12,10 +12,10 @@ from node.base.git.command import Git
 from node.tasks.requester.path_dependencies import find_dependencies
 
 
-async def offers(top: Path, files: dict[str, str | bytes]) -> dict[str, tuple[str, int]]:
+async def offers(top: Path, files: dict[str, str | bytes]) -> dict[str, int]:
     write(top, files)
     git = Git(os.environ, time_limit_s=60, trusted_home=True)
-    return {offer.path: (offer.kind, offer.size_bytes) for offer in await find_dependencies(git, top)}
+    return await find_dependencies(git, top)
 
 
 def write(top: Path, files: dict[str, str | bytes]) -> None:
@@ -45,7 +45,7 @@ def top(tmp_path: Path) -> Path:
 )
 async def test_a_path_dependency_is_offered_with_its_own(top: Path, name: str, content: str | bytes) -> None:
     write(top.parent, {"lib/go.mod": "replace a => ../base", "base/go.mod": "1", "other/go.mod": "1"})
-    assert await offers(top, {name: content}) == {"../lib": ("dependency", 20), "../base": ("dependency", 1)}
+    assert await offers(top, {name: content}) == {"../lib": 20, "../base": 1}
 
 
 async def test_a_manifest_gets_only_sibling_packages_offered(top: Path) -> None:
