@@ -172,9 +172,9 @@ def test_a_relay_sees_nothing_a_namesake_gets_nothing_and_expulsion_ends_it(fres
 def test_a_released_version_carries_the_end_of_a_share(fresh: World, tmp_path: Path) -> None:
     laptop, old = fresh.laptop, fresh.laptop.network.node("old")
     Installation(tmp_path / "installed", V0_1_0).given_to(old)
-    laptop.network.pair(laptop, old.up())
     laptop.run("share", "add", PROJECT, "--with", "ben")
     assert canaries(fleet(fresh.desk)) == STATUS
+    laptop.network.pair(laptop, old.up())
     until("it lists the grant, and no share", lambda: grants(old) == [("(encrypted)", "", "active")])
     for node in (fresh.desk, fresh.mini, laptop):
         node.end()
