@@ -16,13 +16,11 @@ class ConfigOrder:
 
     Attributes:
         how: ``get``, ``set``, ``unset``, ``add`` or ``remove``.
-        is_confirmed: The change may delete only copies.
     """
 
     how: _Text
     key: _Text
     value: _Text
-    is_confirmed: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,6 @@ from mesh.base.ports import Incoming
 from node.base import replies
 from node.base.config.people import with_ids
 from node.base.config.policy_rules import read_line
-from node.base.config.settings import parse_setting, setting_of
 from node.base.config.settings_form import value_text
 from node.base.features import Node
 from node.base.messages.config import CONFIG_MESSAGES, ConfigOrder, ConfigOutcome
@@ -19,7 +18,6 @@ from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_CONFIG
 from node.base.peers.rights import opens_terminals_unasked
 from node.base.peers.serving import request_of
-from node.tasks.space.limits import LIMIT_KEYS
 
 _NEEDS_SHELL = "this needs the right to open a shell unasked; see there: hivemesh machine trust"
 
@@ -32,7 +30,7 @@ class RemoteSettings:
 
     async def send(self, call: Call) -> list[replies.RemoteSetting]:
         """Send an order to the named machines; without names, to the owner's other workers."""
-        order = ConfigOrder(call.text("how"), call.text("key"), call.text("value"), call.flag("yes"))
+        order = ConfigOrder(call.text("how"), call.text("key"), call.text("value"))
         me, members = self.node.replica.me, self.node.replica.members()
         chosen = [member for member in members if member.is_in_fleet and "worker" in member.roles]
         if lists := call.texts("machines", count_max=256):
@@ -65,7 +63,6 @@ class RemoteSettings:
     async def _carry_out(self, order: ConfigOrder) -> ConfigOutcome:
         try:
             self._check(order)
-            await self._check_losses(order)
             # `config.set` does the rest, and refuses an unknown word.
             operation = {"get": "config.get", "unset": "config.unset"}.get(order.how, "config.set")
             found = await self._call(operation, how=order.how, key=order.key, value=order.value)
@@ -83,16 +80,6 @@ class RemoteSettings:
         line = read_line(with_ids(order.value, [replica.me, *replica.members()]))
         if line.owner in (None, replica.me.owner):
             raise Refused("the line must name another person, as in owner=NAME")
-
-    async def _check_losses(self, order: ConfigOrder) -> None:
-        if order.is_confirmed or order.how == "get" or order.key not in LIMIT_KEYS:
-            return
-        value = setting_of(order.key).default
-        if order.how != "unset":
-            value = parse_setting(order.key, order.value)
-        losses = await self._call("space.losses", key=order.key, value=value)
-        if losses["count"]:
-            raise Refused(f"this deletes copies that may exist nowhere else ({losses['count']})", reason="needs_yes")
 
     async def _call(self, operation: str, **args: object) -> Any:
         return await self.node.handlers[operation](Call(operation, args))

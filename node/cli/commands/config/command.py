@@ -71,24 +71,13 @@ def _add_machines(parser: argparse.ArgumentParser, how: str, here: Any) -> None:
 
 
 def _on_machines(arguments: argparse.Namespace, console: Console) -> Any:
-    """Send the command to the chosen machines, and ask for each on which it would delete only copies."""
+    """Send the command to the chosen machines."""
     if not (arguments.machine or arguments.all):
         return arguments.here(arguments, console)
     if arguments.if_hash or (arguments.machine and arguments.all):
         raise Usage("give only one of --machine, --all and --if-hash")
-
-    def send(machines: list[str], yes: bool) -> list[replies.RemoteSetting]:
-        order = dict(how=arguments.how, key=arguments.key, value=arguments.value, machines=machines, yes=yes)
-        return call(console.home, replies.CONFIG_REMOTE, order, timeout_s=None)
-
-    rows = send(arguments.machine, console.yes)
-    for row in rows:
-        if row["reason"] != "needs_yes":
-            continue
-        if not console.may_ask():
-            row["text"] += "; to confirm, add --yes"
-        elif console.ask(shown(f"On {row['name']}, {row['text']}. Set it?")):
-            row.update(send([row["name"]], yes=True)[0])
+    order = dict(how=arguments.how, key=arguments.key, value=arguments.value, machines=arguments.machine)
+    rows = call(console.home, replies.CONFIG_REMOTE, order, timeout_s=None)
     console.show(rows, _print_machines)
     return max(_EXIT_CODES.get(row["reason"], 5) for row in rows)
 
