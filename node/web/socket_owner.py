@@ -15,12 +15,11 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from node.base.system.port_owner import has_open, shows_sockets, sockets_of
+from node.base.system.port_owner import LISTENING, has_open, shows_sockets, sockets_of, tcp_rows
 
 Address = tuple[str, int]
 READS_MAX = 3
 """Readings of the table of sockets, which skips rows while it changes; then a socket counts as unknown."""
-_LISTENING = "0A"
 _SSH_SERVERS = (b"sshd", b"sshd-session")
 
 
@@ -68,12 +67,8 @@ def _columns(address: Address) -> set[str]:
 
 
 def _rows(local: set[str], proc: str) -> Iterator[list[str]]:
-    for table in ("tcp", "tcp6") * READS_MAX:
-        try:
-            with open(f"{proc}/net/{table}", encoding="ascii", errors="replace") as file:
-                yield from (columns for columns in map(str.split, file) if len(columns) > 9 and columns[1] in local)
-        except OSError:
-            continue
+    for _ in range(READS_MAX):
+        yield from (row for row in tcp_rows(proc) if row[1] in local)
 
 
 def listener_uid(address: Address, proc: str = "/proc") -> int | None:
@@ -89,7 +84,7 @@ def listener_uid(address: Address, proc: str = "/proc") -> int | None:
             ),
             None,
         )
-    return next((int(row[7]) for row in _rows(_columns(address), proc) if row[3] == _LISTENING), None)
+    return next((int(row[7]) for row in _rows(_columns(address), proc) if row[3] == LISTENING), None)
 
 
 def _is_same(one: Address, other: Address) -> bool:

@@ -11,9 +11,7 @@ from typing import Any
 from mesh.base.errors import PortTaken
 from mesh.base.printable import one_line
 
-_LISTENING = "0A"
-_TABLE_BYTES_MAX = 4 << 20
-"""Bytes read from the system's table of ports; a process listed after them is not found."""
+LISTENING = "0A"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +56,11 @@ def port_holder(port: int, *, proc: str = "/proc") -> PortOwner | None:
             if one.status == "LISTEN" and one.laddr[1] == port
         )
         return next(found, None)
-    inodes = _listening_inodes(port, proc)
-    if not inodes:
+    targets = {
+        f"socket:[{row[9]}]" for row in tcp_rows(proc) if row[3] == LISTENING and row[1].endswith(f":{port:04X}")
+    }
+    if not targets:
         return None
-    targets = {f"socket:[{inode}]" for inode in inodes}
     for name in os.listdir(proc):
         if name.isdigit() and has_open(f"{proc}/{name}/fd", targets):
             return PortOwner(int(name), _program(f"{proc}/{name}/comm"))
@@ -83,33 +82,20 @@ def port_taken(host: str, port: int) -> PortTaken:
     )
 
 
-def _listening_inodes(port: int, proc: str) -> set[str]:
-    inodes: set[str] = set()
+def tcp_rows(proc: str = "/proc") -> Iterator[list[str]]:
+    """Yield the columns of each row of Linux's tables of TCP sockets."""
     for table in ("tcp", "tcp6"):
-        try:
-            with open(f"{proc}/net/{table}", encoding="ascii", errors="replace") as file:
-                lines = file.read(_TABLE_BYTES_MAX).splitlines()[1:]
-        except OSError:
-            continue
-        for line in lines:
-            columns = line.split()
-            if len(columns) > 9 and columns[3] == _LISTENING and columns[1].endswith(f":{port:04X}"):
-                inodes.add(columns[9])
-    return inodes
+        with suppress(OSError), open(f"{proc}/net/{table}", encoding="ascii", errors="replace") as file:
+            yield from (columns for columns in map(str.split, file) if len(columns) > 9)
 
 
 def has_open(folder: str, targets: set[str]) -> bool:
     """Return whether a process, given by the folder of its descriptors, has one of these files open."""
-    try:
-        handles = os.listdir(folder)
-    except OSError:
-        return False
-    for handle in handles:
-        try:
-            if os.readlink(f"{folder}/{handle}") in targets:
-                return True
-        except OSError:
-            continue
+    with suppress(OSError):
+        for handle in os.listdir(folder):
+            with suppress(OSError):
+                if os.readlink(f"{folder}/{handle}") in targets:
+                    return True
     return False
 
 
