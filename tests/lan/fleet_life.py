@@ -263,7 +263,7 @@ class FleetLife:
         wait_for(host, terminal, "42=")
         gate = self._network.folder / mark
         script = f"until [ -e {gate} ]; do sleep 0.1; done; mkdir -p ckpt; echo {mark} | tee a.txt ckpt/model"
-        task = guest.ask("run", host.name, "--detach", "--warm", "--", "sh", "-c", script, cwd=shop)["task"]
+        task = guest.ask("run", host.name, "-d", "--warm", "--no-ignored", "--", "sh", "-c", script, cwd=shop)["task"]
         until("it runs", lambda: ask(guest, "task", task=task)["state"] == "running", WAIT_S)
         self.ledger.work[terminal] = (host, [], {"typed.txt": mark})
         self.ledger.work[task] = (host, [], {"a.txt": mark, "ckpt/model": mark})

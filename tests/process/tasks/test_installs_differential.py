@@ -111,7 +111,7 @@ def test_each_run_has_the_result_of_a_clean_install(laptop: Node, tmp_path: Path
     assert locked.returncode == 0, locked.stderr
 
     def run(*options: str) -> tuple[int, str, str]:
-        words = ("run", "mini", "--auto-setup", "--yes", *options, "--", *project.command.split())
+        words = ("run", "mini", "--auto-setup", "--no-ignored", "--yes", *options, "--", *project.command.split())
         ran = laptop.run(*words, cwd=top, code=None, timeout_s=240)
         return ran.code, ran.out, ran.err
 
