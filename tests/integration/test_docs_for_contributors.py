@@ -56,7 +56,9 @@ def assert_collects(command: str) -> None:
     if "--record-durations" in words or "--snapshot-update" in words:
         assert "usage:" in run_python("-m", "pytest", *words, "--help")
         return
-    assert re.search(r"test_\w+\.py", run_python("-m", "pytest", *words, "--collect-only", "-n0"))
+    # No test runs, so every snapshot counts as unused.
+    collected = run_python("-m", "pytest", *words, "--collect-only", "-n0", "--snapshot-warn-unused")
+    assert re.search(r"test_\w+\.py", collected)
 
 
 @pytest.mark.parametrize("command", commands_of("pytest "))

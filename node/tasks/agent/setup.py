@@ -270,7 +270,7 @@ def why_unavailable(
     if it can.
     """
     if (known := find_agent(agent)) is None:
-        return "no_agent", f"{machine} does not know the agent {agent}"
+        return "no_agent", f"{machine} does not know the agent {agent}; name another one"
     if find_program(program or agent, own) is None:
         if program not in ("", agent):  # The path stays on this machine.
             return (
