@@ -99,7 +99,8 @@ def test_an_expired_login_is_not_replaced_by_a_key_that_costs_money(tmp_path: Pa
 
 @pytest.mark.usefixtures("no_keychain")
 def test_an_unavailable_agent_has_a_reason_and_a_remedy(tmp_path: Path, own: dict[str, str]):
-    assert why_unavailable("acme", own, NOW_MS, "mini") == ("no_agent", "mini does not know the agent acme")
+    unknown = "mini does not know the agent acme; name another one"
+    assert why_unavailable("acme", own, NOW_MS, "mini") == ("no_agent", unknown)
     assert (why_unavailable("claude", own, NOW_MS, "mini") or ("",))[0] == "no_agent"
     put(tmp_path / "bin/claude")
     reason, sentence = why_unavailable("claude", own, NOW_MS, "mini") or ("", "")
