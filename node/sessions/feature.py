@@ -164,7 +164,7 @@ def _open_details(node: Node, nursery: Supervisor) -> SessionHandlers:
     conversations = Conversations(watcher.database, watcher, redact)
     handlers = SessionHandlers(node.get(FLEET), conversations, node.channels, node.get(SAY).delivery)
     node.get(HOOKS).observe(conversations.hook_rows.observe)
-    nursery.keep_running("sessions", handlers.run)
+    nursery.keep_running("sessions", handlers.run, node.live.rights)
     return handlers
 
 

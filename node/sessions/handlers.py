@@ -45,7 +45,8 @@ from node.base.operations.unheard import unheard_note
 from node.base.peers.asking import ask_all
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.purposes import PURPOSE_SESSION
-from node.base.peers.serving import serve
+from node.base.peers.rights import RightSettings
+from node.base.peers.serving import check_trusted, serve
 from node.sessions.conversations import Conversations
 from node.sessions.fleet.handlers import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
 from node.sessions.remote import ask_machine, request_handler
@@ -127,9 +128,10 @@ class SessionHandlers:
     read_diff: Callable[[str, str], Awaitable[Sequence[DiffPart]]] = field(init=False)
     _diffs: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(DIFFS_MAX))
 
-    async def run(self) -> None:
+    async def run(self, rights: Callable[[], RightSettings]) -> None:
         """Answer the requests of the user's other machines, until cancelled."""
-        await serve(self.channels, self.fleet.replica, PURPOSE_SESSION, request_handler(self._answer))
+        handler = request_handler(self._answer, lambda incoming: check_trusted(incoming, self.fleet.replica, rights()))
+        await serve(self.channels, self.fleet.replica, PURPOSE_SESSION, handler)
 
     async def show(self, call: Call) -> replies.SessionDetails:
         """Describe a session: this machine's in full, another machine's as it was published, another person's as it is

@@ -13,7 +13,7 @@ import trio
 from mesh.base.codec import Struct
 from mesh.base.errors import PeerFault
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Incoming, Member
-from node.base.messages.sessions import PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX, SessionRequest
+from node.base.messages.sessions import PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX, AskKnown, AskState, SessionRequest
 from node.base.peers.asking import open_request
 from node.base.peers.channels import Conversation
 from node.base.peers.purposes import PURPOSE_SESSION
@@ -48,14 +48,16 @@ async def ask_machine(channels: Channels, member: Member, request: SessionReques
     return found
 
 
-def request_handler(answer: Answer) -> Handler:
-    """Make the handler of requests about this machine's sessions."""
+def request_handler(answer: Answer, check_trusted: Callable[[Incoming], None]) -> Handler:
+    """Make the handler of requests about this machine's sessions; only their ids and states need no trust."""
     readers = trio.CapacityLimiter(READERS_MAX)
 
     async def serve(incoming: Incoming) -> None:
         request = SESSION_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         if not isinstance(request, SessionRequest):
             raise PeerFault("the message is no request about a session")
+        if not isinstance(request, AskKnown | AskState):
+            check_trusted(incoming)
         async with readers:
             await Conversation(incoming.channel, SESSION_MESSAGES).send(*await answer(request))
 

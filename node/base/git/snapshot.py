@@ -91,6 +91,7 @@ class Snapshot:
         environments: The untracked virtual environments that were left out.
         ignored: The ignored files, and folders with a final slash; None if a commit was taken.
         declined: The untracked files that were left out on request.
+        denied: Those that were left out because an agent may not read them.
         indexes_ns: The ctimes of its indexes; the present time for one by which git could miss a write to a file.
         unsure: The files whose content or time may differ from that in another snapshot with the same indexes.
     """
@@ -109,6 +110,7 @@ class Snapshot:
     environments: tuple[bytes, ...] = ()
     ignored: list[str] | None = None
     declined: tuple[str, ...] = ()
+    denied: tuple[str, ...] = ()
     indexes_ns: tuple[int, ...] = ()
     unsure: Collection[bytes] = ()
 
@@ -128,6 +130,7 @@ async def take_snapshot(
     with_layout: bool = False,
     is_environment: Callable[[str], bool] | None = None,
     declined: Collection[str] = (),
+    find_denied: Callable[[list[str]], list[str]] | None = None,
     answers: Answers = NO_ANSWERS,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
@@ -147,6 +150,7 @@ async def take_snapshot(
         with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
         is_environment: Tells by its absolute path whether an untracked folder is left out.
         declined: Untracked files and folders that are left out.
+        find_denied: Selects the untracked files that an agent may not read; they are left out too. It may block.
         answers: The caller's answers about the others.
 
     Returns:
@@ -175,6 +179,13 @@ async def take_snapshot(
                 environments = stage.leave_out(is_environment) if is_environment else ()
                 left_out = tuple(map(os.fsdecode, stage.decline(set(map(os.fsencode, declined))))) if declined else ()
                 untracked = () if commit else stage.list_untracked()
+                denied: list[str] = []
+                if find_denied and untracked:
+                    denied = await trio.to_thread.run_sync(find_denied, [file.path for file in untracked])
+                if denied:  # A sandbox can hide the file, but not its blob.
+                    stage.decline(set(map(os.fsencode, denied)))
+                    untracked = stage.list_untracked()
+                    notes.append(f"not sent, since the agent may not read it: {_some(map(os.fsencode, denied))}")
                 local = stage.list_local()
                 if not yes:
                     await check_new_untracked(untracked, local, find_received, answers)
@@ -200,7 +211,9 @@ async def take_snapshot(
             if environments:
                 notes.append(f"not sent, since a virtual environment works only here: {_some(environments)}")
             snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
-            snapshot = replace(snapshot, indexes_ns=tuple(stage.index_times()), unsure=stage.list_unsure())
+            snapshot = replace(
+                snapshot, denied=tuple(denied), indexes_ns=tuple(stage.index_times()), unsure=stage.list_unsure()
+            )
             if not with_layout or commit:
                 if left_out:
                     notes.append(f"not sent, as you chose: {_some(list(map(os.fsencode, left_out)))}")

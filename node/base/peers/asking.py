@@ -20,6 +20,7 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Member
 from node.base.peers.channels import Conversation, closing
 from node.base.peers.on_demand import LINK_S, is_reachable, link_s, whom_to_ask
 from node.base.peers.purposes import BUSY, ONLY_FOR, Purpose
+from node.base.peers.rights import NOT_TRUSTED
 from node.base.peers.versions import awaits_update, version_gap, way_to_update, why_away
 
 RETRY_S = 0.1
@@ -146,6 +147,10 @@ async def open_request(
                 yield conversation
     except trio.TooSlowError:
         raise Silent(f"{member.label} did not answer in time") from None
+    except Unreachable as error:
+        if closed_with(error, NOT_TRUSTED):
+            raise Refused(error.message.replace("the channel ended", member.label, 1), reason="withheld") from None
+        raise
 
 
 async def ask(

@@ -39,6 +39,7 @@ SHARED_RIGHTS = {
 _WORDS = {"conversations": "read whole conversations", **SHARED_RIGHTS}
 BY_TRUST = tuple(_WORDS)
 """All that a machine of the person lacks until they have said yes to it."""
+NOT_TRUSTED = "is not trusted there"
 
 MustAsk = frozenset[tuple[str, NodeId]]
 """Those of BY_TRUST, each with a machine that got a no to it, or no yes."""
@@ -145,7 +146,7 @@ def must_ask_command(machine: Member, word: str) -> str:
 
 def must_ask_text(machine: Member) -> str:
     """Say why a machine lacks what the others have, with the cure."""
-    return f"{machine.label} is not trusted there; to change that, there: {must_ask_command(machine, 'no')}"
+    return f"{machine.label} {NOT_TRUSTED}; to change that, there: {must_ask_command(machine, 'no')}"
 
 
 def in_words(rights: Sequence[str]) -> str:
@@ -217,8 +218,11 @@ def opens_terminals_unasked(me: Member, settings: RightSettings) -> bool:
     return settings.terminals == "mine" and "worker" in me.roles
 
 
-def reads_conversations(node: NodeId, settings: RightSettings) -> bool:
-    """Tell whether a member is served whole conversations. A single no does not keep them from one that may speak."""
+def is_trusted(node: NodeId, settings: RightSettings) -> bool:
+    """Tell whether a machine may read conversations and changes, and end the holds of others.
+
+    A single no does not keep that from one that may speak.
+    """
     lacking = {right for right, key in settings.must_ask if key == node}
     return not lacking or (node in settings.speakers and not lacking.issuperset(SHARED_RIGHTS))
 

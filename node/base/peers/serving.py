@@ -11,11 +11,12 @@ from typing import TypeVar
 import trio
 
 from mesh.base.codec import Registry
-from mesh.base.errors import Damaged, MeshError, OurFault, PeerFault, Unreachable, mesh_error_in
+from mesh.base.errors import Damaged, MeshError, OurFault, PeerFault, Refused, Unreachable, mesh_error_in
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Directory, Incoming
 from node.base.peers.channels import closing
 from node.base.peers.purposes import BUSY, Purpose
+from node.base.peers.rights import RightSettings, is_trusted, must_ask_text
 from node.base.supervisor import REPLACED, contained
 
 Handler = Callable[[Incoming], Awaitable[None]]
@@ -98,6 +99,14 @@ def _level(error: MeshError) -> int:
     if isinstance(error, OurFault | Damaged):
         return logging.WARNING
     return logging.DEBUG if isinstance(error, Unreachable) else logging.INFO
+
+
+def check_trusted(incoming: Incoming, directory: Directory, settings: RightSettings) -> None:
+    """Close the channel of a machine that is not trusted, with the cure as its words, and raise Refused."""
+    asker = directory.member(incoming.channel.peer)
+    if asker is not None and not is_trusted(asker.node, settings):
+        incoming.channel.close_nowait(words := must_ask_text(asker))
+        raise Refused(words)
 
 
 def request_of(

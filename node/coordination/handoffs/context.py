@@ -19,6 +19,7 @@ from mesh.base.ports import Incoming
 from node.base.features import Node
 from node.base.messages.handoffs import Fetch
 from node.base.operations.call import Call
+from node.base.peers.serving import check_trusted
 from node.base.supervisor import Supervisor
 from node.coordination.claims.feature import CLAIMS
 from node.coordination.handoffs.brief import parts_of
@@ -124,6 +125,7 @@ class Contexts:
 
         async def answer(request: Fetch) -> bytes:
             if request.what == "context":
+                check_trusted(incoming, self.node.replica, self.node.live.rights())
                 return msgspec.json.encode(await self._here(request.id))
             return await read_change(self.node, request.id)
 

@@ -25,6 +25,7 @@ from node.jobs.branch.refs import JobRefs
 from node.jobs.state.job import Job
 from node.tasks.apply.merge import MERGE_SINCE
 from node.tasks.apply.objects import open_scratch
+from node.tasks.requester.denied_paths import denied_in_job
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.tree_consent import agreed_snapshot, check_setup
 from node.tasks.state.context import TaskContext
@@ -99,7 +100,10 @@ async def take_base(
     try:
         repository = await _repository(context.own_git, cwd)
         async with open_scratch(context) as scratch:
-            take = partial(take_snapshot, context.own_git, repository, scratch / "sent", yes=yes, ref=ref)
+            denied = partial(denied_in_job, context, repository)
+            take = partial(
+                take_snapshot, context.own_git, repository, scratch / "sent", yes=yes, ref=ref, find_denied=denied
+            )
             snapshot = await agreed_snapshot(context, repository, scratch / "sent", answers, take)
             if setup_yes is not None:
                 await check_setup(context, snapshot.setup, answers, yes=setup_yes)

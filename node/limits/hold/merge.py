@@ -34,7 +34,8 @@ class Published:
 
     Attributes:
         may_set: It has the right to brake; else its holds only confirm those of others.
-        may_end: It has the role that may end holds of other machines.
+        may_end: It is a trusted member, which may end holds of other machines.
+        name: Its name, if no other machine has that; it may end the holds that were set in this name.
         is_me: They are this machine's own, and bring back what a restored task store lacks.
         clones: Identity and name of the repositories of its held projects.
     """
@@ -45,6 +46,7 @@ class Published:
     is_me: bool = False
     may_set: bool = True
     clones: tuple[tuple[str, str], ...] = ()
+    name: str = ""
 
 
 def is_wide(hold: Hold) -> bool:
@@ -86,6 +88,8 @@ def news(stored: StoredHolds, published: Iterable[Published], my_name: str = "")
     for theirs in published:
         for hold in theirs.holds if theirs.is_me else shared(theirs.holds) if theirs.may_set else ():
             before = holds.get(hold.id) or known.get(hold.id)
+            if before and before.by != hold.by:  # Or a machine could make a hold its own, and then end it.
+                continue
             has_room = before or len(known) + len(holds) < IN_FORCE_MAX * (1 + is_wide(hold))
             if has_room and hold.round > (before.round if before else ended_round(stored, hold.id)):
                 holds[hold.id] = (
@@ -95,7 +99,8 @@ def news(stored: StoredHolds, published: Iterable[Published], my_name: str = "")
                 )
         for end in theirs.ends:
             is_ours = end.id in known and known[end.id].scope == MACHINE
-            allowed = theirs.is_me or (theirs.may_end and not is_ours)
+            is_theirs = bool(theirs.name) and end.id in known and known[end.id].by == theirs.name
+            allowed = theirs.is_me or ((theirs.may_end or is_theirs) and not is_ours)
             if allowed and end.round > (ends[end.id].round if end.id in ends else ended_round(stored, end.id)):
                 ends[end.id] = end
     return list(holds.values()), list(ends.values())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -16,7 +17,7 @@ from mesh.records.schemas import SealedBody
 from mesh.records.sealing import FleetSealer
 from node.base.agents.transcript import one_line
 from node.base.messages.hold import REASON_BYTES_MAX, SESSION, TARGET_BYTES_MAX, Hold, HoldBody
-from node.base.peers.rights import BRAKE, roles_for
+from node.base.peers.rights import BRAKE, NO_SETTINGS, RightSettings, is_trusted, roles_for
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_KEY, Published
 
 REFRESH_MS = 86_400_000
@@ -123,8 +124,11 @@ class HoldRecords:
         self._pages = SealedPages(records, directory, sealer, b"", read_body_untrusted, _for_workers)
         self.publish = self._pages.publish
 
-    def read(self) -> dict[NodeId, Published]:
+    def read(self, rights: RightSettings = NO_SETTINGS) -> dict[NodeId, Published]:
         """Return what each machine of this owner has published, this one included."""
+        directory = self._pages.directory
+        machines = {one.node: one for one in (directory.me, *directory.members()) if one.is_in and one.mine}
+        names = Counter(one.name for one in machines.values())
         return {
             author.node: Published(
                 tuple(
@@ -134,8 +138,9 @@ class HoldRecords:
                     for hold in body.holds
                 ),
                 found.get(ENDS_KEY, HoldBody()).ends,
-                may_end="member" in author.roles,
-                is_me=author.node == self._pages.directory.me.node,
+                may_end="member" in author.roles and is_trusted(author.node, rights),
+                name=plain(author.name, 64) if "member" in author.roles and names[author.name] == 1 else "",
+                is_me=author.node == directory.me.node,
                 may_set=not author.roles.isdisjoint(roles_for(BRAKE)),
                 clones=tuple(
                     (one, hold.target) for body in found.values() for hold in body.holds for one in hold.repositories

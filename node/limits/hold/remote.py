@@ -20,7 +20,7 @@ from node.base.messages.hold import (
 )
 from node.base.peers.asking import ask, ask_all, open_request, why_missing
 from node.base.peers.purposes import PURPOSE_END_COMMANDS, PURPOSE_HOLD
-from node.base.peers.rights import READ, SPEAK, may
+from node.base.peers.rights import READ, SPEAK, is_trusted, may, must_ask_text
 from node.base.peers.serving import request_of
 from node.limits.hold.end_commands import CommandEnder
 from node.limits.hold.service import Holds
@@ -61,7 +61,12 @@ async def answer_request(holds: Holds, incoming: Incoming) -> None:
     """Tell another machine how many tasks wait here, and resume the session that it names."""
     asked = request_of(incoming, HOLD_MESSAGES, AskWaiting, bytes_max=MESSAGE_BYTES_MAX)
     waiting = holds.waiting(asked.ends)
-    resumed, refused = await holds.resume(asked.resume, holds.context.directory.member(incoming.channel.peer))
+    asker, stored = holds.context.directory.member(incoming.channel.peer), holds.context.store.holds()
+    # Only the machine that set a hold objects, since the others follow it when it takes the end.
+    if asker and any(end.id in stored.own for end in asked.ends) and not is_trusted(asker.node, holds.rights()):
+        resumed, refused = False, f"{holds.context.directory.me.name} keeps it: {must_ask_text(asker)}"
+    else:
+        resumed, refused = await holds.resume(asked.resume, asker)
     await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed, refused)))
 
 

@@ -110,7 +110,7 @@ class Holds:
         async with self._lock:
             before = self.published, self._unstored
             try:
-                self.published = self.records.read()
+                self.published = self.records.read(self.rights())
                 if clones := [pair for one in self.published.values() if one.may_set for pair in one.clones]:
                     note_clones(self.context.settings.gate_dir, clones)
                 self._unstored, ends = news(

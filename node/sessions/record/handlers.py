@@ -29,7 +29,7 @@ from node.base.messages.record import (
 )
 from node.base.messages.sessions import TIME_MS_MAX, TurnPart
 from node.base.operations.call import Call
-from node.base.peers.rights import RightSettings, must_ask_text, reads_conversations
+from node.base.peers.rights import RightSettings, is_trusted, must_ask_text
 from node.base.supervisor import Supervisor, contained
 from node.sessions.conversations import Conversations
 from node.sessions.feature import SESSION_DETAILS
@@ -73,7 +73,7 @@ class ConversationHandlers:
             if handler is None:
                 raise Malformed("the message is no request")
             asker = self.replica.member(incoming.channel.peer)
-            if asker and isinstance(request, AskConversation) and not reads_conversations(asker.node, self.rights()):
+            if asker and isinstance(request, AskConversation) and not is_trusted(asker.node, self.rights()):
                 raise Refused(must_ask_text(asker))
             await handler(cast("Any", request), send)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
-from mesh.base.errors import PeerFault, Usage
+from mesh.base.errors import PeerFault, Refused, Usage
 from mesh.base.names import base32, project_from
 from mesh.base.ports import Channels, Incoming, Member
 from mesh.replica.replica import Replica
@@ -30,7 +30,8 @@ from node.base.peers.asking import ask_all, open_request
 from node.base.peers.channels import Conversation
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SEARCH
-from node.base.peers.serving import request_of
+from node.base.peers.rights import RightSettings
+from node.base.peers.serving import check_trusted, request_of
 from node.base.supervisor import Supervisor
 from node.sessions.callers import sessions_of
 from node.sessions.feature import SESSION_DETAILS
@@ -55,9 +56,11 @@ class SearchHandlers:
     scanner: Scanner
     replica: Replica
     channels: Channels
+    rights: Callable[[], RightSettings]
 
     async def serve(self, incoming: Incoming) -> None:
         """Answer another machine; the table of purposes admits only the owner's."""
+        check_trusted(incoming, self.replica, self.rights())
         found = await self.scanner.search(request_of(incoming, SEARCH_MESSAGES, AskSearch))
         await Conversation(incoming.channel, SEARCH_MESSAGES).send(*found.hits, found.end)
 
@@ -75,12 +78,15 @@ class SearchHandlers:
         count = len(found - own)
         room = (call.optional_integer("limit", low=1, high=HITS_MAX) or RANKED) - count
         to_rank = [machine for machine, _ in answers.got] if count < RANKED and room > 0 else []
+        refusals = [one for one in answers.missing if isinstance(one.error, Refused)]
+        gaps = [row for machine, one in answers.got for row in _left_out(machine, one.end)]
+        gaps += [_gap(one.member, "refused", one.sentence("it")) for one in refusals]
         return {
             "hits": hits,
             **await self._rank(to_rank, call, replace(request, limit=room), end_s, found | own),
             "words": words,
-            "unheard": [one.member.name for one in answers.missing],
-            "partial": [row for machine, one in answers.got for row in _left_out(machine, one.end)],
+            "unheard": [one.member.name for one in answers.missing if one not in refusals],
+            "partial": gaps,
         }
 
     async def _rank(
@@ -190,18 +196,19 @@ def _left_out(machine: Member, end: SearchEnd) -> list[dict[str, Any]]:
         "unreadable": end.unreadable and f"could not read {end.unreadable} of its transcripts to the end",
     }
     return [
-        {
-            "node": base32(machine.node),
-            "name": machine.name,
-            "reason": reason,
-            "text": f"{machine.label} {text}",
-            "until": rfc3339(end.stopped_ms) if reason == "time" else None,
-        }
+        _gap(machine, reason, f"{machine.label} {text}", end.stopped_ms if reason == "time" else None)
         for reason, text in reasons.items()
         if text
     ]
 
 
+def _gap(machine: Member, reason: str, text: str, until_ms: int | None = None) -> dict[str, Any]:
+    until = rfc3339(until_ms)
+    return {"node": base32(machine.node), "name": machine.name, "reason": reason, "text": text, "until": until}
+
+
 def open_search(node: Node, nursery: Supervisor) -> SearchHandlers:
     """Create the handlers."""
-    return SearchHandlers(Scanner(node.get(SESSION_DETAILS).conversations), node.replica, node.channels)
+    return SearchHandlers(
+        Scanner(node.get(SESSION_DETAILS).conversations), node.replica, node.channels, node.live.rights
+    )

@@ -18,6 +18,7 @@ from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.base.printable import counted, escaped_exactly, size
+from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository
 from node.base.messages.access import REACHED_PORTS_MAX
 from node.base.messages.auto_setup import AUTO_SETUP
@@ -29,7 +30,7 @@ from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
 from node.tasks.requester.clone_answer import CloneAnswer, after_no, asked_id, changing_answer, inbox_key, load_answer
 from node.tasks.requester.clone_options import agreed_paths, why_without_options
-from node.tasks.requester.denied_paths import find_denied
+from node.tasks.requester.denied_paths import denied_in_request
 from node.tasks.requester.extra_files import checked_names, git_for, is_plain_folder
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
@@ -168,9 +169,8 @@ class CloneQuestions:
             return []
         parts = await search_folder(context, self.repository, ignored, names, is_for_command=request.use is Use.COMMAND)
         if request.calling_agent and parts:
-            folders = {str(request.cwd or top), request.calling_agent.folder or str(top)}
             paths = [path for part in parts for path in part.files]
-            if denied := await run_sync(find_denied, context, self.repository, folders, paths):
+            if denied := await run_sync(denied_in_request, context, self.repository, request, paths):
                 return await search_folder(context, self.repository, ignored, names, denied=denied)
         return parts
 
@@ -382,8 +382,15 @@ class CloneQuestions:
         async with changing_answer(self.context, self.repository) as answer:
             answer.paths = list(dict.fromkeys([*answer.paths, *agreed]))
             answer.asked = sorted({*answer.asked, *map(asked_id, (*paths, *others))})
-        if agreed != paths:
+        if self._were_sent({*paths, *others}.difference(agreed)):
             await self.request.answers.tell(await after_no(self.context, self.repository))
+
+    def _were_sent(self, paths: Collection[str]) -> bool:
+        """Check whether a task has got one of some paths by an earlier yes; a no to any other has nothing to delete."""
+        specs = [task.spec for task in self.context.store.recent(0)]
+        extras = [spec.extra_files for spec in specs if spec.repository == self.repository.repository_id]
+        names = {name for extra in extras if extra for name in extra.lasting_names}
+        return any(is_below(path, name) or is_below(name, path) for name in names for path in paths)
 
 
 async def keep_paths(context: TaskContext, repository: Repository, typed: Sequence[str]) -> list[str]:

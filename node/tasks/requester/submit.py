@@ -52,6 +52,7 @@ from node.tasks.requester.choose_files import choose_ignored, extra_files_for, t
 from node.tasks.requester.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.clone_options import agreed_paths, with_answer
 from node.tasks.requester.clone_question import CloneQuestions
+from node.tasks.requester.denied_paths import denied_in_request
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.folder_notes import first_sent
 from node.tasks.requester.place import own_place, start_rule, zoned_place
@@ -507,6 +508,7 @@ class TaskSubmitter:
             history=run_request.history,
             find_known=None if is_copied or len(requests) > 1 else find_known,
             find_received=find_received,
+            find_denied=partial(denied_in_request, self._context, repository, run_request),
             keep_dirty=run_request.keep_dirty,
             with_layout=True,
             is_environment=is_environment if self._installs(run_request, repository) else None,

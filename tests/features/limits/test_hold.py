@@ -70,6 +70,26 @@ def states(node: Node) -> dict[str, str]:
     return {one["name"]: one["state"] for one in ask(node, "hold.status")["machines"]}
 
 
+def test_a_machine_that_got_a_no_reads_no_session_and_releases_only_its_own_holds(fleet: list[Node]):
+    laptop, mini = fleet
+    session = until("a session", lambda: [row["session"] for row in laptop.ask("fleet", "--all")["sessions"]])[0]
+    mini.ask("machine", "trust", "laptop", "--must-ask", "yes")
+    try:
+        for words in (("session", "show", session, "--turns"), ("diff", session)):
+            assert "is not trusted there" in laptop.run(*words, code=5).err
+        assert "is not trusted there" in laptop.run("session", "show", session).err
+        found = laptop.ask("session", "search", "the")
+        assert (found["hits"], [one["reason"] for one in found["partial"]]) == ([], ["refused"])
+        ask(laptop, "hold.on")
+        ask(laptop, "hold.off")
+        until("its own hold has ended", lambda: not ask(mini, "hold.status")["held"])
+        ask(mini, "hold.on")
+        assert "mini keeps it" in laptop.run("fleet", "release", code=5).err
+        assert ask(mini, "hold.status")["held"]
+    finally:
+        mini.ask("machine", "trust", "laptop", "--must-ask", "no")
+
+
 def submit(node: Node, worker: Node, *argv: str, cwd: Path | None = None) -> str:
     return str(
         ask(

@@ -195,6 +195,15 @@ def test_a_denied_source_makes_no_the_default_also_after_a_yes(person: Person):
     assert ("the denied src/price.ts" in question, question.endswith("[y/N]")) == (True, True)
 
 
+def test_an_untracked_file_that_the_agent_may_not_read_stays_here(person: Person):
+    top = person.project("notes", {".claude/settings.json": '{"permissions": {"deny": ["Read(./notes.txt)"]}}'}, "dist")
+    write(top, {"notes.txt": "Heron4Quill", "open.txt": "Otter9Reed"})
+    person.is_typing = False
+    said = person.laptop.run("delegate", "mini", "--agent", "claude", "look", cwd=top).err
+    assert "may not read it: notes.txt" in said
+    assert (has_trace(person.mini, "Heron4Quill"), has_trace(person.mini, "Otter9Reed")) == (False, True)
+
+
 def test_the_hint_after_a_failure_names_all_builds_and_no_other_folder(person: Person):
     person.is_typing = False
     top = person.project("hint", {"a/a.ts": "", "b/b.ts": ""}, "dist api-surface")

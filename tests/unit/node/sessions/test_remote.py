@@ -31,7 +31,7 @@ async def test_an_answer_of_another_type_or_beyond_the_limits_is_refused():
         return answers.pop(0)
 
     async with trio.open_nursery() as nursery:
-        await nursery.start(serve, mini, ALL_MINE, PURPOSE_SESSION, request_handler(answer))
+        await nursery.start(serve, mini, ALL_MINE, PURPOSE_SESSION, request_handler(answer, lambda _: None))
         assert await ask_machine(laptop, MEMBER, ASK, TurnPart) == [PART] * PARTS_MAX
         while answers:
             with pytest.raises(PeerFault):
