@@ -118,6 +118,8 @@ def matching(text: str, terminals: Sequence[Terminal], here: NodeId) -> list[Ter
     """
     typed = text.strip().casefold()
     named = [one for one in terminals if one.name.casefold() == typed]
+    running = {one.session for one in named if one.alive and one.session}
+    named = [one for one in named if one.alive or one.session not in running]  # A name follows a moved session.
     prefix = typed if len(typed) >= PREFIX_CHARS_MIN else None
     of_session = [one for one in terminals if prefix and one.session.startswith(prefix)]
     of_session = [one for one in of_session if one.alive] or of_session

@@ -156,7 +156,7 @@ def in_words(rights: Sequence[str]) -> str:
 
 def inherited_text(rights: Sequence[str], host: str) -> str:
     """Return the sentence that goes with the question about a new machine, if all have some of SHARED_RIGHTS."""
-    return f"On {host} it may then also {in_words(rights)}. After a no it must ask."
+    return f"On {host} it may then also {in_words(rights)}. After a no it must ask, even if you trusted it before."
 
 
 def speak_question(guest: str, host: str) -> str:

@@ -126,9 +126,8 @@ def holder_name(party: Party) -> str:
 
 def refusal(claim: Claim, path: str, now_ms: int) -> Refused:
     """Build the error for a path that somebody else holds."""
-    message = (
-        f"{escaped(path)} is held by {holder_name(claim.holder)} for {duration((now_ms - claim.since_ms) / 1000, 1)}"
-    )
+    age = duration((now_ms - claim.since_ms) / 1000, 1)
+    message = f"{escaped(path)} is held by {holder_name(claim.holder)} since {age} ago"
     return Refused(message, reason="claimed", hint="to wait for your turn, add --wait 10m")
 
 

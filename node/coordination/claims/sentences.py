@@ -29,7 +29,7 @@ def held(found: Sequence[tuple[Claim, str]], writer: Party, now_ms: int, *, asks
     claim, path = found[0]
     how = "held exclusively" if claim.mode == "exclusive" else "held"
     held = duration((now_ms - claim.since_ms) / 1000, 1)
-    text = f"the file {quoted(path)} is {how} by {holder_name(claim.holder)} for {held} (claim {claim.id})."
+    text = f"the file {quoted(path)} is {how} by {holder_name(claim.holder)} since {held} ago (claim {claim.id})."
     if more := len({other for _, other in found} - {path}):
         text += f" So {'is 1 more path' if more == 1 else f'are {more} more paths'} of this call."
     text += " If you allow it, the holder is told." if asks else f" {_QUEUE}"

@@ -82,6 +82,11 @@ class Commits:
         touched = changed.union(os.fsdecode(log).split("\0")) - {""}
         originals = await objects.files(start)
         held = await self.not_storable(touched, before)
+        if attributes := {path for path in changed if os.path.basename(path) == ".gitattributes"}:
+            # Committed without the files that it concerns, a changed filter would let git store them in clear text.
+            feed = os.fsencode("".join(f"{path}\0" for path in touched.union(originals)))
+            if await objects.filters(start, feed) != await objects.filters(end, feed):
+                held |= attributes | await self.not_storable(touched, end)
         for _ in range(ROUNDS_MAX):
             versions = {path: originals.get(path) for path in sorted(held)}
             after, conflicts = await objects.merge(

@@ -252,7 +252,7 @@ class TreeReceiver:
         await keep(tasks, repository.top, record.session, commit, record.snapshots)
         merge = TreeMerge(tasks.own_git, tasks.isolated_git, self.folder / "repo", repository)
         change = await plan_change(merge, repository, await merge.tree_of(base.commit), await merge.tree_of(commit))
-        self._check_consent(change.plan, base, commit)
+        self._check_consent(change.plan, base, commit, is_own_copy=record.made)
         with trio.CancelScope(shield=True):
             sentences = await self._write_merge(change, record.session)
             follows = record.made and await self._can_follow(tree, base, change.plan)
@@ -292,9 +292,10 @@ class TreeReceiver:
             )
         return sentences
 
-    def _check_consent(self, plan: MergePlan, base: Base, commit: str) -> None:
+    def _check_consent(self, plan: MergePlan, base: Base, commit: str, *, is_own_copy: bool) -> None:
         try:
-            check_plan(plan, "", yes=self.expect.yes, yes_executes=self.expect.yes_executes)
+            # A checkout that a move has made got all its files without this question.
+            check_plan(plan, "", yes=self.expect.yes, yes_executes=self.expect.yes_executes or is_own_copy)
         except Refused as refused:
             top, old = base.repository.top, base.commit[:12]
             hints = {

@@ -72,7 +72,7 @@ def states(node: Node) -> dict[str, str]:
 
 def test_a_machine_that_got_a_no_reads_no_session_and_releases_only_its_own_holds(fleet: list[Node]):
     laptop, mini = fleet
-    session = until("a session", lambda: [row["session"] for row in laptop.ask("fleet", "--all")["sessions"]])[0]
+    session = until("a session", lambda: [row["session"] for row in laptop.ask("fleet", "--all")])[0]
     mini.ask("machine", "trust", "laptop", "--must-ask", "yes")
     try:
         for words in (("session", "show", session, "--turns"), ("diff", session)):

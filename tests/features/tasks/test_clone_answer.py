@@ -105,6 +105,17 @@ def test_a_question_is_data_and_a_limited_caller_gets_neither_it_nor_the_files(p
     assert run(limited=True) == 1
 
 
+def test_a_no_to_a_secret_that_was_never_sent_deletes_nothing(person: Person):
+    top = person.project("new-secret", {}, "data .env")
+    write(top, {"data/a": "1"})
+    assert listed(person, top) == ["data/a"]
+    task = person.laptop.ask("task", "list")[0]["task"]
+    write(top, {".env": "A=1"})
+    assert "deleted the stored copies" not in person.sh(top).err
+    assert ".env" in person.questions[0]
+    person.laptop.run("task", "retry", task)
+
+
 def test_a_yes_to_a_secret_is_none_to_a_large_file(person: Person):
     top = person.project("two", {}, "")
     write(top, {"credentials.json": "1", "dump": "0" * 11_000_000})

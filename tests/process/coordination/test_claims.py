@@ -33,7 +33,7 @@ def test_a_second_session_asks_until_the_first_is_gone(fleet: Fleet) -> None:
     ):
         verdict, reason = before(second, call)
         assert verdict == "ask"
-        assert f"«a.py» is held by session {first.id[:8]} on laptop for " in reason
+        assert f"«a.py» is held by session {first.id[:8]} on laptop since " in reason
     assert before(second, shell("cat a.py")) == before(second, edit(second, "b.py")) == ("none", "")
     assert [(one["paths"], one["session"], one["automatic"]) for one in claims(laptop, shop)] == [
         (["a.py"], first.id, True),

@@ -168,7 +168,7 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
     assert "already at home" in refusal(laptop, session, back=True).message
 
     git(laptop.node, top, "commit", "-qam", "at home")
-    assert move(laptop, session, node="mini", yes_executes=True)["folder"] == first["folder"]
+    assert move(laptop, session, node="mini")["folder"] == first["folder"]
     assert (files_of(there), words_of(mini, session)) == (files_of(top), words_of(laptop, session))
     assert git(mini.node, there, "status", "--porcelain", "-b") == git(laptop.node, top, "status", "--porcelain", "-b")
     assert {"session.moved", "session.arrived"} <= {event["event"] for event in laptop.node.lines("self", "events")}

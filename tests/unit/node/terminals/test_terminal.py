@@ -42,6 +42,8 @@ def test_a_name_here_goes_before_one_elsewhere_and_that_before_the_start_of_an_i
     like_an_id = terminal(3, there.id[:5], session="0e5f4a48-2335")
     every = [there, here, like_an_id]
     assert matching(" api ", every, LAPTOP.node) == [here]
+    left, moved = terminal(4, node=LAPTOP, session="abcd", state="done"), terminal(5, session="abcd")
+    assert matching("api", [left, moved], LAPTOP.node) == [moved]
     assert matching("api", every, BOX.node) == [there, here]
     assert matching(there.id[:5], every, LAPTOP.node) == matching("0e5f", every, LAPTOP.node) == [like_an_id]
     assert matching(there.id[:6].upper(), every, LAPTOP.node) == [there]

@@ -28,6 +28,10 @@ def history(top: Path) -> str:
         ("sed -i s/of/in/ assumed.ini unfinished.py", ["assumed.ini", "unfinished.py"]),
         ("echo own >> private/pay.csv; cp notes.txt private/new", ["private/new", "private/pay.csv"]),
         ("mv private/pay.csv pay.csv", ["pay.csv", "private/pay.csv"]),
+        (
+            "mv private open; sed -i s/private/open/ .gitattributes",
+            [".gitattributes", "open/pay.csv", "private/pay.csv"],
+        ),
         ("cp notes.txt library/new; rm library/source.c", ["library/new", "library/source.c"]),
         (f"cp private/pay.csv copy; {COMMIT} -m copy; rm copy", []),
         (f"echo own > code.py; {COMMIT} --amend -m rewritten; echo '{LINES[:-1]}' > code.py", []),
@@ -44,7 +48,7 @@ async def test_what_git_would_not_commit_is_held_back_until_it_is_applied(tmp_pa
         assert git(p.shop, "show", "theirs:skipped.ini") == f"{LINES}own"
         assert git(p.shop, "merge-base", "HEAD", "theirs") == git(p.shop, "rev-parse", "HEAD")
         assert CANARY not in history(p.shop)
-        await apply(p, task, yes=True)
+        await apply(p, task, yes=True, yes_executes=".gitattributes" in held)
         assert not results.waits(task)
 
 
