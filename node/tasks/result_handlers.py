@@ -147,8 +147,14 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
     async with results.lock:
         task = await results.load(task.key, cwd)
         earlier = [] if undo else _earlier(tasks, task)
+        first = "; ".join(f"hivemesh apply {one[:12]}" for one in earlier)
         if branch is not None:
-            made = await results.branch(task, cwd, branch)
+            try:
+                made = await results.branch(task, cwd, branch)
+            except Refused as refused:
+                if earlier and refused.reason == "uncommitted":
+                    refused.hint = f"first apply and commit the tasks that it continued: {first}"
+                raise
             return {
                 "task": task.text_id,
                 "branch": made.name,
@@ -173,7 +179,6 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
                 raise
             if earlier:
                 names = [one[:12] for one in earlier]
-                first = "; ".join(f"hivemesh apply {name}" for name in names)
                 others = f"{len(names)} others" if len(names) > 1 else "another one"
                 raise Refused(
                     f"this task continued {others} whose changes are not applied here: {', '.join(names)}. "

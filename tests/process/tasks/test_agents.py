@@ -197,7 +197,13 @@ def test_one_goes_on_with_what_claude_did(scene: Scene):
     assert (scene.shop / "new.txt").read_text() == "by claude\nmore\n"
     for task in (after, before):
         scene.laptop.run("apply", task["task"], "--undo")
-    assert before["task"][:12] in scene.laptop.run("apply", after["task"], "--branch", "more").err
+    branching = ("apply", after["task"], "--branch", "more")
+    assert f"apply {before['task'][:12]}" in scene.laptop.run(*branching, code=5).err
+    scene.laptop.run("apply", before["task"])
+    git(scene.laptop, scene.shop, "add", "new.txt")
+    git(scene.laptop, scene.shop, "commit", "-qm", "first turn")
+    scene.laptop.run(*branching)
+    assert git(scene.laptop, scene.shop, "show", "more:new.txt") == "by claude\nmore\n"
 
 
 @needs("claude")

@@ -52,6 +52,16 @@ async def test_a_later_turn_names_the_earlier_ones_in_order(tmp_path: Path):
         assert git(p.shop, "status", "--porcelain").split() == ["??", "one", "??", "three", "??", "two"]
 
 
+async def test_a_branch_that_builds_on_an_earlier_turn_names_it(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        first = await continued(p, None, "echo 1 > one")
+        write(p.shop, {"one": "1\n"})
+        second = await continued(p, first, "echo 2 >> one")
+        with pytest.raises(Refused, match="no branch was created") as refused:
+            await apply_change(p.asks, Call("apply", {"branch": "more"}), second)
+        assert refused.value.hint.endswith(f"it continued: hivemesh apply {first.text_id[:12]}")
+
+
 async def test_a_turn_that_is_applied_alone_names_what_is_missing(tmp_path: Path):
     async with pair(tmp_path) as p:
 
