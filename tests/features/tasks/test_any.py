@@ -341,7 +341,7 @@ def test_a_task_on_a_worker_that_is_gone_is_named_and_stays(pool: Pool, monkeypa
     assert "queued behind" not in pool.laptop.run("task", "list").out
     assert (item["options"], pool.listed(task)["name"]) == (["ok"], "mini")
     monkeypatch.undo()
-    pool.mini.up()
+    pool.mini.up("--runs", "mine")
     assert pool.reaches(task, "done")["name"] == "tower"
 
 

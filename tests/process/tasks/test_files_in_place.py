@@ -1,4 +1,4 @@
-"""Typed runs with ignored files give the result from home, also after a crash."""
+"""Runs with ignored files give the result from home, also after a crash."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_an_edit_is_newer_than_the_build(nodes: dict[str, Node]):
 
 
 @pytest.mark.parametrize("kills_task", [False, True])
-def test_no_script_sees_them_after_a_crash_in_mid_run(nodes: dict[str, Node], kills_task: bool):
+def test_a_run_without_them_sees_none_after_a_crash_in_mid_run(nodes: dict[str, Node], kills_task: bool):
     laptop, mini = nodes["laptop"], nodes["mini"]
     top = project(laptop, f"crash-{kills_task}")
     go_on = top.parent / f"go-on-{kills_task}"
@@ -84,6 +84,6 @@ def test_no_script_sees_them_after_a_crash_in_mid_run(nodes: dict[str, Node], ki
     go_on.touch()
     mini.up("--runs", "mine")
     laptop.run("wait", task, code=125 if kills_task else 0)
-    laptop.run("run", "mini", "--", "test", "!", "-e", "built", cwd=top)
+    laptop.run("run", "mini", "--no-ignored", "--", "test", "!", "-e", "built", cwd=top)
     assert "version-built" in typed(laptop, top, "run", "mini", "--", "sh", "-c", BUILD)
     assert not list(mini.home.glob("undo/*/files/built")), "it is no output"

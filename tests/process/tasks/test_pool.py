@@ -49,7 +49,7 @@ def test_fifty_tasks_get_past_a_full_a_slow_and_a_rebooted_worker(tmp_path: Path
             worker.ask("config", "set", "tasks.slots", "2")
         (tmp_path / "full_disk.py").write_text(FULL_DISK)
         full.end()
-        full.up(through=(str(tmp_path / "full_disk.py"),))
+        full.up("--runs", "mine", through=(str(tmp_path / "full_disk.py"),))
         until("the full worker is back", lambda: laptop.sees(full))
         top, lengths, gate = repository(laptop), random.Random(117), tmp_path / "gate"
 
@@ -72,7 +72,7 @@ def test_fifty_tasks_get_past_a_full_a_slow_and_a_rebooted_worker(tmp_path: Path
         rebooted.kill()
         kill_tasks_of(rebooted)
         gate.touch()
-        rebooted.up()
+        rebooted.up("--runs", "mine")
 
         rows = {row["task"]: row for row in until("all have ended", lambda: ended_rows(laptop), 120)}
         assert (len(rows), len(cut)) == (50, 2)
