@@ -35,6 +35,8 @@ def make_context(folder: Path):
         folder=folder / "tasks",
         undo_dir=folder / "undo",
         environment=environ,
+        settings=SimpleNamespace(gate_dir=str(folder / "gate"), rules=(), agent_folders={}),
+        shell=SimpleNamespace(home=str(folder)),
         entropy=os.urandom,
         stores=RefStores(take_over=take_over_refs),
         times=SimpleNamespace(git_s=120),
