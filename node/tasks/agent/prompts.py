@@ -41,6 +41,7 @@ from node.tasks.agent.prompt_format import (
     question_body,
     read_question_untrusted,
 )
+from node.tasks.policy import Allow, decide
 from node.tasks.state.approval_request import check_answer, journal_fields
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import PromptAnswered
@@ -139,8 +140,15 @@ class AgentPrompts:
         No machine is excluded if the requester may run anything here without approval, or if the prompt is a
         question that only needs text.
         """
-        requester = self._context.directory.member(one.task.key.requester)
-        trusted = requester is not None and requester.mine and not one.task.request
+        task, context = one.task, self._context
+        requester = context.directory.member(task.key.requester)
+        trusted = requester is not None and requester.mine
+        if trusted and task.request:  # It had to ask for this task, and may have got the right since.
+            place, me = context.in_cluster(task.spec.cluster), context.directory.me
+            sandbox, by_agent = place.sandbox != "none", task.agent_depth > 0
+            trusted = decide(place.settings, me, requester, task.spec, sandbox=sandbox, by_agent=by_agent) == Allow(
+                task.caps
+            )
         return NOBODY if trusted or one.question.tool_input is not None else one.task.key.requester
 
     async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:

@@ -82,7 +82,7 @@ async def test_the_login_reaches_the_requester_in_no_prompt_message_or_file(tmp_
             assert "report.txt" in task.detail
             assert git(shop, "ls-tree", "--name-only", task.result.tip) == "a.txt"
             assert git(shop, "show", f"{task.result.tip}:a.txt") == "fixed"
-            while list(tmp_path.rglob(LOGIN_FORMS)):  # noqa: ASYNC110 - the clean-up has no event
+            while list(tmp_path.rglob(LOGIN_FORMS)):  # noqa: ASYNC110, ASYNC240 - the clean-up has no event
                 await trio.sleep(0.02)
 
 
@@ -130,7 +130,7 @@ async def test_a_task_that_ends_while_its_prompt_is_withdrawn_leaves_no_item(
                 await trio.sleep(0.02)
 
 
-async def test_the_requester_of_an_approved_task_may_not_answer_its_agent(tmp_path: Path):
+async def test_the_requester_of_an_approved_task_answers_its_agent_only_once_it_need_not_ask(tmp_path: Path):
     """Otherwise it could allow more than the person saw when approving the task."""
     fleet = Fleet(tmp_path)
     mini = machine(fleet, "ask make >&2; say Done", runs="ask")
@@ -144,7 +144,8 @@ async def test_the_requester_of_an_approved_task_may_not_answer_its_agent(tmp_pa
             with pytest.raises(Refused) as refused:
                 await asks.inbox.answer(asks.inbox.item(question.text_id), allow=True)
             assert refused.value.reason == "requester"
-            await works.inbox.answer(works.inbox.item(question.text_id), allow=True)
+            mini.settings = RunSettings(runs="mine")
+            await asks.inbox.answer(asks.inbox.item(question.text_id), allow=True)
             assert (await asks.wait_final(key)).state == "done"
 
 
