@@ -6,7 +6,6 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
-from node.base.command_names import GLOBAL_OPTIONS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -121,6 +120,8 @@ class ArgumentParser(argparse.ArgumentParser):
         Raises:
             Usage: Always.
         """
+        from node.base.command_names import GLOBAL_OPTIONS  # No line that parses needs that module.
+
         options = [*(option for one in self.arguments() for option in one.option_strings), *GLOBAL_OPTIONS, "--help"]
         typed = words[0].partition("=")[0]
         close = closest(typed.lstrip("-").lower(), [option[2:] for option in options if option.startswith("--")])

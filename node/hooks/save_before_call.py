@@ -12,7 +12,6 @@ import sys
 
 from node.base.projects.work_tree import is_within, resolved
 from node.base.storage.checksummed import read_object, write_object
-from node.hooks.gate.danger import is_scratch
 from node.hooks.undo.markers import call_name, drop_marker, find_marker, new_marker
 from node.hooks.unsaved import UNSAVED, write_note
 from node.undo.budget_check import check_budget, is_check_due
@@ -139,6 +138,8 @@ class BeforeCall:
 
     def _needs_copy(self, path: str) -> bool:
         """Check that a path or ref is neither waived, nor scratch outside the session's repository."""
+        from node.hooks.gate.danger import is_scratch  # The hook after a call does without the gate.
+
         if any(is_within(path, folder) for folder in self._waived):
             return False
         if not is_scratch(path, self._call):

@@ -120,7 +120,6 @@ class NewHandler:
             texts["login"],
             options,
             call.flag("no_setup") and bool(texts["worktree"]),
-            no_guess=call.flag("no_guess"),
         )
 
     def _with_session(self, spec: TerminalSpec, node: NodeId | None, agent: str) -> tuple[TerminalSpec, NodeId | None]:

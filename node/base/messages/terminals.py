@@ -59,7 +59,7 @@ class TerminalSpec:
         login: Name of one of the machine's logins; empty for its usual one.
         options: The agent's own options, for each of its starts.
         no_setup: The setup script of the new work tree is not run.
-        no_guess: A branch that is not local is made anew, also if a remote has one of that name.
+        no_guess: Unused.
     """
 
     agent: Annotated[str, Size(1, 32)]

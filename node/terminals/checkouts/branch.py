@@ -27,10 +27,8 @@ class Branch:
     done: str
 
 
-async def choose_branch(git: CheckoutGit, source: WorkTree, typed: str, start: str, *, guess: bool = True) -> Branch:
+async def choose_branch(git: CheckoutGit, source: WorkTree, typed: str, start: str) -> Branch:
     """Find what a name means, without fetching; ``REMOTE/NAME`` is read as by ``git switch --track``.
-
-    Without ``guess``, the branches of remotes are not looked at, as with ``git switch --no-guess``.
 
     Raises:
         Usage: The name or the start is invalid, or several remotes have the branch.
@@ -44,7 +42,7 @@ async def choose_branch(git: CheckoutGit, source: WorkTree, typed: str, start: s
                 hint="leave out --from, or choose another name",
             )
         return local
-    if start or not guess:
+    if start:
         return await _new(git, source, typed, start)
     remotes = (await git.run(source.top, "remote")).split()
     if having := [one for one in remotes if await _exists(git, source, f"refs/remotes/{one}/{typed}")]:

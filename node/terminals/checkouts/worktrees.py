@@ -124,10 +124,9 @@ class Worktrees:
         self._settings = settings
         self._changing = trio.Lock()
 
-    async def add(self, cwd: Path, branch: str, start: str = "", *, setup: bool = True, guess: bool = True) -> Worktree:
+    async def add(self, cwd: Path, branch: str, start: str = "", *, setup: bool = True) -> Worktree:
         """Check a branch out into a new work tree of the repository around a folder; one that no remote has either
-        begins at ``start`` or HEAD. Without ``setup``, its setup script is not run; without ``guess``, no remote is
-        looked at.
+        begins at ``start`` or HEAD. Without ``setup``, its setup script is not run.
 
         Raises:
             Usage: There is no repository, or the branch's name or the start is invalid.
@@ -142,7 +141,7 @@ class Worktrees:
         project = source.project() or "project"
         try:
             async with self._changing:
-                chosen = await choose_branch(self._git, source, branch, start, guess=guess)
+                chosen = await choose_branch(self._git, source, branch, start)
                 path, is_whole = await trio.to_thread.run_sync(self._reserve, project, chosen.name), False
                 try:
                     await self._git.run(source.top, "worktree", "add", "--no-checkout", str(path), *chosen.words)

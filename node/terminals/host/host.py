@@ -293,9 +293,7 @@ class TerminalHost:
             return TerminalState(project=task.spec.project, cwd=cwd, sandboxed=sandboxed), setup
         place, state = await self.places.find(task.spec), TerminalState(session="" if spec.fork else spec.resume)
         if spec.worktree:
-            tree = await self.worktrees.add(
-                place, spec.worktree, spec.start, setup=not spec.no_setup, guess=not spec.no_guess
-            )
+            tree = await self.worktrees.add(place, spec.worktree, spec.start, setup=not spec.no_setup)
             place, notes = tree.path, truncate("\n".join(one_line(note, 400) for note in tree.notes), 1_024)
             state = replace(state, worktree=os.fsencode(place), branch=tree.branch, notes=notes)
         if len(os.fsencode(place)) > PATH_BYTES_MAX:
