@@ -15,8 +15,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from typing import Any
 
-TREE = "$TREE"
-"""Stands for the top of the work tree in the command of such a line."""
 _KIND = "carried"
 
 

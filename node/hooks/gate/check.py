@@ -8,7 +8,6 @@ import time
 from node.base.agents.registry import find_hook
 from node.base.projects.work_tree import TreeFinder, is_within, resolved, use_node_git
 from node.hooks.gate.call import Call
-from node.hooks.gate.carried import read_carried
 from node.hooks.gate.compiled import read_role, read_session_facts
 from node.hooks.gate.decide import Decider, names_command_or_path, outcome, too_large, without_own_rules_mark
 from node.hooks.gate.repository import RulesInForce
@@ -78,8 +77,10 @@ def check_call(
     on_read(call)
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
-    if carried := read_carried(gate_dir, [session, *repositories.tops]):
-        own = {**own, "rules": [*own["rules"], *carried]}
+    if os.path.lexists(f"{gate_dir}/carried"):  # Most machines have none, and are spared the import.
+        from node.hooks.gate.carried import read_carried
+
+        own = {**own, "rules": [*own["rules"], *read_carried(gate_dir, [session, *repositories.tops])]}
     start = own.get("start") or repositories.start
     if start and (hook := find_hook(agent)) and hook.reports_call_folder:
         began_in = call.finder.nearest(resolved(start))

@@ -12,11 +12,10 @@ from hive.shell.placeholders import DOWNLOAD, UNKNOWN_CODE, fits, is_unknown
 from node.base.config.project_names import names_of
 from node.base.projects.work_tree import resolved
 from node.hooks.gate.call import Access, Call, tool_name
-from node.hooks.gate.carried import TREE
 from node.hooks.gate.compiled import ANY_ROLE, FACTS
 from node.hooks.gate.danger import ROWS, deletes_copies, find_dangers, may_waive, restores_a_copy, statements
 from node.hooks.gate.path_patterns import Places
-from node.hooks.gate.patterns import MAYBE, NO, YES, allows_command, match_command, match_url
+from node.hooks.gate.patterns import MAYBE, NO, TREE, YES, allows_command, match_command, match_url
 from node.hooks.protocol import BY_OWN_RULES
 
 TYPE_CHECKING = False

@@ -10,6 +10,8 @@ from hive.shell.invocation import Invocation, joined, normalised
 from hive.shell.placeholders import NAME, WORDS, fits, is_glob, is_unknown, may_fit
 from node.base.agents.registry import NAMES
 
+TREE = "$TREE"
+"""Stands for the top of the work tree in the command of a line that came with moved work."""
 NO, MAYBE, YES = range(3)
 """Results of a match. ``MAYBE`` depends on text that is only known when the line runs."""
 

@@ -22,9 +22,10 @@ from node.base.messages.agent_config import CARRIED_BYTES_MAX, AgentConfig
 from node.base.projects.clones import is_restricted_as, restricted_by_name
 from node.base.projects.work_tree import TreeFinder
 from node.base.storage.checksummed import read_object, store_object
-from node.hooks.gate.carried import TREE, read_carried
+from node.hooks.gate.carried import read_carried
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
+from node.hooks.gate.patterns import TREE
 from node.hooks.gate.repository import RulesInForce
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.agent.logins import login_folders

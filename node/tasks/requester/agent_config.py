@@ -30,7 +30,7 @@ from node.base.messages.agent_config import (
 )
 from node.base.messages.extra_files import some_paths
 from node.base.messages.tasks import is_from_plain_folder
-from node.hooks.gate.carried import TREE
+from node.hooks.gate.patterns import TREE
 from node.tasks.agent.config import CONFIG, load_config
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.agent.denials import (

@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.errors import Refused
+from node.base.command_names import shown_spelling
 from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.base.operations.caller import (
@@ -104,8 +105,8 @@ def test_agents_and_tasks_are_refused_with_a_reason(marks, who):
 @pytest.mark.parametrize(
     ("verb", "typed"),
     [
-        ("mesh.rotate", "mesh rotate-key"),
-        ("mesh.root.apply", "mesh root apply"),
+        ("mesh.rotate", "machine key rotate"),
+        ("mesh.root.apply", "machine key root apply"),
         ("join.open", "join"),
         ("doctor.accept_restore", "doctor --accept-restore"),
     ],
@@ -229,7 +230,7 @@ def test_agents_submit_work_without_the_options_of_users(tmp_path):
         assert guard.admit(OPERATIONS[verb], {}, 77, tuple) == CallingAgent(ProcessKey(0, 0)), (
             "one that has ended counts as an agent"
         )
-        command = OPERATIONS[verb].command or verb.replace(".", " ")
+        command = OPERATIONS[verb].command or " ".join(shown_spelling(verb.split(".")))
         for name, option in options.items():
             assert guard.admit(OPERATIONS[verb], {name: ["x"]}, 1, tuple) is None
             for pid in (5, 9, 77):

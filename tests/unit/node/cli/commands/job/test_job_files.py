@@ -40,17 +40,17 @@ def test_init_writes_a_valid_file_and_overwrites_none(call, tmp_path):
     assert (tmp_path / "shop/tasks.toml").read_text() == "mine"
 
 
-@pytest.mark.parametrize("command", ["check", "run"])
+@pytest.mark.parametrize("command", [("file", "check"), ("start", "--file")])
 def test_problems_are_printed_with_file_line_and_word(call, tmp_path, command):
     (tmp_path / "shop/t.toml").write_text('[[task]]\nname = "a"\nprompt = "x"\nafter = ["a", "nobody"]\ncolour = 1\n')
-    ran = call("job", command, "t.toml")
+    ran = call("job", *command, "t.toml")
     assert (ran.code, ran.out) == (2, "")
     assert ran.err.splitlines() == [
         "t.toml:4: 'a' comes after 'nobody', but no task has that name",
         "t.toml:4: tasks wait for each other in a cycle: 'a' after 'a'",
         "t.toml:5: unknown key 'colour'",
     ]
-    assert json.loads(call("job", command, "t.toml", "--json").out)["error"]["problems"] == ran.err.splitlines()
+    assert json.loads(call("job", *command, "t.toml", "--json").out)["error"]["problems"] == ran.err.splitlines()
 
 
 def test_a_cwd_counts_from_the_current_folder_and_may_choose_the_repository(call, tmp_path, monkeypatch):
