@@ -190,7 +190,7 @@ def test_each_kind_of_insight_is_shown_once_and_its_command_mends_it(node):
         one.reply(usage=claude_usage(170_000, 20_000))
     awkward, wiki = './ship "it\'s; hivemesh up"', Session(node, repository(node, "wiki"))
     learn(node, old, first, second, answered(wiki.cwd, "make docs", 10), answered(wiki.cwd, awkward, 3, yes=False))
-    until("the full context has its row", lambda: "session.context" in here(node, "self", "events").out)
+    until("the full context has its row", lambda: "session.context" in here(node, "self events").out)
     second.reply(usage=claude_usage(9_000, 100))
     learn(node, second)
 

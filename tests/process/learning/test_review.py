@@ -61,7 +61,7 @@ def test_the_inbox_mentions_an_insight_after_ten_decisions_until_it_is_shown(tmp
         until("the inbox mentions it", lambda: "1 new insight:" in here(node, "inbox").err)
         for line, is_mentioned in (("--insights off", False), ("--insights on", True), ("--insights", False)):
             here(node, f"claudectl --brain {line}")
-            assert ("new insight" in here(node, "rule", "mode").err) == is_mentioned
+            assert ("new insight" in here(node, "rule mode").err) == is_mentioned
 
 
 @pytest.mark.parametrize("is_away", [False, True])
