@@ -45,6 +45,7 @@ def resume_words(agent: str, session: str, folder: str, machine: str | None, *, 
         where = [machine] if machine else []
         return [
             "hivemesh",
+            "terminal",
             "new",
             *where,
             "--agent",

@@ -99,13 +99,13 @@ class ReachHandlers:
         way = self._names(found) | {"pids": [], "enter": None, "why": ""}
         if not found.alive:
             return way | {
-                "words": ["hivemesh", "restart", found.id[:12]],
+                "words": ["hivemesh", "terminal", "restart", found.id[:12]],
                 "why": f"the program in {found.name} has ended; this starts it again",
             }
         return way | {
             "pids": self._viewers(found.id),
             "enter": found.id,
-            "words": ["hivemesh", "attach", found.id[:12]],
+            "words": ["hivemesh", "terminal", "attach", found.id[:12]],
         }
 
     def _viewers(self, id_: str) -> list[int]:
@@ -145,7 +145,7 @@ class ReachHandlers:
         if place.in_pane:
             return way | {
                 "enter": f"{base32(machine.node)}:{session}",
-                "words": ["hivemesh", "attach", session],
+                "words": ["hivemesh", "terminal", "attach", session],
                 "why": "",
             }
         named = None if here else self._typed(machine) if has_terminals else machine.name

@@ -34,7 +34,7 @@ def test_a_check_that_misses_an_ignored_file_names_it_and_offers_no_fix(fleet):
     refused = fleet.home.run("job", "profile", "edit", "check", CHECK, "--yes", cwd=top, code=1)
     assert "settings.json, which git ignores" in " ".join(refused.out.split())
     fleet.home.run("job", "profile", "edit", "check", CHECK, "--anyway", cwd=top)
-    started = fleet.home.run("job", "run", "-", "--yes", "--detach", stdin=GOAL, cwd=top)
+    started = fleet.home.run("job", "start", "--file", "-", "--yes", "--detach", stdin=GOAL, cwd=top)
     assert "ignored files: settings.json, generated.py\n" in started.err
     [item] = until("the job asks", lambda: items(fleet, "reads"), 120)
     assert ("settings.json" in item["what"], item["options"]) == (True, ["retry", "accept", "cancel"]), item

@@ -84,7 +84,7 @@ def _has_mail(agent: ScriptedAgent, text: str) -> bool:
 def _roles(stage: Stage) -> None:
     planner, impl = stage.sessions(2)
     for agent, role in ((planner, "planner"), (impl, "impl")):
-        stage.person("role", "bind", role, "--session", agent.session)
+        stage.person("mail", "role", "bind", role, "--session", agent.session)
     _use(planner, "publish", to="impl", text="for impl only")
     wait_for("impl has its mail", lambda: _has_mail(impl, "for impl only"))
     _expect(not _has_mail(planner, "for impl only"), "the planner reads the mail of impl")
@@ -105,7 +105,7 @@ def _delivery(stage: Stage) -> None:
 def _crash(stage: Stage) -> None:
     (reader,) = stage.sessions(1)
     _expect(
-        stage.person("send", "late", "kept for you")["state"] == "waiting",
+        stage.person("mail", "send", "late", "kept for you")["state"] == "waiting",
         "mail to a role that nobody has does not wait",
     )
     stage.environment.kill_node(MACHINE)
@@ -114,7 +114,7 @@ def _crash(stage: Stage) -> None:
         "the node knows the session again",
         lambda: stage.edit(reader, "b.py") is not None and "error" not in reader.use("whoami"),
     )
-    stage.person("role", "bind", "late", "--session", reader.session)
+    stage.person("mail", "role", "bind", "late", "--session", reader.session)
     wait_for("the mail reaches its role", lambda: _has_mail(reader, "kept for you"))
 
 
@@ -140,11 +140,11 @@ def _handoff(stage: Stage) -> None:
 
 def _pause(stage: Stage) -> None:
     target, other = stage.sessions(2)
-    stage.person("send", target.session, "wait", "--kind", "pause")
+    stage.person("mail", "send", target.session, "wait", "--kind", "pause")
     wait_for("the paused session's call is denied", lambda: stage.verdict(target, "a.py") == "deny")
     other.use("publish", to=target.session, text="go on", kind="resume")
     _expect(stage.verdict(target, "a.py") == "deny", "an agent ended the user's pause")
-    stage.person("send", target.session, "go on", "--kind", "resume")
+    stage.person("mail", "send", target.session, "go on", "--kind", "resume")
     wait_for("the session goes on", lambda: not stage.verdict(target, "a.py"))
 
 
@@ -179,14 +179,15 @@ def _exclusive(stage: Stage) -> None:
 def _journal(stage: Stage) -> None:
     (agent,) = stage.sessions(1)
     sent = [
-        stage.person("send", agent.session, "once", "--kind", "nudge", "--dedupe", "drill")["message"] for _ in range(2)
+        stage.person("mail", "send", agent.session, "once", "--kind", "nudge", "--dedupe", "drill")["message"]
+        for _ in range(2)
     ]
     _expect(sent[0] == sent[1], "an interrupt with the same key was sent twice")
     wait_for("the interrupt arrives", lambda: _has_mail(agent, sent[0]))
     _use(agent, "ack", message=sent[0])
 
     def is_recorded() -> bool:
-        rows = map(json.loads, stage.environment.run(MACHINE, "events").stdout.splitlines())
+        rows = map(json.loads, stage.environment.run(MACHINE, "self", "events").stdout.splitlines())
         return {"mail.sent", "mail.arrived", "mail.done"} <= {
             row.get("event") for row in rows if row.get("message") == sent[0]
         }

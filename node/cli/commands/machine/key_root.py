@@ -46,7 +46,7 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.replica.keystore import forget_root, read_key
     from node.machines.offline_root import check_root, open_replica
 
-    refuse_agents_here("mesh root export", console.home, creates=False)
+    refuse_agents_here("machine key root export", console.home, creates=False)
     path = console.home.identity_dir / "root.key"
     if not path.exists():
         raise Refused(
@@ -124,7 +124,7 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.records.offline_root import read_words, write_file
     from node.machines.offline_root import check_root, open_replica, sign_for
 
-    refuse_agents_here("mesh root sign", console.home, creates=False)
+    refuse_agents_here("machine key root sign", console.home, creates=False)
     with hidden_input("the 24 words of the root key, on one line (hidden): "):
         typed = sys.stdin.readline(INPUT_CHARS_MAX)
     key = read_words(typed)
@@ -147,7 +147,7 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.records.offline_root import FILE_BYTES_MAX
 
-    refuse_agents_here("mesh root apply", console.home, creates=False)
+    refuse_agents_here("machine key root apply", console.home, creates=False)
     try:
         with open(arguments.file, "rb") as file:
             text = file.read(FILE_BYTES_MAX + 1).decode("ascii", "replace")

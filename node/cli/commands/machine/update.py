@@ -102,7 +102,7 @@ def _over_ssh(arguments: argparse.Namespace, console: Console) -> int:
             "update: --older cannot be combined with --ssh, which has no way back",
             hint="hivemesh machine update MACHINE --older",
         )
-    refuse_agents_here("update", console.home, creates=False)
+    refuse_agents_here("machine update", console.home, creates=False)
     with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection:
         is_changed = RemoteMachine(connection, console).update()
     return console.show(

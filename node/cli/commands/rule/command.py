@@ -402,7 +402,7 @@ def _add_some(lines: list[str], console: Console) -> Any:
         return call(console.home, "rules.add", request, on_event=console.show_event)
     action, by = parse_rule_untrusted(lines[0]).action, "person"
     try:
-        refuse_agents_here(f"rules add {action}", console.home)
+        refuse_agents_here(f"rule add {action}", console.home)
     except Refused:
         if action not in CAUTIOUS:
             raise
@@ -416,7 +416,7 @@ def remove_own_rule(line: str, console: Console) -> Any:
     """Remove a line of the setting, with the node up or down; returns the answer of ``rules remove``."""
     if lock_holder(console.home) is not None:
         return call(console.home, "rules.remove", {"line": line, "folder": None}, on_event=console.show_event)
-    refuse_agents_here("rules remove", console.home)
+    refuse_agents_here("rule remove", console.home)
     with open_change(console) as outcome:
         remove_from_setting(console.home, "rules", line)
     return outcome
@@ -443,7 +443,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     elif lock_holder(home) is not None:
         outcome = call(home, "rules.remove", {"line": row["rule"], "folder": folder}, on_event=console.show_event)
     else:
-        refuse_agents_here("rules remove", home)
+        refuse_agents_here("rule remove", home)
         end_rule(home.gate_dir, folder, row["rule"])
         write_journal(console, [("rule.removed", masked(row["rule"]))], by="person", repository=folder)
     console.show(
@@ -487,7 +487,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
 
 def _import(arguments: argparse.Namespace, console: Console) -> int:
     if lock_holder(console.home) is None:
-        refuse_agents_here("rules import", console.home, creates=False)
+        refuse_agents_here("rule import", console.home, creates=False)
     else:
         call(console.home, "rules.import")
     wanted = OWN_FILES if arguments.file is None else (arguments.file,)
@@ -552,7 +552,7 @@ def _take_setting(part: Part, console: Console) -> Row:
         if lock_holder(home) is not None:
             call(home, "config.set", {"key": key, "value": text, "how": "set"})
         else:
-            refuse_agents_here("rules import", home)
+            refuse_agents_here("rule import", home)
             with open_change(console):
                 set_setting(home, key, text)
     if not console.as_json:

@@ -61,7 +61,7 @@ def change_everywhere(console: Console, add: Sequence[str] = (), remove: Sequenc
             home, "rules.everywhere", {"add": list(add), "remove": list(remove), "folder": working_folder()}
         )
         return list(found)
-    refuse_agents_here("rules everywhere", home)
+    refuse_agents_here("rule everywhere", home)
     with open_change(console):
         before = read_shared(home.gate_dir)
         store_shared(home.gate_dir, after := changed(before, add, remove, read_clock().wall_ms))

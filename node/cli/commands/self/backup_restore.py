@@ -205,7 +205,7 @@ def _restore(arguments: argparse.Namespace, console: Console) -> int:
 
     _refuse_argument(arguments)
     home = console.home
-    refuse_agents_here("restore", home, creates=False)
+    refuse_agents_here("self restore", home, creates=False)
     with _open_backup(arguments.file) as file:
         try:
             read_header_untrusted(file)
@@ -233,7 +233,7 @@ def _restore(arguments: argparse.Namespace, console: Console) -> int:
         from node.machines.backup.restore import decide, prepare, set_replaced_aside
         from node.tasks.state.set_aside import copy_json
 
-        refuse_agents_here("restore", home)
+        refuse_agents_here("self restore", home)
         with prepare(home, file, key, manifest, entries) as plan:
             found |= _planned(plan, manifest.name)
             _confirm(console, found)

@@ -112,7 +112,7 @@ def install_service(console: Console, *, system: bool = False) -> Service:
 
 def _set_up(console: Console, service: Service) -> None:
     """Write and register the service; a node that runs already is restarted by it."""
-    refuse_agents_here("service install", console.home, creates=False)
+    refuse_agents_here("self service install", console.home, creates=False)
     _require(service)
     home = ["--home", console.home.data_dir] if console.home.one_folder else []
     changed = service.register(
@@ -332,7 +332,7 @@ def _keep_after_logout(console: Console, service: Service) -> None:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    refuse_agents_here("service remove", console.home, creates=False)
+    refuse_agents_here("self service remove", console.home, creates=False)
     service = find_service(console.home, console.environ)
     if service.file.exists():
         if isinstance(service, LaunchDaemon):

@@ -79,7 +79,7 @@ def _verify(arguments: argparse.Namespace, console: Console, grants: Register) -
     ):
         raise Usage("this is no head of this machine's log: it is mistyped, or grants.pepper was replaced")
     if arguments.accept:
-        refuse_agents_here("access audit --accept", console.home, creates=False)
+        refuse_agents_here("share audit --accept", console.home, creates=False)
         grants.accept_cuts(now)
     verdict = grants.verify_audit(now)
     cuts = [{"number": row.number, "noticed_at": rfc3339(row.at_ms), "evidence": row.question} for row in verdict.cuts]

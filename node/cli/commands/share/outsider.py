@@ -390,7 +390,7 @@ def _print_grant(console: Console, found: Any, rows: dict[str, Any], grant: str)
 def _reset_clock(arguments: argparse.Namespace, console: Console) -> int:
     from node.base.operations.caller import refuse_agents_here
 
-    refuse_agents_here("access reset-clock", console.home, creates=False)
+    refuse_agents_here("share reset-clock", console.home, creates=False)
     with open_grants(console) as grants:
         before = rfc3339(grants.reset_clock(read_clock()))
     return console.show(

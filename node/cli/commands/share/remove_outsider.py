@@ -187,7 +187,7 @@ def _revoke_here(console: Console, name: str) -> dict[str, Any]:
     """Revoke a grant of this machine while no node runs; the server runs without one."""
     from node.base.operations.caller import refuse_agents_here
 
-    refuse_agents_here("access revoke", console.home, creates=False)
+    refuse_agents_here("share remove --outsider", console.home, creates=False)
     now = read_clock()
     with open_grants(console) as grants:
         try:

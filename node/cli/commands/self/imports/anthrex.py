@@ -243,7 +243,12 @@ class _Repository:
         # The values of variables may be secrets. A command is shown whole, since the yes is to its text.
         text = redact(text) if entry.key == "env" else text
         item = self._item(
-            "profile", entry.origin, text, "profile.edit", args, ["profile", "edit", entry.key, typed, "--anyway"]
+            "profile",
+            entry.origin,
+            text,
+            "profile.edit",
+            args,
+            ["job", "profile", "edit", entry.key, typed, "--anyway"],
         )
         if used == value:
             return item._replace(write=None)
@@ -259,6 +264,7 @@ class _Repository:
             value if name == "model" else f"{name} {value}" for name, value in fields.items() if value
         )
         words = [
+            "job",
             "models",
             "set",
             entry.key,

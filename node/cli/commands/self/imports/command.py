@@ -32,7 +32,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 def _import(arguments: argparse.Namespace, console: Console) -> int:
     if lock_holder(console.home) is None:
-        refuse_agents_here("import", console.home, creates=False)
+        refuse_agents_here("self import", console.home, creates=False)
     else:
         call(console.home, "rules.import")
     plan: Plan = arguments.plan(arguments, console)

@@ -243,7 +243,7 @@ def _claim_name(console: Console, may_replace: bool, project: str, root: Path) -
                         reason="other_repository",
                         hint=f"to take the name{revokes}, add --replace; to keep both: {keep}",
                     )
-                refuse_agents_here("query index --replace", console.home)
+                refuse_agents_here("share index build --replace", console.home)
             for row in grants:
                 assert register is not None
                 register.revoke(base32(row.grant), now, "its project's index was replaced by another repository's")
