@@ -90,7 +90,7 @@ def unapplied_edits(command: str) -> Refused:
     """Build the refusal of an agent's line that would put other edits into force; ``command`` applies them."""
     hint = f"the user applies them first: hivemesh {command}"
     return Refused(
-        "rules add was refused: config.toml has edits that are not applied yet", reason="not_applied", hint=hint
+        "rule add was refused: config.toml has edits that are not applied yet", reason="not_applied", hint=hint
     )
 
 
@@ -123,7 +123,7 @@ class RuleHandlers:
         if call.agent is not None and action not in CAUTIOUS:
             hint = "run it yourself, in a terminal that no agent started"
             raise Refused(
-                f"rules add {action} was refused: an agent may add only deny and ask", reason="agent_caller", hint=hint
+                f"rule add {action} was refused: an agent may add only deny and ask", reason="agent_caller", hint=hint
             )
         more = call.texts("more", count_max=MORE_MAX, bytes_max=LINE_BYTES_MAX)
         folder = call.optional_text("folder", bytes_max=4096)

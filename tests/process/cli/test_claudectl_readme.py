@@ -213,7 +213,7 @@ def the_brain(you: Reader, one: Session) -> None:
     assert json.loads(you.sees(f"claudectl --brain-export json --pid {one.pid}")) == [decision]
     assert "git push" in you.sees("claudectl --brain-review", "--all")
     you.types("claudectl --brain-mark-canonical", decision["decision"], code=2)
-    you.types("gate review", decision["decision"], "deny")
+    you.types("rule review", decision["decision"], "deny")
     assert "confirmed: the right answer is deny" in you.sees(
         "claudectl --brain-mark-canonical", decision["decision"][:8]
     )
@@ -276,7 +276,7 @@ def coordination(you: Reader, one: Session, two: Session) -> None:
     assert blocker[:8] in you.sees("claudectl coord blockers"), "also when the session has read it"
     you.types(f"claudectl coord unblock {blocker}")
     assert you.reads("claudectl coord blockers") == []
-    you.types("hive learn 'Normalize paths first.' --project myproject")
+    you.types("lesson add 'Normalize paths first.' --project myproject")
     assert "Normalize paths first." in you.sees("claudectl coord promote --project myproject")
     assert "Normalize paths first." in you.sees("claudectl coord context --session sess_1")
     assert all(

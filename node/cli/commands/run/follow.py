@@ -558,7 +558,7 @@ def _next_commands(task: replies.Task, result: replies.Result) -> list[str]:
     if result.get("artifacts") and task.get("tree") and (patterns := task.get("artifact_patterns")):
         commands.append(f"apply {named} " + " ".join(f"--artifact {shown(quote(one))}" for one in patterns))
     if any(result.values()) and not commands:
-        commands.append(f"task {named}")
+        commands.append(f"task show {named}")
     if task.get("session"):
         commands.append(f'say {named} "TEXT"')
     return [f"  hivemesh {command}" for command in commands]
