@@ -45,7 +45,7 @@ class Endpoint:
     @property
     def line(self) -> str:
         """The sentence that a person accepts before the model answers."""
-        return f"in `gate auto`, {self.title} answers what nothing else decides"
+        return f"in `rule mode auto`, {self.title} answers what nothing else decides"
 
     @property
     def disclosure(self) -> str:
