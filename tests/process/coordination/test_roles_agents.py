@@ -101,9 +101,9 @@ def test_a_session_of_claude_code_binds_itself_and_keeps_the_role_in_a_sub_agent
     folder = repository(mini, "resumed")
     command = f"env PYTHONPATH={mini.environ['PYTHONPATH']} {' '.join(mini.words())}"
     terminal = agents.terminal("claude", folder)
-    heard_in_turn(fleet, terminal, f"DO {command} role bind docs", "bound")
+    heard_in_turn(fleet, terminal, f"DO {command} mail role bind docs", "bound")
     session = until("it has the role", lambda: holder_of(fleet, "docs", "resumed"))
-    terminal.prompt(f"AGENT DO {command} --json role > sub.json ;; SAY sub-done", "SAY started")
+    terminal.prompt(f"AGENT DO {command} --json mail role > sub.json ;; SAY sub-done", "SAY started")
     until(
         "the sub-agent has asked",
         lambda: (folder / "sub.json").exists() and session in (folder / "sub.json").read_text(),

@@ -406,6 +406,7 @@ def test_with_a_check_the_tool_makes_the_job_that_supervisor_submit_makes(fleet:
     session.call("work.task", id=begun["id"], part="apply")
     assert (session.folder / "colour.txt").read_text() == "green"
     by_hand = session.node.ask(
+        "claudectl",
         "supervisor",
         "submit",
         "--prompt",

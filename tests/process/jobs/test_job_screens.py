@@ -162,7 +162,7 @@ def test_a_plan_is_edited_in_the_users_editor_from_the_full_screen(fleet: Fleet)
 
 
 @needs_tmux
-@pytest.mark.parametrize("command", ["tui", "job revise edit"])
+@pytest.mark.parametrize("command", ["fleet tui", "job revise edit"])
 def test_an_editor_that_survives_ctrl_c_still_saves_the_plan(fleet: Fleet, tmp_path: Path, command: str) -> None:
     job = job_at_gate(fleet, f"survivor-{command[:3]}")["job"]
     (editor := tmp_path / "editor").write_text(
@@ -170,14 +170,14 @@ def test_an_editor_that_survives_ctrl_c_still_saves_the_plan(fleet: Fleet, tmp_p
         'sed -i "s/per account/per $word/" "$1"\n'
     )
     with open_window(fleet.home, ["env", f"VISUAL=sh {editor}", *fleet.home.words(*command.split(), job)]) as window:
-        if command == "tui":
+        if command == "fleet tui":
             window.shows("y approve")
             window.keys(".", "edit", "Enter")
         window.shows("busy")
         window.keys("C-c")
         window.shows("per what?")
         window.keys("device", "Enter")
-        window.shows("y approve" if command == "tui" else "exit=0=")
+        window.shows("y approve" if command == "fleet tui" else "exit=0=")
     assert "per device" in fleet.home.run("job", "show", job, "--document", "plan").out
     fleet.home.ask("job", "cancel", job)
 

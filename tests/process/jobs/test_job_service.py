@@ -67,10 +67,10 @@ def test_an_agent_starts_one_limited_job_in_its_own_project_and_steers_none(flee
     shutil.copy(shutil.which("sh") or "", script)
     run = " ".join(laptop.words("--json", "job"))
     lines = [
-        f"(cd {other}; {run} run {tmp_path}/tasks.toml --detach)",
-        f"{run} run {tmp_path}/tasks.toml --detach --yes",
-        f"{run} run {tmp_path}/tasks.toml --detach --budget-usd 99",
-        f"{run} run {tmp_path}/tasks.toml --detach",
+        f"(cd {other}; {run} start --file {tmp_path}/tasks.toml --detach)",
+        f"{run} start --file {tmp_path}/tasks.toml --detach --yes",
+        f"{run} start --file {tmp_path}/tasks.toml --detach --budget-usd 99",
+        f"{run} start --file {tmp_path}/tasks.toml --detach",
         *(f"{run} {verb} {persons}" for verb in ("show", "cancel", "approve", "accept", "discard", "retry")),
     ]
     laptop.prefix, laptop.program, program = (

@@ -96,7 +96,7 @@ def test_an_agent_asks_is_answered_and_resumes_after_a_reboot(scene, agent):
         path: path.read_bytes() for path in (mini.user / ".claude/settings.json", mini.user / ".codex/config.toml")
     }
     prompt = f"It's $(a) test.\nHOLD {agent}\nESCALATE touch made\nSAY first turn"
-    terminal = new(laptop, "mini", "--agent", agent, "--cwd", folder.name, "--prompt", prompt)
+    terminal = new(laptop, "mini", "--agent", agent, "--dir", folder.name, "--prompt", prompt)
     session = reaches(laptop, mini, terminal, "working")["session"]
     agents.models.release(agent)
     reaches(laptop, mini, terminal, "needs_you")
@@ -305,7 +305,7 @@ def test_a_machine_starts_the_program_of_its_setting_as_the_user_and_in_the_sand
         assert wrapper.name in " ".join(mini.run("doctor", code=None).out.split())
         wrapper.write_text(f'#!/bin/sh\ncase "$1" in --version) ;; *) touch wrapped ;; esac\nexec {agent} "$@"\n')
         wrapper.chmod(0o755)
-        own = new(laptop, "mini", "--agent", agent, "--cwd", folder.name, "--prompt", "Go.\nSAY as the user")
+        own = new(laptop, "mini", "--agent", agent, "--dir", folder.name, "--prompt", "Go.\nSAY as the user")
         reaches(laptop, mini, own, "your_turn", last_words="as the user")
         assert (folder / "wrapped").exists()
         inside = new(laptop, "mini", "--agent", agent, "--prompt", "Go.\nSAY inside", cwd=shop)

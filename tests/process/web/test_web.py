@@ -267,6 +267,7 @@ def test_relay_serve_takes_a_port_and_a_token_and_the_node_keeps_it_in_no_argume
         network.secrets.add(token)
         node.process = node.begin(
             "--json",
+            "claudectl",
             "relay",
             "serve",
             "--http-port",
