@@ -169,7 +169,7 @@ def test_json_is_one_value_nothing_waits_for_input_and_advice_works(
         if state == "empty":
             start(mini)
         if state != "many":
-            (shop / "tasks.toml").unlink()  # `job init` has run since an error advised it.
+            (shop / "tasks.toml").unlink()  # `job file init` has run since an error advised it.
             advised = run_all(mini, shop, [(words, stdin) for words in hints_in(results)])
             faults += [
                 f"the advice {' '.join(words)!r} ends with {code}: {err!r}"

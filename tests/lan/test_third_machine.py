@@ -71,7 +71,7 @@ def test_with_a_yes_to_each_question_each_machine_answers_and_teaches_both_other
         windows = pair_on_screens(admin, second)
         answer_promotion(windows, "n")
         close(windows)
-        if "admin" in admin.ask("machine", "list")[0]["roles"]:
+        if "admin" in admin.ask("peers")[0]["roles"]:
             second, admin, third = fleet
         windows = pair_on_screens(admin, third)
         find(windows[0], f"as with ssh; it gets the same on {second.name}")
