@@ -294,10 +294,11 @@ def the_bus(you: Reader) -> None:
     you.types("claudectl bus role bind planner ~/work/proj-plan")
     you.types("claudectl bus role bind impl ~/work/proj-impl")
     assert [row["role"] for row in you.reads("claudectl bus role list")] == ["impl", "planner"]
-    you.types('claudectl bus send impl "review the auth diff" --from planner --priority high')
-    assert re.search(
-        "high priority.*\n> review the auth diff", you.shell("( cd ~/work/proj-impl && claudectl bus inbox )")
-    )
+    assert "nobody is impl@myproject" in you.sees("claudectl bus send impl 'for this repository only'")
+    you.types('claudectl bus send impl "review the auth diff" --from planner --priority high', cwd=you.node.user)
+    inbox = you.shell("( cd ~/work/proj-impl && claudectl bus inbox )")
+    assert re.search("high priority.*\n> review the auth diff", inbox)
+    assert "this repository only" not in inbox
     assert you.sees("claudectl bus inbox", cwd=impl) == "", "it is drained"
     assert you.sees("claudectl bus whoami", cwd=impl) == "impl@proj-impl\n"
     hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "a", "version": "1"}}
