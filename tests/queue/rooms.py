@@ -16,7 +16,7 @@ FOLDER_ROOMS = {
     "homes": {"sessions"},
     "lan": {"machines", "mesh"},
     "manual": {"docs"},
-    "released": {"base"},
+    "released": {"base", "migrations"},
     "sim": {"hive", "mesh"},
 }
 """The folders of ``tests/`` that do not mirror the source."""

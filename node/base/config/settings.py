@@ -405,7 +405,7 @@ SETTINGS: tuple[Setting, ...] = (
         "switch",
         False,
         "Submit your replies to Claude Code as your own prompts, through a mod in its plugin.",
-        details="A typed setup turns it on. While it is not set, the inbox asks when a reply first goes as a note. "
+        details="`init` asks about it. While it is not set, the inbox asks when a reply first goes as a note. "
         "Sessions that began while it was `off` need a restart. See [Replies](agents.md#replies).",
     ),
     Setting(
