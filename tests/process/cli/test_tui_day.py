@@ -167,6 +167,8 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         # Hand over a prompt, write to that agent, and find its result in the first view.
         ask(fleet.nodes[1], "config.set", key="runs", value="mine")
         await press(app, B, "D", *"SAY **first**", "tab", "tab", "c", "ctrl+s")
+        await shows(app, "with the internet from now on")
+        await press(app, "n")
         await shows(app, "done, no change on mini", "> SAY **first**", "  first")
         await press(app, "i")
         await shows(app, "Say to")
