@@ -1,4 +1,4 @@
-"""Requests per second, latency and memory of ``query serve``, against a bare Quart route in the same process.
+"""Requests per second, latency and memory of ``share index serve``, against a bare Quart route in the same process.
 
 ``python -m tests.bench.bench_serve [REPOSITORY]``; needs wrk. The default project is the installed package trio.
 """
@@ -85,7 +85,7 @@ def asking(server: Server, grants: int) -> str:
 
 def measure(server: Server) -> None:
     spans = json.loads(server.get(server.grant()[1], "/v1/projects/kettle/status")[2])["spans"]
-    print(f"query serve, {spans} spans, {CONNECTIONS} connections, medians of {ROUNDS} rounds")
+    print(f"share index serve, {spans} spans, {CONNECTIONS} connections, medians of {ROUNDS} rounds")
     rounds = [
         (load(server, "/bare", ""), load(server, PATH, asking(server, 1)), load(server, PATH, asking(server, 16)))
         for _ in range(ROUNDS)
@@ -103,7 +103,7 @@ def measure(server: Server) -> None:
 
 def main(arguments: list[str]) -> None:
     if not shutil.which("wrk"):
-        print("query serve: not measured, wrk is not installed")
+        print("share index serve: not measured, wrk is not installed")
         return
     with tempfile.TemporaryDirectory() as folder:
         home, source = Path(folder), Path(trio.__file__).parent

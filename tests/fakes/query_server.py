@@ -1,4 +1,4 @@
-"""A real ``query serve`` on loopback, with plain clients for it."""
+"""A real ``share index serve`` on loopback, with plain clients for it."""
 
 from __future__ import annotations
 
@@ -114,7 +114,8 @@ def running(home: Path, *options: str, prelude: str = ""):
                 "error",
                 "-c",
                 program,
-                "query",
+                "share",
+                "index",
                 "serve",
                 "--json",
                 "--listen",

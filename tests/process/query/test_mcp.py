@@ -108,7 +108,7 @@ def test_a_file_that_is_not_served_gets_the_answer_of_one_that_does_not_exist(se
 
 
 def stdio(server):
-    return ["env", f"PYTHONPATH={ROOT}", *PROGRAM, "--home", str(server.home), "query", "stdio", "kettle"]
+    return ["env", f"PYTHONPATH={ROOT}", *PROGRAM, "--home", str(server.home), "share", "index", "stdio", "kettle"]
 
 
 def test_every_tool_needs_its_scope(server, calls):
@@ -237,7 +237,8 @@ def test_stdout_has_only_the_protocol(server, tmp_path, has_index):
         str(server.home if has_index else tmp_path / "new"),
         "-v",
         "--json",
-        "query",
+        "share",
+        "index",
         "stdio",
     ]
     environ = os.environ | {"PYTHONPATH": str(ROOT), "PYTHONWARNINGS": "always"}

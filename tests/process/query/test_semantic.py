@@ -23,7 +23,7 @@ DOCS = {
 def query(home, *words, code=0, given="", **environ):
     environ = {**os.environ, "HOME": str(home), "HIVEMESH_HOME": str(home), **environ}
     done = subprocess.run(
-        [sys.executable, "-m", "node", "query", *words],
+        [sys.executable, "-m", "node", "share", "index", *words],
         input=given,
         capture_output=True,
         text=True,
