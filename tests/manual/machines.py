@@ -157,8 +157,7 @@ class Machine:
             until(
                 f"{one.name} sees {name}",
                 lambda: any(
-                    peer["name"] == name and peer["link"] and peer["state"] == "live"
-                    for peer in one.ask("machine", "list")
+                    peer["name"] == name and peer["link"] and peer["state"] == "live" for peer in one.ask("peers")
                 ),
             )
 

@@ -10,7 +10,7 @@ def http(read: Reader) -> None:
     laptop, _ = fleet(read)
     assert past_session(laptop) in read.run("/api/sessions")
     read.run("/api/tasks")
-    until("the task is done", lambda: [task["state"] for task in laptop.ask("task", "list")] == ["done"])
+    until("the task is done", lambda: [task["state"] for task in laptop.ask("tasks")] == ["done"])
 
 
 @scene("reference/metrics.md")
