@@ -65,7 +65,9 @@ def test_a_forgotten_artifact_is_named_set_aside_fetched_and_put_back(project: P
     project.paste(laptop, applied, "undo")
     assert model.read_text() == "mine"
 
-    project.paste(laptop, second.err, "apply")
+    assert "yours is newer" in project.paste(laptop, second.err, "apply", code=5).err
+    assert model.read_text() == "mine"
+    project.paste(laptop, second.err, "apply", "--yes")
     assert model.read_text() == "x"
 
     project.paste(mini, second.err, "undo")
