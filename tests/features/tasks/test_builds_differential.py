@@ -1,4 +1,4 @@
-"""After random edits, partial builds and wrong clocks at home, a typed run has the result of a clean build in place."""
+"""After random edits, partial builds and wrong clocks at home, a run has the result of a clean build in place."""
 
 from __future__ import annotations
 
@@ -122,7 +122,8 @@ def test_each_run_has_the_result_of_a_clean_build(
         check = f"! grep -qsw no {path}"
         assert (subprocess.run(["sh", "-c", check], cwd=top, check=False).returncode == 0) == (word == "on")
         said = person.sh(top, check).err
-        assert [one for one in _WITHHELD if one in said] == [path], "the run passes, so it must name the file"
+        [note] = re.findall(r"not sent: .*", said)
+        assert path.removesuffix("flags") in note, "the run passes, so it must name the file or its folder"
 
     for step in ("partial", *chance.sample(["partial", "partial", "edit", "past", "future", "withheld"], 6)):
         if step == "withheld":
@@ -150,7 +151,7 @@ def test_each_run_has_the_result_of_a_clean_build(
             if step == "partial":
                 shell(chance.choice(project.partial), top)
             compare(step)
-    for step in chance.sample(["fresh", "kill", "script"], 3):
+    for step in chance.sample(["fresh", "kill", "bare"], 3):
         shell(project.command, top)
         compare(f"before {step}")  # It has nothing to build, so the files stay in place.
         edit()
@@ -160,9 +161,8 @@ def test_each_run_has_the_result_of_a_clean_build(
         if step == "kill":
             person.sh(top, f"({project.command}) >/dev/null; kill -9 $$", code=137)
         else:
-            person.is_typing = False
-            person.sh(top, f"test ! -e slots -a ! -e config.status -a ! -e core/lib && ({project.command}; true)")
-            person.is_typing = True
+            is_bare = "test ! -e slots -a ! -e config.status -a ! -e core/lib"
+            person.sh(top, f"{is_bare} && ({project.command}; true)", "--no-ignored")
         edit()
         compare(step)
     compare("last")

@@ -1,4 +1,4 @@
-"""Unchanged ignored files stay in the worker's tree between typed runs, and nobody can tell but by the time saved."""
+"""Unchanged ignored files stay in the worker's tree between runs, and nobody can tell but by the time saved."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_an_edit_neither_moves_them_nor_makes_a_new_commit(person: Person, top: 
     assert person.sh(top, f"{STATES}; cat src/a.o").out == f"{states}walrus-o", "it is no output of the deleted source"
 
 
-def test_they_leave_before_a_script_and_are_never_output(person: Person, top: Path):
+def test_they_leave_before_a_run_without_them_and_are_never_output(person: Person, top: Path):
     assert (
         "left on mini: data/c (5B), out/ (5B), until" in person.sh(top, "mkdir out; echo made | tee out/c >data/c").err
     )
@@ -70,9 +70,7 @@ def test_they_leave_before_a_script_and_are_never_output(person: Person, top: Pa
     (top / "data/c").unlink()
     shutil.rmtree(top / "out")
     assert (kept_tree(person, top) / "data/a").exists()
-    person.is_typing = False
-    assert person.files(top) == {"data/c", "out/c"}
-    person.is_typing = True
+    assert person.files(top, "--no-ignored") == {"data/c", "out/c"}
     assert person.files(top) == {*DATA, "data/c", "out/c"}
     person.sh(top, "true", "--fresh")
     assert "made\n" in saved(person)
@@ -115,5 +113,4 @@ def test_modes_follow_those_at_home(person: Person, top: Path, monkeypatch: pyte
 
 def test_without_its_record_a_workspace_is_not_used(person: Person, top: Path):
     (kept_tree(person, top).parent / "in-place").unlink()
-    person.is_typing = False
-    assert person.files(top) == set()
+    assert person.files(top, "--no-ignored") == set()
