@@ -142,7 +142,7 @@ def test_doctor_names_a_copied_home(network: Network):
     start(mini)
     until("they are linked again", lambda: laptop.sees(mini))
     start(copy)
-    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh machine leave", copy, leave="machine leave --yes")
+    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh machine leave", copy, leave="leave --yes")
     soon_gone(copy, "clone")
     assert copy.id != mini.id
     until("the original is linked", lambda: laptop.sees(mini))
@@ -153,9 +153,7 @@ def test_a_node_of_another_version_here_and_there(network: Network):
     installation = Installation(network.folder / "released", V0_1_0)
     start(laptop, installation.given_to(mini))
     network.pair(laptop, mini)
-    assert (
-        soon_named(laptop, "version", "mini runs hivemesh 0.1.0")["mend"] == "hivemesh machine update --ssh USER@HOST"
-    )
+    assert soon_named(laptop, "version", "mini runs version 0.1.0")["mend"] == "hivemesh machine update --ssh USER@HOST"
     installation.install(build(network.folder / "wheel"))  # What that command does there.
     follow(named(mini, "outdated", "the node runs 0.1.0"), "hivemesh down && hivemesh up -d", mini)
     gone(mini, "outdated")
