@@ -32,7 +32,7 @@ def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
                 (shop / name).write_text(text)
             git(laptop, shop, "add", "-A")
             git(laptop, shop, "commit", "-qm", "documents")
-            return laptop.run("share", "index", "build", "docs", cwd=shop).err
+            return laptop.run("share", "index", "build", "docs", "--yes", cwd=shop).err
 
         def served() -> set[str]:
             headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
