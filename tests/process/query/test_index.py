@@ -131,5 +131,8 @@ def test_a_released_index_answers_and_changes_only_when_its_owner_says_so(node, 
     assert (status["commit"], status["stale"], status["outdated"], status["left_out"]) == (first, True, True, None)
     assert "built by another version" in node.run("share", "index", "status", "shop").out
     assert node.ask("share", "index", "verify", "shop") == {"ok": True, "checked": 1, "failed": []}
-    node.ask("share", "index", "build", str(folder))
+    # That index does not say which branch it is of.
+    assert node.fault("share", "index", "build", str(folder), code=5)["reason"] == "needs_yes"
+    assert ask()["index_commit"] == first
+    node.ask("share", "index", "build", str(folder), "--yes")
     assert "lemon" in ask()["answers"][0]["text"]
