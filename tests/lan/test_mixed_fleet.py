@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -68,7 +67,7 @@ def test_a_released_machine_joins_through_the_relay_and_stays(
     Installation(tmp_path / "program", wheel).given_to(old).up(*RUNS)
     invite = mini.run("invite", "--trust")
     assert old.ask("join", invite.out.strip())["via"] == "mini"
-    old.run(*shlex.split(invite.err.rpartition("there: hivemesh ")[2]))
+    old.run("machine", "connect", "vps", f"{vps.address}:{PORT}")  # These versions keep no address from the invite.
 
     def is_relayed() -> bool:
         return all(old.link_to(other) == other.link_to(old) == "circuit" for other in (laptop, mini))
