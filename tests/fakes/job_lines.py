@@ -38,6 +38,7 @@ def make_context(folder: Path):
         settings=SimpleNamespace(gate_dir=str(folder / "gate"), rules=(), agent_folders={}),
         shell=SimpleNamespace(home=str(folder)),
         entropy=os.urandom,
+        signing_key=SimpleNamespace(seed=bytes(32)),
         stores=RefStores(take_over=take_over_refs),
         times=SimpleNamespace(git_s=120),
         now_ms=lambda: int(time.time() * 1000),

@@ -15,7 +15,7 @@ import re
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import accumulate
@@ -131,6 +131,7 @@ async def take_snapshot(
     is_environment: Callable[[str], bool] | None = None,
     declined: Collection[str] = (),
     find_denied: Callable[[list[str]], list[str]] | None = None,
+    find_copies: Callable[[list[str], list[str]], Awaitable[dict[str, str]]] | None = None,
     answers: Answers = NO_ANSWERS,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
@@ -151,6 +152,7 @@ async def take_snapshot(
         is_environment: Tells by its absolute path whether an untracked folder is left out.
         declined: Untracked files and folders that are left out.
         find_denied: Selects the untracked files that an agent may not read; they are left out too. It may block.
+        find_copies: Given the untracked and the ignored paths, says what the first have of withheld files.
         answers: The caller's answers about the others.
 
     Returns:
@@ -186,6 +188,9 @@ async def take_snapshot(
                     stage.decline(set(map(os.fsencode, denied)))
                     untracked = stage.list_untracked()
                     notes.append(f"not sent, since the agent may not read it: {_some(map(os.fsencode, denied))}")
+                if find_copies and untracked and not yes:
+                    causes = await find_copies([file.path for file in untracked], await stage.list_ignored())
+                    untracked = tuple(replace(file, cause=causes.get(file.path, "")) for file in untracked)
                 local = stage.list_local()
                 if not yes:
                     await check_new_untracked(untracked, local, find_received, answers)

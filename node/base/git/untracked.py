@@ -45,10 +45,11 @@ FindReceived = Callable[[Collection[str]], Awaitable[set[str]]]
 
 @dataclass(frozen=True, slots=True)
 class UntrackedFile:
-    """A file that git neither tracks nor ignores."""
+    """A file that git neither tracks nor ignores; ``cause`` says what it has of a withheld file, if anything."""
 
     path: str
     size_bytes: int
+    cause: str = ""
 
 
 class Declined(Refused):
@@ -122,9 +123,10 @@ def check_untracked(
         "send everything with --yes, or run without the tree: --no-tree",
     )
     hint = f"{ignore}, {otherwise}"
-    untracked, tracked = ([file.path for file in kind if looks_secret(file.path)] for kind in (files, local))
+    untracked, tracked = ([one.path for one in kind if one.cause or looks_secret(one.path)] for kind in (files, local))
     if secret := untracked + tracked:
-        names = first_few(secret, NAMED_MAX, escaped_exactly)
+        causes = {file.path: f" ({file.cause})" for file in files if file.cause and not looks_secret(file.path)}
+        names = first_few([path + causes.get(path, "") for path in secret], NAMED_MAX, escaped_exactly)
         if tracked:
             untrack = escaped_exactly(
                 shlex.join(["git", "rm", "--cached", "--sparse", "--", *(f":/{path}" for path in tracked[:NAMED_MAX])])

@@ -6,6 +6,7 @@ import os
 import tempfile
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from mesh.base.errors import MeshError, OurFault, Refused
@@ -13,6 +14,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import take_snapshot
 from node.base.git.untracked import looks_secret
 from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
@@ -48,7 +50,11 @@ class Trees:
             with tempfile.TemporaryDirectory(prefix="tree-", dir=context.folder) as scratch:
                 sent = Path(scratch, "sent")
                 declined = load_answer(context.store, repository).withheld
-                commit = (await take_snapshot(context.own_git, repository, sent, yes=yes, declined=declined)).commit
+                copies = partial(find_untracked_copies, context, repository)
+                snapshot = await take_snapshot(
+                    context.own_git, repository, sent, yes=yes, declined=declined, find_copies=copies
+                )
+                commit = snapshot.commit
                 if commit != repository.head:
                     await copy_missing(
                         context.isolated_git, context.own_git, sent, repository.top, [commit, "--not", f"{commit}^@"]

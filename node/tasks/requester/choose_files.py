@@ -100,7 +100,6 @@ async def extra_files_for(
         answers=request.answers,
         worker=request.node,
         agreed=agreed,
-        is_kept=load_answer(context.store, repository).withholds,
         of_folder=of_folder or None,
     )
 

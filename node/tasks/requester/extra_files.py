@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import stat
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -126,7 +126,6 @@ async def prepare_extra_files(
     answers: Answers,
     worker: NodeId,
     agreed: Collection[str],
-    is_kept: Callable[[str], bool],
     of_folder: Mapping[str, os.stat_result] | None = None,
 ) -> tuple[ExtraFiles, dict[str, os.stat_result], list[str]]:
     """Store the files of ``--with``, and return their part of the offer, their states, and notes for the user.
@@ -140,7 +139,6 @@ async def prepare_extra_files(
         answers: The caller's answers about them.
         worker: The machine that gets them.
         agreed: Those of the names that only the clone's answer sends.
-        is_kept: Tells the files in these that the answer keeps here.
         of_folder: The ignored files of a folder that is sent as it is, or None.
 
     Raises:
@@ -161,14 +159,14 @@ async def prepare_extra_files(
             _check_no_link_in_the_way(listing, name)
             await listing.add(context.own_git, name)
         typed = set(names).difference(agreed)
-        for path in list(filter(is_kept, listing.files)):
-            if typed.isdisjoint((".", path, *parents(path))):
-                del listing.files[path]
-        withheld = _withhold_secrets(listing, names, agreed, load_answer(context.store, repository).withheld)
+        declined = _withhold_declined(listing, typed, set(load_answer(context.store, repository).withheld))
+        withheld = _withhold_secrets(listing, names, agreed)
         optional = {path: state for path, state in (of_folder or {}).items() if path not in in_tree}
         listing.files |= optional
         listing.optional = set(optional)
         notes = list(_notes(extra, listing, withheld))
+        if declined:
+            notes.append(f"files that you declined are sent only if --with names them: {some_paths(declined)}")
         if any(map(_may_be_built, listing.files)):
             sources = in_tree if of_folder else await _list_sources(context, snapshot, git, sent)
             listing.sources = sources.values()
@@ -220,10 +218,21 @@ async def list_again(context: TaskContext, top: Path, extra: ExtraFiles | None) 
     return list(listing.files)
 
 
-def _withhold_secrets(
-    listing: Listing, names: Collection[str], agreed: Collection[str], declined: Collection[str]
-) -> list[str]:
-    """Take declined files and those that look secret out of the agreed folders, since the yes was none to them."""
+def _withhold_declined(listing: Listing, typed: set[str], declined: set[str]) -> list[str]:
+    """Take out the files whose no is nearer than a path of ``--with``; returns those that such a path contains."""
+    withheld = []
+    for path in sorted(listing.files) if declined else ():
+        around = (path, *parents(path), ".")
+        nearest = next((one for one in around if one in typed or one in declined), None)
+        if nearest is not None and nearest not in typed:
+            del listing.files[path]
+            if not typed.isdisjoint(around):
+                withheld.append(path)
+    return withheld
+
+
+def _withhold_secrets(listing: Listing, names: Collection[str], agreed: Collection[str]) -> list[str]:
+    """Take the files that look secret out of the agreed folders, since the yes was none to them."""
     folders = {name for name in agreed if not (name.startswith("../") or has_secret_name(name))}
     named = set(names).difference(agreed)
     others = set(names) - folders
@@ -232,8 +241,7 @@ def _withhold_secrets(
     withheld = []
     for path in list(listing.files):
         around = {path, *parents(path)}
-        is_declined = around.isdisjoint(named) and not around.isdisjoint(declined)
-        if is_declined or (not around.isdisjoint(folders) and around.isdisjoint(others) and has_secret_name(path)):
+        if not around.isdisjoint(folders) and around.isdisjoint(others) and has_secret_name(path):
             del listing.files[path]
             withheld.append(path)
     return sorted(withheld)

@@ -8,6 +8,7 @@ import shlex
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
+from stat import S_ISDIR
 
 from mesh.base.printable import escaped_exactly, first_few, truncate
 from node.base.git.repository import Repository
@@ -34,6 +35,7 @@ from node.tasks.state.task import NOT_SENT_BYTES_MAX, NOT_SENT_MAX, NotSent, Tas
 
 IGNORED = "ignored"
 """The reason for an ordinary file that a task does not get, because it does not get the folder."""
+_BECAUSE = "because of "
 _TREES_MAX = 8
 _NAMED_MAX = 6
 _last_sent: dict[Path, set[str]] = {}
@@ -69,12 +71,14 @@ def reason_of(path: str, left_out: Mapping[str, str]) -> str:
     if left_out[path] == PARTIAL and path.endswith("/"):
         for inner, why in sorted(left_out.items()):
             if inner.startswith(path) and why in WITHHELD and inner != path:
-                return f"because of {escaped_exactly(inner)}"
+                return f"{_BECAUSE}{escaped_exactly(inner)}"
     return left_out[path]
 
 
 async def first_sent(store: TaskStore, repository: Repository, parts: Sequence[Part]) -> list[str]:
     """Return the sent paths that are new to a clone. A new folder stands for its files, a build for later ones too."""
+    # A folder whose files all stay here arrives empty, which is no news.
+    parts = [part for part in parts if not (part.left_out and all(S_ISDIR(one.st_mode) for one in part.files.values()))]
     roots = {part.root for part in parts if part.files and part.root.endswith("/")}
     paths = roots.union(*(part.files for part in parts if not (part.is_build or part.is_generated)))
     unseen = paths - _last_sent.get(repository.top, set())
@@ -96,6 +100,8 @@ def mentioned_hint(not_sent: Sequence[NotSent], output: str, start: str) -> str:
             reasons[shlex.quote(os.path.relpath(f"/{row.path}", f"/{start}"))] = row.why
     hint = ", ".join(f"{typed} was not sent ({why})" for typed, why in reasons.items())
     advised = [f"--with {typed}" for typed, why in reasons.items() if why in (IGNORED, SECRET, LARGE, DECLINED)]
+    if builds := [f"--send {typed}" for typed, why in reasons.items() if why.startswith(_BECAUSE)]:
+        hint += f"; to send it all the same: hivemesh task files {' '.join(builds)}"
     return f"{hint}; add {' '.join(advised)}" if advised else hint
 
 

@@ -14,6 +14,7 @@ from trio.to_thread import run_sync
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from node.base.git.repository import Repository
+from node.base.git.untracked import UNTRACKED_BYTES_MAX
 from node.base.messages.tasks import ONLY_LOOK
 from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.clone_options import usable_paths
@@ -21,7 +22,16 @@ from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.ignored_here import artifact_test
 from node.tasks.requester.placement import answer_s, request_capacity
 from node.tasks.requester.tracked_files import tracked_lister
-from node.tasks.requester.whole_folder import Part, WholeFolder, choose_parts, find_clashing, find_parts
+from node.tasks.requester.whole_folder import (
+    Part,
+    WholeFolder,
+    choose_parts,
+    find_clashing,
+    find_parts,
+    find_withheld,
+    list_parts,
+)
+from node.tasks.requester.withheld_copies import NAMESAKE, SECRET, Finding
 from node.tasks.state.context import TaskContext
 
 
@@ -41,6 +51,32 @@ async def search_folder(
     allowed = answer.allowed_marks if is_for_command else ()
     key = context.signing_key.seed
     return await run_sync(find_parts, repository.top, ignored, sent, [*answer.withheld, *denied], tracked, allowed, key)
+
+
+async def find_untracked_copies(
+    context: TaskContext, repository: Repository, untracked: list[str], ignored: list[str], sent: Collection[str] = ()
+) -> dict[str, str]:
+    """Say for each untracked file that has the content or a value of a withheld one, which that is."""
+    declined = set(load_answer(context.store, repository).withheld).difference(sent)
+    if not (ignored or declined):
+        return {}
+    top, tracked = repository.top, tracked_lister(context, repository)
+
+    def search() -> dict[str, list[Finding]]:
+        withheld = find_withheld(top, list_parts(top, ignored, sent, declined, tracked), declined, tracked)
+        files = {}
+        for path in untracked:
+            with suppress(OSError):
+                if (state := os.lstat(top / path)).st_size <= UNTRACKED_BYTES_MAX:  # A larger one needs a yes anyway.
+                    files[path] = state
+        return withheld.search(files, ())
+
+    causes: dict[str, str] = {}
+    for path, findings in (await run_sync(search)).items():
+        for why, source, _ in findings:
+            if why not in (NAMESAKE, SECRET):
+                causes.setdefault(path, why.replace("a withheld file", source))
+    return causes
 
 
 async def folder_for(

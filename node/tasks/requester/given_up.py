@@ -28,7 +28,7 @@ from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.tasks.state.approval_request import command_line
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import OUTPUT_ONLY, REQUESTED, Key, Task
+from node.tasks.state.task import DECLINED, OUTPUT_ONLY, REQUESTED, Key, Task
 
 REASONS = ("unreachable", "expired", "unheard")
 """Reasons with which a task ends because its machine stayed away: before, during and after its offer."""
@@ -158,7 +158,7 @@ class GivenUpTasks:
         by_cause: dict[object, list[Task]] = {}
         for task in tasks:
             # `logs` and `show` take only one id.
-            is_alone = task.exit_code is not None or _has_no_machine(task)
+            is_alone = task.exit_code is not None or _has_no_machine(task) or task.reason == DECLINED
             cause = (task.worker, task.detail, _advice(task), is_alone and task.key)
             by_cause.setdefault(cause, []).append(task)
         groups = list(by_cause.values())
@@ -270,6 +270,8 @@ def _advice(task: Task) -> str:
         return "output: hivemesh logs"
     if _has_no_machine(task):
         return "to run elsewhere, copy its command from: hivemesh show"
+    if task.reason == DECLINED:
+        return "to start a new task, copy its command from: hivemesh show"
     if task.final:
         return "to run again: hivemesh task retry"
     if task.any_machine is None:
@@ -284,7 +286,7 @@ def _has_no_machine(task: Task) -> bool:
 
 def _can_retry(task: Task) -> bool:
     """Check for a task that ran nothing, and that needs neither an agent's limits nor values that are not stored."""
-    if _has_no_machine(task):
+    if _has_no_machine(task) or task.reason == DECLINED:
         return False
     return task.never_started and task.exit_code is None and not task.agent_depth and not task.spec.env
 

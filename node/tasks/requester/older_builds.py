@@ -13,6 +13,7 @@ from mesh.base.names import TaskId
 from node.tasks.environment.languages import only_reads
 from node.tasks.state.builds import last_writes
 from node.tasks.state.context import TaskContext
+from node.tasks.state.differences import Difference
 from node.tasks.state.task import Task
 
 
@@ -60,6 +61,15 @@ async def find_older_builds(context: TaskContext, task: Task, skipped: Collectio
         elif last_ms > made_ms and last.task != build.task and not _is_same_step(maker, context.store.get(last)):
             older.append(OlderBuild(path, is_here=False, may_be_current=may_be_current))
     return older
+
+
+async def find_missing_builds(task: Task) -> list[Difference]:
+    """List the builds that an ended task inherited from earlier runs, and that the work tree lacks."""
+    builds = task.ignored.builds if task.ignored else ()
+    inherited = [os.fsdecode(build.path) for build in builds if build.task != task.key.task]
+    top = os.fsdecode(task.origin)
+    missing = await run_sync(lambda: [path for path in inherited if not os.path.lexists(f"{top}/{path}")])
+    return [Difference("only_there", path, 1) for path in missing]
 
 
 def _is_same_step(first: Task | None, second: Task | None) -> bool:

@@ -32,7 +32,7 @@ from node.tasks.requester.ignored_here import (
     looks_like_settings,
     settings_first,
 )
-from node.tasks.requester.older_builds import OlderBuild, find_older_builds, typed_command
+from node.tasks.requester.older_builds import OlderBuild, find_missing_builds, find_older_builds, typed_command
 from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
@@ -154,6 +154,8 @@ class RunNotes:
         older = [build for build in older if not build.may_be_current or told.is_new((command, build)) or has_failed]
         if older:
             notes.append(self._of_builds(task, older))
+        missing = await find_missing_builds(task) if start.not_in_folder is not None else []
+        notes += self._sentences(task, [one for one in missing if told.is_new(one) or has_failed])
         if not is_complete and (told.is_new("incomplete") or has_failed):
             notes.append(f"ignored files on {self._name(task)} are not compared")
         if task.spec.workspace:

@@ -55,6 +55,7 @@ from node.tasks.requester.clone_question import CloneQuestions
 from node.tasks.requester.denied_paths import denied_in_request
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.folder_notes import first_sent
+from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.place import own_place, start_rule, zoned_place
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
@@ -497,6 +498,16 @@ class TaskSubmitter:
                 received &= await SentFiles(self._context, one.node, one.cluster, repository.top).in_trees(paths)
             return received
 
+        async def find_copies(untracked: list[str], ignored: list[str]) -> dict[str, str]:
+            context, top, named = self._context, repository.top, []
+            for one in requests:
+                agreed, _ = agreed_paths(context, one, self._answer(repository), top)
+                named.append(set(checked_names(context, top, one.cwd or top, (*one.with_paths, *agreed))))
+            sent_to_all = set.intersection(*named)
+            if "." in sent_to_all:
+                ignored = []
+            return await find_untracked_copies(context, repository, untracked, ignored, sent_to_all)
+
         take = partial(
             take_snapshot,
             git_for(self._context, repository),
@@ -509,6 +520,7 @@ class TaskSubmitter:
             find_known=None if is_copied or len(requests) > 1 else find_known,
             find_received=find_received,
             find_denied=partial(denied_in_request, self._context, repository, run_request),
+            find_copies=find_copies,
             keep_dirty=run_request.keep_dirty,
             with_layout=True,
             is_environment=is_environment if self._installs(run_request, repository) else None,

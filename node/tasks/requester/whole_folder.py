@@ -143,6 +143,23 @@ def find_parts(
         allowed: The marks with which a build may go all the same.
         key: Keeps a stored mark from telling a password.
     """
+    parts = list_parts(top, ignored, sent, declined, tracked)
+    withheld = find_withheld(top, parts, set(declined).difference(sent), tracked)
+    files = {path: state for part in parts for path, state in part.files.items()}
+    found = withheld.search(files, {path for part in parts for path in part.archives})
+    for part in parts:
+        _withhold(part, {path: found[path] for path in part.files if path in found}, allowed, key)
+    return [part for part in parts if part.files or part.left_out or part.why_not]
+
+
+def list_parts(
+    top: Path,
+    ignored: Iterable[str],
+    sent: Collection[str],
+    declined: Collection[str],
+    tracked: Callable[[], TrackedFiles],
+) -> list[Part]:
+    """Do as :func:`find_parts`, but judge each file only by itself."""
     reasons = dict.fromkeys(declined, DECLINED) | dict.fromkeys(sent, "")
     around = cache(partial(_find_around, str(top), reasons))
     parts: list[Part] = []
@@ -150,12 +167,7 @@ def find_parts(
         # Git lists a folder that has only ignored files, and those files too.
         if not (parts and parts[-1].root.endswith("/") and root.startswith(parts[-1].root)):
             parts.append(around(os.path.dirname(root.removesuffix("/"))) or _search(str(top), root, reasons, tracked))
-    withheld = find_withheld(top, parts, set(declined).difference(sent), tracked)
-    files = {path: state for part in parts for path, state in part.files.items()}
-    found = withheld.search(files, {path for part in parts for path in part.archives})
-    for part in parts:
-        _withhold(part, {path: found[path] for path in part.files if path in found}, allowed, key)
-    return [part for part in parts if part.files or part.left_out or part.why_not]
+    return parts
 
 
 def find_withheld(

@@ -8,6 +8,7 @@ import re
 import shlex
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from mesh.base.errors import Refused
@@ -36,6 +37,7 @@ from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.access import NOTHING_GRANTED, Granted
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
+from node.tasks.worker.extra_files import placed_in_tree
 from node.tasks.worker.git_state import submodule_binds
 from node.tasks.worker.machine_proxy import upstream_variables, with_hidden_login, with_proxy_variables
 from node.tasks.worker.place import guard_binds, home_paths, is_persons_command, named_in_command, path_binds, with_zone
@@ -441,6 +443,14 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         ),
     )
     sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec, home))
+    placed = {path: entry for path, entry in placed_in_tree(folder).items() if path.isprintable()}
+    if placed:
+        lines = "".join(f"{entry.split()[1]} ./{path}\n" for path, entry in placed.items())
+        # An earlier setup may have left a link there, which must not be followed.
+        with suppress(OSError):
+            (folder / "kept" / "sent").unlink(missing_ok=True)
+            with (folder / "kept" / "sent").open("xb") as file:
+                file.write(os.fsencode(lines))
     words = setup_command(
         project.keep if setup.entry else (),
         "" if setup.ready else kept,
@@ -450,6 +460,7 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         # A check shares its home with its setup, so it may pass where a step's agent cannot work.
         watches_home=task.spec.step is not None and bool(setup.entry) and has_own_setup(task),
         outcomes=f"{kept}/{RECORD}/{OUTCOMES}",
+        sent=f"{kept}/sent",
     )
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 

@@ -92,7 +92,13 @@ if [ -n "$out" ] && [ -d "$out/record" ]; then
 fi
 """  # noqa: E501
 _RUN_INSTALLS = r"""
-outcomes=%(outcomes)s
+outcomes=%(outcomes)s sent=%(sent)s
+name_replaced() {
+    tr '\0' '\n' <"$TMPDIR/written" | awk 'NR == FNR { was[$0]; next } substr($0, 42) in was' - "$sent" | head -n 200 |
+    while read -r id path; do
+        now=$(git -C / hash-object --stdin <"$path") && [ "$now" != "$id" ] && printf '%%s\n' "${path#./}"
+    done | sed -n '1,5s/^/hivemesh: the install has replaced your copy of /p' >&2
+}
 install() {
     printf 'hivemesh: %%s\n' "$3" >&2
     printf '@%%s\0' "$5" >>"$outcomes"
@@ -105,6 +111,7 @@ install() {
     find . \( -name .git -o -name .venv -o -name .tox -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' -o -path '*/.husky/_' %(cached)s \) -prune \
         -o ! -type d -newer "$TMPDIR/began" -print0 >"$TMPDIR/written" 2>/dev/null
     [ ! -s "$TMPDIR/written" ] || left=yes
+    [ ! -s "$TMPDIR/written" ] || [ ! -s "$sent" ] || name_replaced
     cat "$TMPDIR/written" >>"$outcomes"
     rm -f "$TMPDIR/began" "$TMPDIR/written"
     [ "$code" -ne 0 ] || return 0
@@ -208,6 +215,7 @@ def setup_command(
     may_fail: bool = False,
     watches_home: bool = False,
     outcomes: str = os.devnull,
+    sent: str = os.devnull,
 ) -> tuple[bytes, ...]:
     """Return the command that runs a setup; it must start at the top of the tree.
 
@@ -220,11 +228,13 @@ def setup_command(
         may_fail: It ends with 0 even if the setup fails, and then leaves :data:`FAILED_SETUP`.
         watches_home: It prints :data:`NOT_KEPT` if the setup writes into the home outside of the folders to cache.
         outcomes: File to which the outcome of each install is appended.
+        sent: Has a line ``ID ./PATH`` for each ignored file that was sent; an install names those that it changes.
     """
     calls = "\n".join(_install_call(install) for install in installs)
     is_built = any(one.tool in INSTALLERS and INSTALLERS[one.tool].build for one in installs)
     cached_output = "-o -name target" if is_built else ""
     values = {"outcomes": shlex.quote(outcomes), "cached": cached_output, "failed": INSTALL_FAILED, "calls": calls}
+    values["sent"] = shlex.quote(sent)
     run = _RUN_INSTALLS % values if installs else _RUN_SCRIPT
     if not installs or any(one.tool not in INSTALLERS for one in installs):
         run = _WATCH_READS + run + _LIST_READS

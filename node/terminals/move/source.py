@@ -30,6 +30,7 @@ from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.agent.denials import agent_lines, bounded, machine_lines, origin_at, received_lines
 from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.send_pack import write_pack
 from node.terminals.checkouts.copied_from import source_identity
@@ -228,8 +229,11 @@ class Source:
             return None
         tasks = self.context.tasks
         declined = load_answer(tasks.store, repository).withheld
+        copies = partial(find_untracked_copies, tasks, repository)
         try:
-            return await take_snapshot(tasks.own_git, repository, scratch / "sent", yes=order.yes, declined=declined)
+            return await take_snapshot(
+                tasks.own_git, repository, scratch / "sent", yes=order.yes, declined=declined, find_copies=copies
+            )
         except Refused as refused:
             raise _reworded(refused) from None
 

@@ -202,5 +202,7 @@ def test_a_no_reaches_waiting_and_retried_tasks_and_follow_ups(person: Person, s
     mini.up("--runs", "mine")
     assert "data/copy" in refusal(person, with_copy)
     assert "data/away" in refusal(person, with_file)
+    listed = until("the inbox has it", lambda: "to start a new task" in (out := str(laptop.ask("inbox"))) and out)
+    assert "task retry" not in listed
     laptop.run("wait", clean, timeout_s=30)
     assert not has_trace(mini, away)

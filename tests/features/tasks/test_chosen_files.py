@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -82,10 +83,45 @@ def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Pe
     assert not has_trace(laptop, "Walrus7Tusk")
     files = person.files(top, "--ask-setup")
     assert ("data/payroll" in files, len(files)) == (False, 23), "Enter does not undo the no"
-    assert "data/payroll" in person.files(top, "--with", "data")
+    ran = person.sh(top, "ls data", "--with", "data")
+    assert ("payroll" in ran.out, "only if --with names them: data/payroll" in ran.err) == (False, True)
+    assert "data/payroll" in person.files(top, "--with", "data/payroll")
     assert "payroll" not in decline(person, top, "data/payroll", script="ls data").out, "nor does naming it again"
     laptop.run("task", "files", "--send", "data/payroll", cwd=top)
     assert "data/payroll" in person.files(top)
+
+
+def test_an_untracked_copy_of_a_withheld_file_needs_its_own_yes(person: Person):
+    top = person.project("copies", {}, ".env private")
+    env = "API_TOKEN=Puffin77aa88bb99\n"
+    write(top, {".env": env, "private/pay.csv": "Gannet,5\n"})
+    person.laptop.run("task", "files", "--ignored", "yes", "--keep", "private/pay.csv", cwd=top)
+    write(top, {"backup": env, "new/pay": "Gannet,5\n", "notes": "it is Puffin77aa88bb99", "plain": "plain"})
+    person.is_typing = False
+    said = person.sh(top, code=125).err
+    assert "backup (copy of .env), new/pay (copy of private/pay.csv), notes (has a value of .env)" in said
+    person.is_typing = True
+    ran = person.sh(top, "cat plain")
+    assert (ran.out, "sent from now on" in ran.err) == ("plain", False)
+    assert (has_trace(person.mini, "Puffin77"), has_trace(person.mini, "Gannet")) == (False, False)
+
+
+def test_a_build_that_only_the_worker_has_or_that_is_held_here_is_named(person: Person):
+    top = person.project("left", {}, "data dist .env")
+    write(top, {"data/a": "a"})
+    assert "only on" not in person.sh(top, "mkdir dist; echo 1 >dist/a.js").err
+    notes = [person.sh(top, "cat dist/a.js").err for _ in range(2)]
+    assert notes == ["ignored, and only on mini: dist; --fresh starts anew\n", ""]
+    write(top, {".env": "URL=https://example.org/v1\n", "dist/b.js": "'https://example.org/v1'"})
+    assert "task files --send dist" in person.sh(top, "cat dist/b.js", code=1).err
+
+
+def test_an_install_names_the_sent_file_that_it_replaces(person: Person):
+    manifest = {"name": "a", "scripts": {"postinstall": "echo made | tee same.gen 'my version.gen' new.gen"}}
+    top = person.project("replaced", {"package.json": json.dumps(manifest)}, "*.gen node_modules")
+    write(top, {"same.gen": "made\n", "my version.gen": "edited\n"})
+    said = person.sh(top).err
+    assert re.findall("replaced your copy of (.*)", said) == ["my version.gen"]
 
 
 def test_a_no_to_the_folder_reaches_the_files_that_another_run_has_put_aside(person: Person):

@@ -50,6 +50,11 @@ _WITH_OPERAND = {
     "share": "hivemesh share add PROJECT",
 }
 """The command that was probably meant if an operand follows the noun."""
+_DIFFERENCES = {
+    "terminal attach": "; without a name: hivemesh fleet tui",
+    "share add --outsider": "; to allow only questions, and no whole documents, add --scope query",
+}
+"""What a command does not do as it did under its old name."""
 _HEADINGS = {
     "commands": "Commands (hivemesh COMMAND --help)",
     "settings": "Settings (hivemesh config set KEY VALUE)",
@@ -90,8 +95,8 @@ def explain_line(words: list[str], console: Console) -> bool:
         new = OLD_OPTIONS.get(option)
         if new in own:
             raise Usage(f"{path}: {option} is now {new}", hint=f"hivemesh {path} --help")
-        if option == "--session" and path in ("fleet hold", "fleet release"):
-            raise Usage(f"{path} takes no --session", hint="hivemesh session pause ID, or: hivemesh session resume ID")
+        if (path, option) == ("init", "--purge"):
+            raise Usage("this command is now `self uninstall`", hint="hivemesh self uninstall --help")
     if all(name.startswith("-") for name in children(path)):
         return False
     if not path or (rest and not rest[0].startswith("-")):
@@ -123,8 +128,10 @@ def nearest_command(words: list[str]) -> str:
 def _refuse_old_name(words: list[str]) -> None:
     """Name today's command for an old name, also below a noun of today, as in ``lesson forget``."""
     path, rest = find_command(shown_spelling(released_spelling(words)))
+    if path in ("fleet hold", "fleet release") and any(word.partition("=")[0] == "--session" for word in rest):
+        raise Usage(f"{path} takes no --session", hint="hivemesh session pause ID, or: hivemesh session resume ID")
     if len(rest) < len(find_command(words)[1]):
-        raise Usage(f"this command is now `{path}`", hint=f"hivemesh {path} --help")
+        raise Usage(f"this command is now `{path}`", hint=f"hivemesh {path} --help{_DIFFERENCES.get(path, '')}")
 
 
 def _refuse(words: list[str]) -> NoReturn:

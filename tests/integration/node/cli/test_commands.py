@@ -805,6 +805,13 @@ def test_what_is_counted_is_said_in_its_number(tmp_path):
         assert [line[at:].split()[0] for line in lines[1:]] == ["0.1.0", "-"]
 
 
+def test_the_list_of_machines_names_one_that_needs_an_update(tmp_path):
+    peer = {**MANY["peers"][0], "name": "mini", "update": "ask ben to update it"}
+    with FakeDaemon(find_home(str(tmp_path), {}), {"peers": [peer]}):
+        said = call_here(tmp_path, "machine", "list").err
+    assert said == "mini runs another version, so it counts as away: ask ben to update it\n"
+
+
 def test_a_process_says_the_same_as_a_call(homes):
     ran = call_process(homes["many"], "machine", "list", "--json")
     assert json.loads(ran.out) == MANY["peers"]

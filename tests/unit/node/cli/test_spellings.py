@@ -31,6 +31,10 @@ def test_an_old_name_is_refused_and_the_command_of_today_named(tmp_path):
         ("invite --ttl 1h", "--ttl is now --expires"),
         ("claim add a --for 1h", "--for is now --expires"),
         ("fleet hold --session a", "hivemesh session pause ID"),
+        ("hold on --session a", "hivemesh session pause ID"),
+        ("attach", "hivemesh fleet tui"),
+        ("init --purge", "hivemesh self uninstall"),
+        ("access grant shop", "--scope query"),
     ],
 )
 def test_an_old_form_is_refused_and_that_of_today_named(tmp_path, line, today):
