@@ -197,10 +197,12 @@ class TrustHandlers:
     async def set_trusted(self, node: NodeId, rights: Collection[str]) -> None:
         """Store which of BY_TRUST a machine has got, and let its waiting work go on."""
         keys = self.live.keys_of(node)
+        # The root key can overrule a removal, such as a thief's, and the machine then needs its rights again.
+        removed = {base32(member.node) for member in self.directory.members() if member.state == "expelled"}
 
         def change(before: Decided) -> Decided:
-            stored = (before.trusted or {}).items()
-            kept = {name: given for name, given in stored if unbase32(name) not in keys and not self._has_ended(name)}
+            others = {name: given for name, given in (before.trusted or {}).items() if unbase32(name) not in keys}
+            kept = {name: given for name, given in others.items() if name in removed or not self._has_ended(name)}
             return replace(before, trusted=kept | {base32(node): list(rights)})
 
         if self.live.trusted(node) != set(rights):
@@ -214,8 +216,8 @@ class TrustHandlers:
 
     def fully_trusted(self) -> tuple[NodeId, ...]:
         """List the person's other machines that lack nothing here of what all of them may do."""
-        lacking = {node for _, node in self.live.must_ask()}
-        return tuple(node for node in self.live.own_keys() if node not in lacking)
+        trusted = set(self.live.own_keys()) - {node for _, node in self.live.must_ask()}
+        return tuple(member.node for member in self._others() if member.node in trusted)
 
     def _check_no_takes_effect(self, machine: Member, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
         """Refuse a no that the setting ``managed`` would override; only ``off`` and ``must_ask`` beat that."""

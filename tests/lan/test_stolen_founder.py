@@ -28,7 +28,7 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
         )
 
         lab.part(("mini", "tower", "thief"), ("laptop", "desk"))
-        mini.ask("machine", "remove", "laptop", "--yes")
+        mini.ask("machine", "remove", "laptop", "--keep", "none", "--yes")
         join(mini, thief)
         until("tower believes the thief", lambda: tower.peer("laptop")["state"] == "expelled" and linked(tower, thief))
 
