@@ -523,7 +523,7 @@ class Profiles:
                     SET_SETUP,
                 )
             hints = (f"In {record.top}:", "  hivemesh job profile show", *f"  {mend}".split("\n"))
-            text = "\n".join([text, "", "`detect` looks for a check again.", "`reject` ends the job.", "", *hints])
+            text = "\n".join([text, "", "`detect` tries again.", "`reject` ends the job.", "", *hints])
             await self._decisions.ask_person(question("problem", what, text, settle, ("detect", "reject"), hints=hints))
         elif record.used.lost:
             what = f"The check of the jobs in {record.project} can miss failures"

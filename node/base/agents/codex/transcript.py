@@ -16,7 +16,6 @@ from datetime import datetime
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
-from mesh.base.printable import duration
 from node.base.agents.calls import tool_call
 from node.base.agents.codex.errors import stated_cause
 from node.base.agents.plain_words import plain_prompt
@@ -337,7 +336,9 @@ def _limit(limits: dict[str, Any], at_ms: int | None) -> QuotaNote | None:
 def _window_name(minutes: int | None) -> str | None:
     if not minutes or minutes > 10**6:
         return None
-    return duration(60 * minutes, 4)
+    if minutes % 1440 == 0:
+        return f"{minutes // 1440}d"
+    return f"{minutes // 60}h" if minutes % 60 == 0 else f"{minutes}m"
 
 
 def _command_run(call_id: str, item: dict[str, Any], payload: dict[str, Any], at_ms: int | None) -> Row:
