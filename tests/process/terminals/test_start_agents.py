@@ -203,6 +203,9 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
 def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_branch(scene: Scene, monkeypatch):
     laptop, mini, phone = scene.laptop, scene.mini, scene.far
     folder, key = scene.project(mini, "home")
+    write(folder, {".gitattributes": "work.txt filter=own\n"})
+    git(mini, folder, "add", ".gitattributes")
+    git(mini, folder, "commit", "-qm", "a filter that only the copy defines")
     started = scene.get(phone, "/api/start", {"node": "mini", "project": key, "agent": "claude", "prompt": "SAY begun"})
     terminal = started["terminal"]
     session = scene.reaches(mini, terminal, "your_turn", last_words="begun")["session"]
@@ -221,7 +224,6 @@ def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_br
 
     assert not is_listed()
     assert phone.ask(route, {})[0] == 400
-    write(tree, {".gitattributes": "work.txt filter=own\n"})
     git(mini, tree.parent, "--git-dir=repo", "config", "filter.own.clean", "echo filtered")
     for hook in (tree.parent / "repo/hooks/post-index-change", folder / ".git/hooks/reference-transaction"):
         write(hook.parent, {hook.name: "#!/bin/sh\ntouch hooked\n"})
