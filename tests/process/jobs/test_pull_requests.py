@@ -446,7 +446,7 @@ def test_with_a_pre_push_hook_the_person_pushes_the_stage_and_each_fix(scene):
     assert scene.branches() == ["main"]
     assert not hook.with_suffix(".ran").exists()
     run_git(scene.top, *scene.options, "-C", *words)
-    one = scene.stage(1, state="open")
+    one = scene.stage(1, state="open", inbox=None)
     assert one["pushed"] in hook.with_suffix(".ran").read_text()
 
     scene.fleet.on(WRITER, CI).play("WRITE one.txt mended")

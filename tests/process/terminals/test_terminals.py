@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 import signal
 import sys
@@ -196,7 +197,8 @@ def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(f
     said(mini, terminal, "$(echo late >b.txt; sed -i s/second/third/ a.txt)")
     assert mini.fault("terminal", "remove", "work", code=5)["reason"] == "uncommitted"
     [removed] = laptop.ask("terminal", "remove", "work")
-    assert git(laptop, shop, "show", f"{removed['kept']}:b.txt") == "late\n"
+    git(laptop, shop, "fetch", "-q", *shlex.split(removed["kept"]))
+    assert git(laptop, shop, "show", "FETCH_HEAD:b.txt") == "late\n"
     assert not list(mini.home.glob(f"tasks/{terminal[:8]}*/tree"))
     laptop.run("apply", terminal, "--yes", cwd=shop)
     assert (shop / "a.txt").read_text() == "one\nmine\nthird\n"
@@ -473,7 +475,8 @@ def test_work_that_a_program_saves_while_it_is_ended_is_not_removed_with_its_tre
     with pytest.raises(NodeError, match="stored nowhere else"):
         ask(mini, "terminal.rm", terminal=terminal)
     kept = ask(laptop, "terminal.rm", terminal=terminal)["kept"]
-    assert git(laptop, laptop.user / "saved", "show", f"{kept}:c.txt") == "late\n"
+    git(laptop, laptop.user / "saved", "fetch", "-q", *shlex.split(kept))
+    assert git(laptop, laptop.user / "saved", "show", "FETCH_HEAD:c.txt") == "late\n"
 
 
 def test_a_request_for_a_terminal_is_withdrawn_when_its_command_is_interrupted(fleet):
