@@ -26,7 +26,7 @@ def test_a_wait_starts_no_command_for_a_list_and_gets_the_same_json(tmp_path: Pa
         laptop.ask("lesson", "add")
         task = laptop.ask("run", "mini", "--no-tree", "--detach", "--", "true")["task"]
         until("the task waits for approval", lambda: laptop.ask("inbox") and laptop.ask("fleet"))
-        for words in (*LISTS, ("task", task)):
+        for words in (*LISTS, ("task", "show", task)):
 
             def is_the_same() -> bool:
                 commands = len(network.begun)
