@@ -25,7 +25,7 @@ program.Hook(sys.argv[1:]).run()
     ("shown", "line", "words"),
     [
         ("", "git reset --hard; git clean -fdx; git stash drop", []),
-        ("./tidy.sh", "rm .env; echo > src/edited.c", []),
+        ("./tidy.sh", "rm .env; echo > src/edited.c", ["--yes"]),  # That version did not note what a call changed.
         ("./tidy.sh", "rm .env; git checkout src/edited.c", ["--changed"]),
     ],
 )
