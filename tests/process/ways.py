@@ -46,7 +46,7 @@ def _terminal(site: Site, prompt: str, node: Node, *where: str) -> str:
 def task(site: Site, command: str, *words: str) -> str:
     """Start a task on ``mini``, and return its id."""
     id_ = site.laptop.ask(command, "mini", "--detach", *words, cwd=site.here)["task"]
-    site.ending.callback(ask, site.laptop, "task", "cancel", task=id_)
+    site.ending.callback(ask, site.laptop, "cancel", task=id_)
     return str(id_)
 
 
