@@ -181,7 +181,7 @@ def test_banners_keep_advice_for_a_shell_closed(page: Page):
 
 def test_the_card_of_a_task_has_its_whole_description_on_request(items: dict[str, Any], page: Page):
     [(title, task)] = [pair for pair in items.items() if pair[1]["kind"] == "task"]
-    assert title.startswith("laptop wants to run a command on mini with a copy of shop, for up to ")
+    assert title.startswith("laptop wants to run a command on mini with a copy of shop, with no time limit")
     page.go("inbox")
     page.find(".request details", task["what"])
     [card] = draw(page, [task], "computer")["cards"]

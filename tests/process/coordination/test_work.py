@@ -198,11 +198,13 @@ def test_the_tool_names_the_builds_that_it_lacks(session: Session):
     for folder in ("a/dist", "b/dist", "rows"):
         (session.folder / folder).mkdir(parents=True)
         (session.folder / folder / ".gitignore").write_text("*")
+    for folder in ("a", "b"):  # A folder that has only ignored files is named as a whole.
+        (session.folder / folder / "main.js").touch()
     session.node.run("task", "files", "--ignored", "no", cwd=session.folder)
     notes = session.tool("run", command="exit 1", on="mini")["notes"]
     for folder in ("a", "b", "rows"):
         shutil.rmtree(session.folder / folder)
-    assert any(re.fullmatch(r"not sent: .*a/dist/, b/dist/.*", note) for note in notes)
+    assert any(re.fullmatch(r"not sent: .*a/dist/, b/dist/.*", note) for note in notes), notes
 
 
 def test_the_tool_does_not_start_outside_the_sessions_folder(fleet: Fleet, session: Session):
