@@ -80,7 +80,7 @@ def on_screen(world: World, *words: str) -> Terminal:
 def test_the_menu_records_the_chosen_session_of_another_machine(world: World, tmp_path: Path) -> None:
     Agent(world.mini, "attic-1", repository(world.mini, "attic"), "attic work")
     until("it is listed", lambda: "attic-1" in {row["session"] for row in world.laptop.ask("fleet")})
-    with on_screen(world, "tui") as terminal:
+    with on_screen(world, "fleet", "tui") as terminal:
         terminal.until("attic")
         terminal.say("/attic\r")
         terminal.until("finished attic work")
