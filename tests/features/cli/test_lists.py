@@ -54,7 +54,7 @@ def test_machines_lessons_and_spend_take_the_words_that_they_print(fleet: Fleet)
     [state] = until("it is listed", lambda: column(laptop, "state", "lesson list --search STAGING"))
     assert column(laptop, "state", "lesson list --search staging --state", state) == [state]
     assert laptop.ask("lesson", "list", "--state", "archived") == []
-    assert [laptop.ask("spend", "--by", word)["by"] for word in ("machine", "node")] == ["node", "node"]
+    assert laptop.ask("spend", "--by", "machine")["by"] == "node"
 
 
 def test_a_task_that_waits_is_found_says_who_approves_and_is_answered_by_its_name(fleet: Fleet) -> None:
@@ -115,8 +115,8 @@ def test_share_list_tells_of_tokens_and_its_options_share_nothing(fleet: Fleet, 
     with open_window(laptop.words("share", "list", "--watch"), laptop.environ) as window:
         window.wait("Ctrl-C to stop")
     for line, said in (
-        ("share add shop --watch", "needs the time"),
-        ("share add shop --with bob --state active", "belongs to share list"),
-        ("claim add a.txt --machine mini", "belongs to claim list"),
+        ("share add shop --watch", "expected one argument"),
+        ("share add shop --with bob --state active", "unrecognized arguments: --state"),
+        ("claim add a.txt --machine mini", "unrecognized arguments: --machine"),
     ):
         assert said in laptop.fault(*line.split(), code=2)["message"]

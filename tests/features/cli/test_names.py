@@ -255,7 +255,7 @@ def test_the_commands_of_one_kind_take_what_fits_and_say_what_anything_else_is(f
     for words in of_sessions:
         assert laptop.ask("session", *words.replace("@", "mini").split())["session"] == session.id
     for word in ("show", "retry", "cancel"):
-        assert laptop.ask("task", "show", word, names["task"])["task"] == task
+        assert laptop.ask("task", word, names["task"])["task"] == task
     laptop.run("wait", task, code=None)
 
 

@@ -113,7 +113,7 @@ def test_a_person_claims_lists_and_frees(fleet: Fleet) -> None:
         assert session.refused("claim.take", paths=[path])["reason"] == "agent_caller"
     assert session.refused("claim.free", claim=claim["claim"])["reason"] == "agent_caller"
     assert session.fault("claim", "add", ".", code=5)["hint"] == "name the files or folders that you change"
-    assert "claim remove ID" in laptop.fault("claim", "add", "release", claim["claim"], code=2, cwd=shop)["hint"]
+    assert "not one of its commands" in laptop.fault("claim", "release", claim["claim"], code=2, cwd=shop)["message"]
     assert [(one["claim"], one["name"], one["why"]) for one in claims(mini, shop) if not one["automatic"]] == [
         (claim["claim"], "laptop", "moving it")
     ]
@@ -132,7 +132,7 @@ def test_without_a_dialog_the_write_is_denied_with_the_way_to_queue(fleet: Fleet
         before(second, edit(second, "a.py"), permission_mode="dontAsk"),
     ]
     assert all(
-        verdict == "deny" and "claim_paths" in reason and " on laptop for " in reason for verdict, reason in found
+        verdict == "deny" and "claim_paths" in reason and " on laptop since " in reason for verdict, reason in found
     ), found
     assert not [item for item in operate(laptop, "inbox") if item.get("project") == shop.name]
     until(

@@ -134,11 +134,11 @@ def test_each_change_reaches_the_hook_and_the_journal_and_an_agent_may_only_add_
     config.write_text(config.read_text().replace("deny", "allow"))
     assert "not applied" in as_agent(node, "rule", "add", "deny tool=Other", code=5).err
     assert verdict(node, "make") == "deny"
-    here(node, "config", "set", "rule", "ask command=make")
+    here(node, "config", "set", "rules", "ask command=make")
     assert verdict(node, "make") == "ask"
     here(node, "rule", "remove", "1")
     assert verdict(node, "make") == "none"
-    rows = map(json.loads, here(node, "claudectl", "coord", "self events", "--json").out.splitlines())
+    rows = map(json.loads, here(node, "claudectl", "coord", "events", "--json").out.splitlines())
     assert [(row["event"], row["rule"], row["by"]) for row in rows if "make" in row.get("rule", "")] == [
         ("rule.added", "deny command=make", "agent"),
         ("rule.removed", "deny command=make", "person"),
@@ -181,7 +181,7 @@ def test_another_machine_s_prompt_is_told_once_the_typing_ends(pair: tuple[Node,
     ]
     assert "SECRET" not in repr(said)
     assert laptop.bytes_at_rest().count(b"SECRET") == (laptop.home / "config.toml").read_text().count("SECRET")
-    here(laptop, "config", "set", "rule", "")
+    here(laptop, "config", "set", "rules", "")
 
 
 def test_a_rule_s_command_does_not_count_as_the_user(pair: tuple[Node, Node]):

@@ -156,7 +156,7 @@ def test_an_agent_reads_only_its_own_project(world: World) -> None:
     ]
     elsewhere = f"cd ../vault && HIVEMESH_TASK={task} CODEX_THREAD_ID=vault-laptop"
     sessions = [f"session show vault-{name}" for name in ("laptop", "mini", "old", "laptop --turns", "mini --turns")]
-    for words in (*sessions, *(f"{verb} {task}" for verb in ("task", "logs", "diff", "wait"))):
+    for words in (*sessions, *(f"{verb} {task}" for verb in ("task show", "logs", "diff", "wait"))):
         code, said = agent.run(f"--json {words}", elsewhere)
         assert (code, json.loads(said)["error"]["reason"]) == (
             125 if words.startswith("wait") else 5,
