@@ -113,7 +113,7 @@ def test_a_person_claims_lists_and_frees(fleet: Fleet) -> None:
         assert session.refused("claim.take", paths=[path])["reason"] == "agent_caller"
     assert session.refused("claim.free", claim=claim["claim"])["reason"] == "agent_caller"
     assert session.fault("claim", "add", ".", code=5)["hint"] == "name the files or folders that you change"
-    assert "not one of its commands" in laptop.fault("claim", "release", claim["claim"], code=2, cwd=shop)["message"]
+    assert "claim remove" in laptop.fault("claim", "release", claim["claim"], code=2, cwd=shop)["hint"]
     assert [(one["claim"], one["name"], one["why"]) for one in claims(mini, shop) if not one["automatic"]] == [
         (claim["claim"], "laptop", "moving it")
     ]

@@ -38,7 +38,7 @@ _MEANT = {
 """Commands of other programs, with the one that does the same here."""
 _SYNONYMS = (
     {"list", "ls", "ps"},
-    {"remove", "rm", "delete", "revoke", "free", "unset"},
+    {"remove", "rm", "delete", "revoke", "free", "release", "unset"},
     {"add", "new", "create", "start", "invite", "bind", "build"},
     {"show", "view", "get", "status", "info"},
 )

@@ -416,12 +416,12 @@ def test_on_a_terminal_the_newest_task_is_the_default(tmp_path):
     with FakeDaemon(
         find_home(str(tmp_path), {}), {"tasks": [worked, TASK], "task": TASK, "logs": TASK, "wait": TASK}
     ) as daemon:
-        for command in ("logs", "wait", "task"):
-            with Terminal([*PROGRAM, command], environ_of(tmp_path)) as terminal:
+        for command in (["logs"], ["wait"], ["task", "show"]):
+            with Terminal([*PROGRAM, *command], environ_of(tmp_path)) as terminal:
                 assert terminal.end() == 0
                 assert f"task {TASK['task'][:12]} on mini: " in terminal.text
             assert daemon.asked[-1][1]["task"] == TASK["task"]
-            ran = call_here(tmp_path, command)
+            ran = call_here(tmp_path, *command)
             assert ran.code in (2, 125), "a script states the id"
             assert "the id of a task is missing" in ran.err
 
