@@ -66,9 +66,9 @@ def test_two_agents_that_answer_each_other_for_ever_are_held_after_20(fleet):
     answer = 'MCP publish {"to": "%s", "text": "thank you"}\n'
     terminals = [
         start(fleet, node, agent, role, READ + answer % to)[0]
-        for node, agent, role, to in ((laptop, "claude", "ping", "pong"), (mini, "codex", "pong", "ping"))
+        for node, agent, role, to in ((laptop, "claude", "ping", "pong@pong"), (mini, "codex", "pong", "ping@ping"))
     ]
-    terminals[0].prompt((answer % "pong").strip(), "SAY begun")
+    terminals[0].prompt((answer % "pong@pong").strip(), "SAY begun")
     until(
         "the exchange is held", lambda: any(row["held"] for node in fleet.nodes for row in sent(node, "thank you")), 600
     )
@@ -91,7 +91,7 @@ def test_mail_for_a_machine_that_is_off_waits_or_expires(fleet):
     kept = laptop.ask("mail", "send", "sleeper", "when you are back")
     assert (kept["state"], kept["reason"]) == ("waiting", "mini cannot be reached; it gets the message when it is back")
     sender.prompt(
-        f"DO {' '.join(laptop.words('mail', 'send', 'sleeper', 'now-or-never', '--expires', '1s'))}", "SAY sent"
+        f"DO {' '.join(laptop.words('mail', 'send', 'sleeper@sleeper', 'now-or-never', '--expires', '1s'))}", "SAY sent"
     )
     sender.wait_dialog()
     sender.answer()
