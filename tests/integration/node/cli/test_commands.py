@@ -438,7 +438,15 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
             (
                 "invite",
                 "invite",
-                {"roles": [], "uses": 1, "ttl": "24h", "no_addresses": False, "code": False, "words": False},
+                {
+                    "roles": [],
+                    "uses": 1,
+                    "ttl": "24h",
+                    "no_addresses": False,
+                    "code": False,
+                    "words": False,
+                    "trust": False,
+                },
             ),
             (
                 "invite --for b --role worker --role viewer --expires 1h --no-addresses",
@@ -451,6 +459,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "no_addresses": True,
                     "code": False,
                     "words": False,
+                    "trust": False,
                 },
             ),
             ("fleet --machine mini", "fleet", {"all": False, "node": "mini", "table": True, "warnings": True}),
@@ -478,6 +487,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "tree": False,
                     "detach": True,
                     "yes": False,
+                    "asks": False,
                     "timeout": "2h",
                     "shell": [f"PATH={os.environ['PATH']}"],
                     "variables": ["PATH", "API_KEY", "HIVEMESH_HOME"],

@@ -253,9 +253,9 @@ async def test_the_top_of_the_list_is_in_view_whenever_the_chosen_row_leaves_roo
 @on_asyncio
 async def test_an_agent_that_shows_a_dialog_before_its_first_prompt_gets_true_advice():
     one = row("a", "needs_you", session=None, actions=[])
-    app = app_of(
-        state_of(one, inbox=(item(one, "Trust it?\n  - 1. Yes", kind="question", mode="screen", task=one["terminal"]),))
-    )
+    asked = [{"text": "Trust it?", "several": False, "words": "", "choices": [{"label": "Yes", "about": ""}]}]
+    dialog = item(one, "Trust it?\n  - 1. Yes", kind="question", mode="screen", task=one["terminal"])
+    app = app_of(state_of(one, inbox=(dialog | {"asked": asked},)))
     async with app.run_test(size=(80, 24)):
         await shows(app, "A number answers, n denies", "q leave")
         assert "y allow" not in text_of(app)

@@ -18,6 +18,8 @@ from node.cli.tui.panes.line_view import Line, _rows
 from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.skills import SkillsPane
 from node.cli.tui.panes.task import LINE_CHARS_MAX, LINES_MAX, OutputTail, TaskPane
+from node.inbox.items.choices import Asked, Choice, as_lines
+from node.inbox.items.offers import with_offers
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.fleet_screen import part, task
 from tests.fakes.pane_host import hosting, in_asyncio
@@ -125,7 +127,7 @@ async def test_an_answer_that_was_begun_stays_bound_to_the_item_that_was_shown(t
 
     async def inbox(call):
         while True:
-            await call.event({"kind": "inbox", "inbox": lists[-1]})
+            await call.event({"kind": "inbox", "inbox": list(map(with_offers, lists[-1]))})
             await trio.sleep(0.02)
 
     home = find_home(str(tmp_path), {})
@@ -242,8 +244,10 @@ async def test_a_setting_is_found_by_its_name_or_value(tmp_path):
 )
 @in_asyncio
 async def test_the_inbox_names_only_keys_that_apply_and_an_item_as_its_list_does(tmp_path, more, texts):
+    _, spans = as_lines([Asked("make", (Choice("Yes"),))], numbered=True)
+
     async def inbox(call):
-        await call.event({"kind": "inbox", "inbox": [ITEM | more]})
+        await call.event({"kind": "inbox", "inbox": [with_offers(ITEM | more, spans=spans)]})
         await trio.sleep_forever()
 
     home = find_home(str(tmp_path), {})
@@ -280,7 +284,7 @@ async def test_choosing_changes_for_a_plan_asks_for_them(tmp_path):
     plan = ITEM | {"kind": "gate", "mode": "decision", "form": "text", "options": ["approve", "changes", "reject"]}
 
     async def inbox(call):
-        await call.event({"kind": "inbox", "inbox": [plan]})
+        await call.event({"kind": "inbox", "inbox": [with_offers(plan)]})
         await trio.sleep_forever()
 
     home = find_home(str(tmp_path), {})
