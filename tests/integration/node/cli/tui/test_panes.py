@@ -299,4 +299,6 @@ async def test_choosing_changes_for_a_plan_asks_for_them(tmp_path):
             await host.sees("Enter yes")
             await host.press("enter")
             await host.told("allowed")
-        assert [args["answer"] for verb, args in daemon.asked if verb == "answer"] == ["changes: less", "allow"]
+        answers = [args for verb, args in daemon.asked if verb == "answer"]
+        assert [args["answer"] for args in answers] == ["choose", "allow"]
+        assert (answers[0]["choices"], answers[0]["words"]) == (["2"], ["less"])
