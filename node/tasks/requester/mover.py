@@ -29,7 +29,7 @@ from node.tasks.requester.retry import new_attempt
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST
-from node.tasks.state.task import DETAIL_BYTES_MAX, REQUESTED, WITHDRAWN, Task
+from node.tasks.state.task import DECLINED, DETAIL_BYTES_MAX, REQUESTED, WITHDRAWN, Task
 
 MOVES_MAX = 3
 """Moves of one task; after them it waits where it is, or stays refused."""
@@ -150,7 +150,8 @@ class TaskMover:
 
     async def with_successor(self, ended: Task) -> tuple[Task, ...]:
         """Return an attempt that has ended, and the next one if the task moves; the caller stores them together."""
-        if not (ended.never_started and self._may_move(ended)):
+        # A declined file is this machine's own refusal, and no reason to avoid the worker.
+        if ended.reason == DECLINED or not (ended.never_started and self._may_move(ended)):
             return (ended,)
         assert ended.any_machine is not None
         if ended.state == "refused":
