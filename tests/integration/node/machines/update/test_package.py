@@ -18,7 +18,7 @@ METADATA = "hivemesh-0.3.0.dist-info/METADATA"
 def test_the_wheel_of_this_version_is_accepted_with_its_build() -> None:
     wheel = build_wheel()
     found = read_wheel_untrusted(wheel.content)
-    assert (found.version, found.build, found.python, "trio>=0.31" in found.requirements) == (
+    assert (found.version, found.build, found.python, "trio>=0.34" in found.requirements) == (
         VERSION,
         wheel.build,
         (3, 11),
