@@ -388,7 +388,6 @@ async def test_tmux_survives_views_that_come_and_go_among_sessions_and_clients(m
         while True:
             await machine.client.run(
                 *["new", "-d", "-s", "brief", "cat", "-", ";", "kill-session", "-t", "brief", ";"] * 10,
-                "terminal",
                 "new",
                 "-d",
                 "-s",
