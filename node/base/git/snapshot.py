@@ -573,7 +573,8 @@ class _Stage:
         """Drop the untracked files at or below some paths, also in submodules, and return them."""
 
         def is_declined(path: bytes) -> bool:
-            return not paths.isdisjoint(accumulate((above + path).split(b"/"), os.path.join))
+            with_folders = accumulate((above + path).split(b"/"), lambda folder, name: folder + b"/" + name)
+            return not paths.isdisjoint(with_folders)
 
         dropped = [above + path for path in self._others if is_declined(path)]
         self._others = [path for path in self._others if not is_declined(path)]

@@ -35,7 +35,7 @@ def usual_folder(agent: str, environment: Mapping[str, str], home: str) -> str:
     return os.path.join(home, known.folder)
 
 
-def login_folders(context: TaskContext, agent: str) -> list[str]:
+def login_folders(context: TaskContext, agent: str) -> list[Path]:
     """List the folders of all logins of an agent, the usual one first."""
     return list(dict.fromkeys((login_folder(context, agent, ""), *(one for _, one in logins_of(context, agent)))))
 

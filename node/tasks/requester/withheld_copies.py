@@ -112,7 +112,8 @@ class WithheldFiles:
         for path, state in files.items():
             if not (stat.S_ISREG(state.st_mode) and state.st_size):
                 continue
-            place, scanned = f"{self._top}/{path}", _NOTHING
+            place = f"{self._top}/{path}"
+            scanned: _Scan | None = _NOTHING
             if self._values or path in archives:
                 scanned = scan(place, state.st_size, version_of(state))
             findings = list(self._compare(path, state, scanned))
