@@ -91,7 +91,9 @@ def add_answer(refusal: NodeError, args: Any, console: Console) -> None:
 def ask(question: replies.Question, args: replies.TaskArgs, console: Console) -> bool:
     """Ask a question of the node on the terminal, and add the answer to a call's arguments; True after a yes."""
     is_yes, others = question["default"] == "yes", question["choices"][2:]
-    keys = ("Y/n" if is_yes else "y/N") + (", or c to choose" if others else "")
+    keys = "Y/n" if is_yes else "y/N"
+    if others:
+        keys += ", or c to choose"
     choice = console.ask_word(f"{shown(question['text'])} [{keys}]", *others, default=is_yes)
     paths = []
     if choice == "choose" and question["pick"] == "send":

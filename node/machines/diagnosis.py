@@ -79,7 +79,10 @@ def judge_clocks(leads: Mapping[str, Lead], platform: str) -> list[Check]:
 
 def _apart(lead: Lead) -> str:
     span = duration(60 * round(abs(lead.ms) / 60_000))
-    return f"{'' if lead.measured else 'at least '}{span} {'ahead of' if lead.ms > 0 else 'behind'}"
+    if not lead.measured:
+        span = f"at least {span}"
+    direction = "ahead of" if lead.ms > 0 else "behind"
+    return f"{span} {direction}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,10 @@ def renew_copy(files: ProjectFiles) -> None:
     _write_copy(files, removed)
     write_json(files.checked, tip.files | file_states([files.index, files.outside]))
     is_behind = git and has_moved and has_new_quotes(git, files, meta, quotes, tip.commit)
-    write_json(files.drift, "gone" if not tip.commit else "behind" if is_behind else "")
+    drift = "behind" if is_behind else ""
+    if not tip.commit:
+        drift = "gone"
+    write_json(files.drift, drift)
 
 
 def ensure_copy(files: ProjectFiles) -> None:

@@ -166,10 +166,9 @@ async def _opened(job_branch: JobBranch, end: str, agreed: Collection[str]) -> A
         async with job_branch.open_objects() as objects, open_scratch(job_branch.context) as scratch:
             repository = await find_repository(job_branch.context.own_git, Path(job_branch.base.top))
             if repository is None or not await job_branch.refs.own("base"):
-                found = (
-                    f"the repository of that job is no longer at {job_branch.base.top}"
-                    + "; the one there is another" * (repository is not None)
-                )
+                found = f"the repository of that job is no longer at {job_branch.base.top}"
+                if repository is not None:
+                    found += "; the one there is another"
                 raise Refused(
                     found, reason="no_repository", hint="run the command in the directory to which it was moved"
                 )
