@@ -3,14 +3,32 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import datetime
 from typing import Any
 
 from mesh.base.errors import Refused
 
 EMPTY = "(leave empty)"
 """Choice for a field that is not required."""
+_LIMITS = {
+    "string": ("minLength", "maxLength", " characters"),
+    "number": ("minimum", "maximum", ""),
+    "integer": ("minimum", "maximum", ""),
+    "array": ("minItems", "maxItems", " choices"),
+    "boolean": ("", "", ""),
+}
+"""For each type of field, the keys of its limits and their unit."""
+_FORMATS = {
+    "email": ("an email address", r"[^@\s]+@[^@\s]+"),
+    "uri": ("a URI", r"[A-Za-z][A-Za-z0-9+.-]*:\S+"),
+    "date": ("a date such as 2030-01-31", r"\d{4}-\d\d-\d\d"),
+    "date-time": ("a time such as 2030-01-31T09:30:00Z", r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"),
+}
+_KEYS = {"type", "title", "description", "default", "format", "enum", "enumNames", "oneOf", "anyOf", "items"}
+"""The other keys that the protocol allows. A further one, such as ``pattern``, would not be checked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +40,19 @@ class FormField:
     kind: str
     values: Mapping[str, object]
     is_required: bool
+    low: float | None
+    high: float | None
+    format: str | None
+
+    def limits(self) -> list[str]:
+        """Describe the limits of an answer."""
+        unit = _LIMITS[self.kind][2]
+        found = [_FORMATS[self.format][0]] if self.format else []
+        if self.low is not None:
+            found.append(f"at least {self.low}{unit}")
+        if self.high is not None:
+            found.append(f"at most {self.high}{unit}")
+        return found
 
     def as_question(self) -> dict[str, Any]:
         """Write it as a question of ``AskUserQuestion``."""
@@ -35,16 +66,34 @@ def read_form_untrusted(server: object, message: object, schema: Any) -> list[Fo
     fields: list[FormField] = []
     try:
         for name, one in schema["properties"].items():
-            about = ": ".join(one[key] for key in ("title", "description") if one.get(key))
-            question = f"{name} ({about})" if about else name
+            field = _read_field(name, one, is_required=name in (schema.get("required") or ()))
             if not fields:
-                question = f"{_asked_by(server, message)}\n{question}"
-            if one["type"] not in ("string", "number", "integer", "boolean", "array"):
-                return None
-            fields.append(FormField(name, question, one["type"], _values(one), name in (schema.get("required") or ())))
+                field = replace(field, question=f"{_asked_by(server, message)}\n{field.question}")
+            fields.append(field)
     except (KeyError, TypeError, AttributeError, ValueError):
         return None
     return fields
+
+
+def _read_field(name: str, schema: Any, *, is_required: bool) -> FormField:
+    given = {key: value for key, value in schema.items() if value is not None}
+    low_key, high_key, _ = _LIMITS[given["type"]]
+    low, high = given.pop(low_key, None), given.pop(high_key, None)
+    if {*given, *given.get("items", ())} - _KEYS or not all(isinstance(one, int | float | None) for one in (low, high)):
+        raise ValueError("a constraint is unknown")
+    about = ": ".join(given[key] for key in ("title", "description") if given.get(key))
+    question = f"{name} ({about})" if about else name
+    field = FormField(name, question, given["type"], _values(given), is_required, low, high, given.get("format"))
+    facts = field.limits()
+    if "default" in given:
+        facts.append(f"default: {_shown_default(field, given['default'])}")
+    return replace(field, question=f"{question} [{', '.join(facts)}]") if facts else field
+
+
+def _shown_default(field: FormField, default: object) -> str:
+    labels = {str(value): label for label, value in field.values.items()}
+    parts = default if isinstance(default, list) else [default]
+    return ", ".join(labels.get(str(part), str(part)) for part in parts) or "empty"
 
 
 def shown_form(server: object, message: object, schema: object, url: object) -> dict[str, Any]:
@@ -89,13 +138,24 @@ def form_content(fields: list[FormField], answers: Mapping[str, str]) -> dict[st
         if answer == EMPTY and not one.is_required:
             continue
         try:
-            content[one.name] = _converted(one, answer)
+            content[one.name] = value = _converted(one, answer)
+            _check_limits(one, value)
         except (KeyError, ValueError):
-            wanted = "a whole number" if one.kind == "integer" else "a number"
+            wanted = {"integer": ["a whole number"], "number": ["a number"]}.get(one.kind, [])
             if one.values:
-                wanted = "only its choices"
-            raise Refused(f"question {number} takes {wanted}", reason="answers") from None
+                wanted = ["only its choices"]
+            raise Refused(f"question {number} takes {', '.join(wanted + one.limits())}", reason="answers") from None
     return content
+
+
+def _check_limits(field: FormField, value: Any) -> None:
+    size = len(value) if isinstance(value, str | list) else value
+    if (field.low is not None and size < field.low) or (field.high is not None and size > field.high):
+        raise ValueError("it is outside the limits")
+    if field.format and not re.fullmatch(_FORMATS[field.format][1], str(value)):
+        raise ValueError("it has another format")
+    if field.format in ("date", "date-time"):
+        datetime.fromisoformat(str(value))
 
 
 def _converted(field: FormField, answer: str) -> object:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from mesh.base.errors import Refused
+from node.base.agents.mcp_forms import EMPTY
 from node.base.messages.inbox import CHOICES_MAX, QUESTIONS_MAX, ChoiceSpan, Pick, QuestionSpan, Span
 
 CHOICE_MARK = "  - "
@@ -166,6 +167,7 @@ def _named(question: Asked, answer: str) -> list[str]:
     """Put the labels of choices in place of their numbers, unless a number could be the answer itself."""
     labels = {str(number): one.label for number, one in enumerate(question.choices, 1)}
     chosen = [labels.get(number.strip(), "") for number in answer.split(",")]
-    if not all(chosen) or any(re.search("[0-9]", label) for label in labels.values()):
+    is_free_field = [*labels.values()] == [EMPTY]
+    if not all(chosen) or is_free_field or any(re.search("[0-9]", label) for label in labels.values()):
         return [answer]
     return chosen if len(chosen) == 1 or question.several else [answer]
