@@ -114,6 +114,8 @@ def test_the_prompt_of_a_task_attaches_no_denied_file(scene: Scene):
     (shop / ".hivemesh/rules").write_text("deny path=private/**\n")
     (shop / "private").mkdir()
     (shop / "private/k.txt").write_text("text of the denied file\n")
+    git(scene.laptop, shop, "add", ".")  # An untracked one would not even be sent.
+    git(scene.laptop, shop, "commit", "-qm", "files")
     refused = scene.laptop.run("delegate", "mini", "--agent", "claude", "See @private/k.txt", cwd=shop, code=125)
     assert "it would attach a file that is denied" in refused.err
     assert not scene.models.heard("text of the denied file")

@@ -82,7 +82,13 @@ def test_a_command_that_ends_first_ends_the_run(laptop: Node) -> None:
         words = laptop.words("run", "-i", "mini", "--", "sh", "-c", "exec <&-; echo done")
         assert (
             subprocess.run(
-                words, env=laptop.environ, stdin=endless.stdout, capture_output=True, timeout=60, check=True
+                words,
+                env=laptop.environ,
+                cwd=laptop.user,
+                stdin=endless.stdout,
+                capture_output=True,
+                timeout=60,
+                check=True,
             ).stdout
             == b"done\n"
         )
@@ -113,6 +119,7 @@ def test_any_standard_input_will_do(laptop: Node, redirection: str) -> None:
     ran = subprocess.run(
         ["sh", "-c", f'exec "$@" {redirection}', "sh", *laptop.words("run", "-i", "mini", "--", "cat")],
         env=laptop.environ,
+        cwd=laptop.user,
         capture_output=True,
         timeout=60,
         check=True,

@@ -94,7 +94,7 @@ def test_each_save_runs_again_and_earlier_runs_are_deleted_but_for_their_changes
         assert (watch.next("data"), watch.next("state")) == ("one\n", "done")
         for name, text, output in (("a.txt", "two\n", "two\n"), ("local", "!", "two\n!"), ("a.txt", "six\n", "six\n!")):
             (top / "x.log").write_text(text)
-            (top / ".a.txt.swp").write_text(text)
+            (top / ".a.txt.swp").write_text(f"draft of {text}")
             (top.parent / "next").write_text(text)
             (top.parent / "next").replace(top / name)
             assert (watch.next("changed"), watch.next("data"), watch.next("state")) == ([name], output, "done")
