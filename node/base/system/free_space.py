@@ -1,13 +1,18 @@
-"""Free disk space, which is checked before large files are written."""
+"""Free disk space, which is checked before large files are written, and a reserve for a start on a full disk."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 DISK_WARN_BYTES = 1 << 30
 DISK_FREE_BYTES_MIN = 200 * 1_000_000
 """Free space below which no new task is accepted; running tasks continue."""
+RESERVE = "run/reserve"
+"""File in the data folder that holds the space which a node needs to start, and to answer ``self disk``."""
+RESERVE_BYTES = 2 << 20
 FreeBytes = Callable[[Path], int]
 """Returns the free bytes of the file system of a directory."""
 
@@ -17,3 +22,17 @@ def free_bytes(path: Path) -> int:
     import shutil
 
     return shutil.disk_usage(path).free
+
+
+def keep_reserve(data_dir: Path) -> None:
+    """Make the reserve if it is missing and the disk has room."""
+    with suppress(OSError):
+        if not (data_dir / RESERVE).exists() and free_bytes(data_dir) > DISK_FREE_BYTES_MIN:
+            (data_dir / RESERVE).write_bytes(os.urandom(RESERVE_BYTES))  # A file system may compress zeros.
+
+
+def use_reserve(data_dir: Path) -> None:
+    """Free the reserve if the disk is full."""
+    with suppress(OSError):
+        if free_bytes(data_dir) < RESERVE_BYTES:
+            (data_dir / RESERVE).unlink()

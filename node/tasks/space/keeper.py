@@ -53,7 +53,7 @@ from node.base.storage.disk_budget import (
     total_bytes,
 )
 from node.base.system.cache import remove_aside
-from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.free_space import DISK_FREE_BYTES_MIN, keep_reserve
 from node.base.system.remove import remove_parts
 from node.base.wakeup import Wakeup
 from node.tasks.gc import delete_early, let_node_start, sweep_old
@@ -142,6 +142,7 @@ class SpaceKeeper:
         while True:
             started_s = trio.current_time()
             await self.check()
+            await run_sync(keep_reserve, self._context.folder.parent)
             pause_s = max(PAUSE_S_MIN, PAUSE_FACTOR * (trio.current_time() - started_s))
             await self._wait_until_due(trio.current_time() + min(pause_s, PAUSE_S_MAX))
 

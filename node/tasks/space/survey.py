@@ -63,7 +63,8 @@ _LABEL = "project"
 """File in a mirror with its project, which its own name does not show."""
 _LABEL_BYTES_MAX = 1_024
 _KINDS = {".git": REPOSITORIES, ".env": DEPENDENCIES, ".ws": WORKSPACES, DISCARDED: OUTPUT}
-_TOP_NAMES = {name.partition("/")[0] for part in PARTS for name in part.names} - {"tasks", "repos", "results", "undo"}
+_NOT_OTHER = {"tasks", "repos", "results", "undo", "run"}
+_TOP_NAMES = {name.partition("/")[0] for part in PARTS for name in part.names} - _NOT_OTHER
 """The rest of the data folder. One that ``--home`` names may also have files of the person."""
 
 

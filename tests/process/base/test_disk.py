@@ -55,9 +55,9 @@ def on_disk(node: Node, *words: str) -> str:
     return subprocess.run([*node.prefix, *words], capture_output=True, text=True, timeout=20, check=True).stdout
 
 
-def fill(node: Node) -> Path:
+def fill(node: Node, name: str = "ballast") -> Path:
     """Leave not one block free."""
-    ballast = node.home / "ballast"
+    ballast = node.home / name
     subprocess.run(
         [*node.prefix, "sh", "-c", f"cat /dev/zero > {ballast}"], capture_output=True, timeout=20, check=False
     )
@@ -126,6 +126,26 @@ def test_a_first_start_on_a_full_and_on_a_read_only_disk_says_so_and_a_later_one
         on_disk(node, "mount", "-o", "remount,rw", str(node.home))
         node.up()
         assert node.ask("status")["mesh"]["members"] == 1
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small disk")
+def test_a_node_starts_on_a_full_disk_and_frees_space(network: Network) -> None:
+    node, worker = network.node("filled"), network.node("printer").up("--runs", "mine")
+    with private_disk(node):
+        node.up()
+        worker.ask("join", node.ask("invite", "--trust")["link"])
+        until("linked", lambda: node.sees(worker) and worker.sees(node))
+        node.run("run", "printer", "--", "head", "-c", "3000000", "/dev/zero")
+        worker.end()
+        until("it has a reserve", lambda: "reserve" in on_disk(node, "ls", str(node.home / "run")))
+        node.end()
+        fill(node)
+        node.up()
+        fill(node, "more")
+        [machine] = node.ask("self", "disk")["machines"]
+        assert {row["kind"]: row["bytes"] for row in machine["stored"]}["tasks"] >= 3_000_000
+        node.run("self", "disk", "--free", "tasks", "--yes")
+        assert int(on_disk(node, "df", "-k", "--output=avail", str(node.home)).split()[-1]) >= 2_000
 
 
 @pytest.fixture(scope="module")

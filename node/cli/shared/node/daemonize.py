@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Any, NoReturn
 
 from mesh.base.errors import Damaged, MeshError, NotRunning, OurFault, mesh_error_in, outside
@@ -29,6 +30,7 @@ from node.base.home.log import open_log
 from node.base.home.paths import Home
 from node.base.operations.caller import CallerGuard, ProcessKey, agents_behind_me, open_guard, refuse_agents_here
 from node.base.storage.restore_swap import finish_restore
+from node.base.system.free_space import use_reserve
 from node.base.system.processes import DARWIN
 from node.base.system.program import PACKAGES
 from node.cli.client import answered, call
@@ -259,6 +261,7 @@ def _be_node(
     _raise_files_limit()
     # Left from a restore in this shell; every terminal and agent would inherit it.
     os.environ.pop("HIVEMESH_PASSPHRASE", None)
+    use_reserve(Path(home.data_dir))
     warnings = make_home(home)
     with lock_home(home):
         finish_restore(home)
