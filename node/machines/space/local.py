@@ -46,7 +46,7 @@ from node.base.system.cache import measure
 from node.machines.space.refs import PersonsRepository, find_clones, find_repositories, move_refs
 from node.machines.upkeep.rescue import work_trees
 from node.tasks.feature import TASKS as TASKS_FEATURE
-from node.tasks.state.ref_store import list_stores, tidy_stores
+from node.tasks.state.ref_store import WAITING, list_stores, read_refs, tidy_stores
 from node.tasks.state.store import task_origins
 from node.undo.delete_file import FAILED, PACKED, UNIDENTIFIED, Place, WantedFile, delete_file
 from node.undo.deleted import Deleted, list_deleted, mark_seen, naming
@@ -94,7 +94,7 @@ class LocalSpace:
                 return await self._list_deleted(now_ms)
             if isinstance(request, AskSpace):
                 rows = _grouped([*items, *await self._keeper.ended_terminals()])
-                rows += [await _whole_row(one) for one in await self._repositories(cwd) if one.refs]
+                rows += [await _whole_row(one) for one in await self._repositories(cwd) if one.refs or one.is_store]
             elif isinstance(request, FreeSpace):
                 rows = await self._free(request, items, cwd)
                 if deletes(request):
@@ -262,9 +262,11 @@ async def _rows_in_git(repository: PersonsRepository, name: str) -> list[StoredR
 async def _whole_row(repository: PersonsRepository) -> StoredRow:
     """Describe all refs of a repository; a store counts with its copy of the history."""
     row = await _ref_row(repository, list(repository.refs))
-    if repository.is_store:
-        return replace(row, size_bytes=(await run_sync(measure, repository.git_dir)).size_bytes)
-    return row
+    if not repository.is_store:
+        return row
+    waiting = await read_refs(repository.git, repository.git_dir, WAITING)
+    usage = await run_sync(measure, repository.git_dir)
+    return replace(row, count=row.count + len(waiting), size_bytes=usage.size_bytes)
 
 
 async def _ref_row(repository: PersonsRepository, refs: list[str]) -> StoredRow:

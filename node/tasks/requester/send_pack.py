@@ -14,9 +14,9 @@ from typing import IO
 
 import trio
 
-from mesh.base.errors import Refused
+from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Channel
-from node.base.git.bare import quoted
+from node.base.git.bare import add_alternate, quoted, read_alternates
 from node.base.git.command import Git, GitFailed, feed_all
 from node.base.git.compression import NO_COMPRESSION, has_mostly_incompressible
 from node.base.git.edits import list_edits, parent_of
@@ -26,9 +26,9 @@ from node.base.git.snapshot import explain
 from node.base.messages.tasks import TASK_MESSAGES, packed_commit
 from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk, WantPack
 from node.base.recent import put_newest
-from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.pack_prefix import hash_prefix
+from node.tasks.state.ref_store import WAITING, RefStore, store_of
 from node.tasks.state.task import Key, Task
 
 EARLIER_MAX = 64
@@ -36,10 +36,8 @@ EARLIER_MAX = 64
 """
 RECENT_MAX = 3
 """Number of those trees that a pack builds on while HEAD stays the same; git reads the folders of each."""
-KEPT_BYTES_MAX = 64 << 20
-"""Size above which the full copy of an ended task's tree is deleted; its objects are then read from the user's
-repository again.
-"""
+DETACHED_MAX = 10_000
+"""Number of waiting tasks whose trees are remembered to be in a store; for a further one, git looks again."""
 _READ_BYTES = 16 * PACK_CHUNK_BYTES_MAX
 _POLL_S = 0.02
 
@@ -67,6 +65,7 @@ class PackSender:
         self._context = context
         self._earlier: dict[bytes, Path] = {}
         self._packs: dict[Key, _Pack] = {}
+        self._detached: dict[Key, None] = {}
         self._progress: dict[Key, tuple[int, int]] = {}
 
     def progress(self, key: Key) -> tuple[int, int] | None:
@@ -161,28 +160,16 @@ class PackSender:
             del self._progress[key]
 
     async def detach_tree(self, task: Task) -> None:
-        """Copy every object of a waiting task's tree, since the user's repository may change or disappear meanwhile."""
+        """Keep every object of a waiting task's tree, since the user's repository may change or disappear meanwhile."""
         commit = packed_commit(task.spec)
-        if commit is None:
+        if commit is None or task.key in self._detached:
             return
         try:
-            await copy_all_objects(self._context.isolated_git, sent_tree(self._context, task), commit)
-        except Refused as refused:
-            _log.warning(
-                "the tree of task %s was not copied and still depends on the user's repository: %s",
-                task.text_id,
-                refused.message,
-            )
-
-    async def reattach_tree(self, task: Task) -> None:
-        """Delete the copied objects of an ended task if they are large, and read them from the user's
-        repository again.
-        """
-        objects = self._context.folder_of(task.key) / "sent" / "objects"
-        lender = objects / "info" / "lender"
-        if lender.exists() and _packed_bytes(objects.parent) > KEPT_BYTES_MAX:
-            lender.rename(objects / "info" / "alternates")
-            await remove_parts(objects, ("pack",))
+            await keep_snapshot(self._context, sent_tree(self._context, task), commit)
+        except (MeshError, OSError) as fault:
+            _log.warning("the tree of task %s still depends on the user's repository: %s", task.text_id, fault)
+        else:
+            put_newest(self._detached, task.key, None, DETACHED_MAX)
 
 
 async def _resumable_bytes(pack: _Pack, want: WantPack) -> int:
@@ -310,31 +297,28 @@ def _check_size(pack_bytes: int) -> None:
         )
 
 
-def _packed_bytes(sent: Path) -> int:
-    return sum(path.stat().st_size for path in (sent / "objects" / "pack").glob("*.pack"))
-
-
-async def copy_all_objects(git: Git, sent: Path, commit: str) -> None:
-    """Copy every object that a snapshot reaches into the snapshot's own repository, unless that was done before.
+async def keep_snapshot(context: TaskContext, sent: Path, commit: str) -> None:
+    """Let a snapshot also read from its clone's store, and give that every object that the snapshot reaches.
 
     Args:
-        git: Runs git without anybody's configuration.
-        sent: Repository made by :func:`node.base.git.snapshot.take_snapshot`.
+        context: Shared dependencies of the task code.
+        sent: Repository in a task's folder, made by :func:`node.base.git.snapshot.take_snapshot`.
         commit: Commit of the snapshot.
 
     Raises:
-        Refused: Objects are missing, or the pack is larger than PACK_BYTES_MAX.
-
-    If cancelled: the snapshot still needs the user's repository.
+        Refused: Objects are missing, or the pack would be larger than PACK_BYTES_MAX.
+        OurFault: The store cannot be written.
     """
-    borrowed, came = sent / "objects" / "info" / "alternates", sent / "objects" / "pack" / "pack"
-    if not borrowed.exists():
+    if not (sent / "objects" / "info" / "alternates").exists():
         return
-    args = ["pack-objects", "--revs", "--delta-base-offset", "-q", str(came)]
+    lenders = read_alternates(sent / "objects")
+    clone = lenders[0].parent
+    store = RefStore(context, clone, store_of(clone, context.folder.parent))
     try:
-        _check_size(await estimate_pack(git, sent, [commit]))
-        await git.run(args, git_dir=sent, feed=commit.encode() + b"\n")
+        _check_size(await estimate_pack(context.isolated_git, sent, [commit]))
+        await context.isolated_git.run(["rev-list", "--objects", "--quiet", commit], git_dir=sent)
     except GitFailed as failed:
         raise explain(failed) from failed
-    _check_size(_packed_bytes(sent))
-    borrowed.rename(borrowed.with_name("lender"))
+    await store.change([f"update {WAITING}{sent.parent.name} {commit}"], sent)
+    if store.git_dir / "objects" not in lenders:
+        add_alternate(sent, store.git_dir / "objects")

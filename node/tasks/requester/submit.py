@@ -59,7 +59,7 @@ from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.place import own_place, start_rule, zoned_place
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
-from node.tasks.requester.send_pack import copy_all_objects
+from node.tasks.requester.send_pack import keep_snapshot
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
 from node.tasks.requester.tracker import TaskTracker
@@ -295,7 +295,7 @@ class TaskSubmitter:
         extra_files, further, extra_notes = await extra_files_for(context, request, snapshot, folder, of_folder)
         auto_setup = await self._set_up(draft, snapshot, further) if snapshot else None
         if snapshot and request.detach and not self._is_linked(request.node):
-            await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
+            await keep_snapshot(context, folder / "sent", snapshot.git_state or snapshot.commit)
         spec = dataclasses.replace(
             self._spec(request, draft.command, snapshot, draft.timeout_s),
             artifacts=request.artifacts,
@@ -488,7 +488,7 @@ class TaskSubmitter:
                 )
             return None
         sent, earlier = folder / "sent", self._sent.pop(repository.top, None)
-        # A task that waits for its machine keeps a copy of all its objects, which must fit as a whole.
+        # A task that waits for its machine keeps all its objects, which must fit as a whole.
         is_copied = run_request.detach and not self._is_linked(run_request.node)
         find_known = partial(last_sent_history, self._context, run_request.node, repository.top)
 

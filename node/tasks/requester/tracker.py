@@ -345,10 +345,8 @@ class TaskTracker:
                     with trio.move_on_after(pause_s):
                         await self._wake_events[key].wait()
                     pause_s = min(2 * pause_s, context.times.retry_s)
-        if task is not None:
-            if task.spec.terminal is None and task.spec.step is None and not task.has_moved:
-                self._ended(task)
-            await self._pack_sender.reattach_tree(task)
+        if task is not None and task.spec.terminal is None and task.spec.step is None and not task.has_moved:
+            self._ended(task)
 
     @asynccontextmanager
     async def _open_log(self, task: Task) -> AsyncIterator[None]:

@@ -1,4 +1,4 @@
-"""Ref stores: for each clone, a repository in the data folder with the refs of results, jobs and snapshots.
+"""Ref stores: for each clone, a repository in the data folder with the refs of results, jobs and waiting tasks.
 
 In the clone, ``git push --mirror`` would publish those refs, and with them untracked and decrypted files. A store
 borrows nothing from its clone, so a rebase and ``git gc`` there take nothing away. It begins with hard links to the
@@ -38,6 +38,8 @@ LINK = "hivemesh-store"
 """File in a clone's git folder with the name of its store, which thus follows a clone that is moved."""
 CLONE = "clone"
 """File in a store with the path of the clone that used it last."""
+WAITING = "refs/waiting/"
+"""Prefix of the refs that keep the trees of tasks that had to wait, each named after its task's folder."""
 _TIDIED = "tidied"
 """File in a store with a hash of the refs that it had at its last ``git gc``."""
 LISTED_BYTES_MAX = 256 << 20
@@ -207,11 +209,15 @@ async def tidy_stores(context: TaskContext) -> None:
     for git_dir in list_stores(context.folder.parent):
         async with context.stores.locks[git_dir]:
             with suppress(GitFailed):  # The store of a partial clone cannot be packed.
-                await _tidy(context.isolated_git, git_dir, is_needed=str(git_dir.parent.resolve()) in needed)
+                await _tidy(context, git_dir, is_needed=str(git_dir.parent.resolve()) in needed)
 
 
-async def _tidy(git: Git, git_dir: Path, *, is_needed: bool) -> None:
-    refs = await read_refs(git, git_dir, REFS)
+async def _tidy(context: TaskContext, git_dir: Path, *, is_needed: bool) -> None:
+    git = context.isolated_git
+    waiting = await read_refs(git, git_dir, WAITING)
+    if gone := [ref for ref in waiting if not (context.folder / ref.removeprefix(WAITING) / "sent").exists()]:
+        await change_refs(git, git_dir, [f"delete {ref}" for ref in gone])
+    refs = await read_refs(git, git_dir, "refs/")
     if not refs and not is_needed:
         await remove_folder(git_dir.parent)
         return

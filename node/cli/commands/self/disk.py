@@ -33,7 +33,7 @@ _ABOUT = {
     "replaced": "saved before apply or undo",
     "snapshots": "saved before agents' calls",
     "other": "databases, indexes",
-    "refs": "in your repository",
+    "refs": "of results and waiting tasks",
 }
 _REASONS = {"budget": "for space", "limit": "over a limit", "chosen": "by you"}
 _HEADS = ("KIND", Column("PROJECT", least=12), "COUNT", "SIZE", Column("WHAT", 1))

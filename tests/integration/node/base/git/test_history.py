@@ -15,7 +15,8 @@ from node.base.git.unpack import take_tree_untrusted
 from node.tasks.requester.import_result import import_result
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.resume import _prepare_tree
-from node.tasks.requester.send_pack import copy_all_objects, write_pack
+from node.tasks.requester.send_pack import keep_snapshot, write_pack
+from node.tasks.state.ref_store import list_stores
 from node.tasks.state.task import Task
 from tests.fakes.ref_stores import store_of
 from tests.fakes.trees import git, write
@@ -102,8 +103,8 @@ async def test_too_much_is_refused_before_a_pack_is_written(tmp_path: Path):
             with pytest.raises(Refused, match="the limit is"):
                 await write_pack(GIT, sent, task.spec.tree, pack.fileno())
             with pytest.raises(Refused, match="the limit is"):
-                await copy_all_objects(GIT, sent, task.spec.tree)
-            assert ((tmp_path / "pack").read_bytes(), list(sent.glob("objects/pack/*"))) == (b"", [])
+                await keep_snapshot(p.asks.context, sent, task.spec.tree)
+            assert ((tmp_path / "pack").read_bytes(), list_stores(p.asks.context.folder.parent)) == (b"", [])
             # Only what the worker lacks counts.
             known = [bytes.fromhex(git(p.shop, "rev-parse", "HEAD^"))]
             await write_pack(GIT, sent, task.spec.tree, pack.fileno(), known)

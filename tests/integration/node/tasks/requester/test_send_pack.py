@@ -1,21 +1,21 @@
-"""Tests of stored trees: a waiting task does not need the user's repository, and an ended one uses little
-disk space.
+"""Tests of stored trees: a waiting task does not need the user's repository, and waiting tasks share their
+objects.
 """
 
 from __future__ import annotations
 
 import random
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 import trio
 
 from node.base.git.snapshot import take_snapshot
-from node.tasks.requester import send_pack as sending
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.send_pack import write_pack
-from node.tasks.state.task import folder_name
+from node.tasks.state.ref_store import list_stores, tidy_stores
 from tests.fakes.machines import Fleet
 from tests.integration.node.base.git.test_repository import find, make, own_git, sh
 from tests.integration.node.base.git.test_unpack import GIT
@@ -41,23 +41,41 @@ async def test_a_waiting_task_does_not_need_its_repository(tmp_path: Path):
     assert said == b"the work tree as it was sent\none\n2\n"
 
 
-async def test_the_copy_of_a_large_tree_is_deleted_after_the_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(sending, "KEPT_BYTES_MAX", 10)
-    folder = make(tmp_path / "shop", {"a": "1\n"})
+async def test_waiting_tasks_share_their_objects_and_survive_a_rebase_and_gc(tmp_path: Path):
+    shop = make(tmp_path / "shop", {"a": "start\n", "large": random.Random(1).randbytes(2_000_000).hex()})
     fleet = Fleet(tmp_path / "fleet")
     laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
-    with trio.fail_after(60):
+
+    def stored_bytes() -> int:
+        """Ask du, which counts a hard link once."""
+        return int(subprocess.check_output(["du", "-skc", "tasks", "results"], cwd=laptop.folder).split()[-2]) << 10
+
+    with trio.fail_after(120):
         async with laptop.up() as asks:
-            task = (await asks.start(RunRequest(mini.node, ["false"], cwd=folder, detach=True))).task
-            sent = laptop.folder / "tasks" / folder_name(task.key) / "sent"
-            assert list((sent / "objects" / "pack").glob("*.pack"))
+            tasks, sizes = [], []
+            for number in range(25):
+                (shop / "a").write_text(f"{number}\n")
+                sh(shop, "commit", "-qam", "again", "--amend")
+                tasks.append((await asks.start(RunRequest(mini.node, ["cat", "a"], cwd=shop, detach=True))).task)
+                sizes.append(stored_bytes())
+            assert sizes[-1] <= 2 * sizes[0]
+            for task in tasks[2:-1]:
+                await asks.cancel(task.key)
+            sh(shop, "commit", "-q", "--amend", "-m", "rewritten")
+            sh(shop, "reflog", "expire", "--expire=now", "--all")
+            sh(shop, "gc", "-q", "--prune=now")
+            await tidy_stores(asks.context)
             async with mini.up():
-                assert (await asks.wait_final(task.key)).state == "failed"
-                while (sent / "objects" / "pack").exists():  # noqa: ASYNC110 - a folder's removal wakes nobody
-                    await trio.sleep(0.01)
-                assert sh(sent, "cat-file", "-t", str(task.spec.tree)) == "commit"
-                again = await asks.retry(task.key)
-                assert (await asks.wait_final(again.key)).reason == "exit", "it can be tried again"
+                for number in (0, 1, 24):
+                    assert (await asks.wait_final(tasks[number].key)).state == "done"
+                    said = [piece.data async for piece in asks.follow(tasks[number].key)]  # type: ignore[union-attr]
+                    assert said == [b"%d\n" % number]
+                again = await asks.retry(tasks[0].key)
+                assert (await asks.wait_final(again.key)).state == "done"
+            for task in (*tasks, again):
+                shutil.rmtree(asks.context.folder_of(task.key))
+            await tidy_stores(asks.context)
+            assert list_stores(laptop.folder) == []
 
 
 async def test_an_edit_of_a_large_uncommitted_file_is_sent_as_a_difference(tmp_path: Path):
