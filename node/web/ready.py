@@ -10,10 +10,12 @@ from dataclasses import dataclass
 from mesh.base.clock import rfc3339
 from mesh.base.names import base32
 from node.base import replies
+from node.base.agents.last_words import end_of
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.task_command import command_title
 from node.jobs.feature import JOBS
+from node.limits.report.feature import REPORT
 from node.sessions.feature import FLEET
 from node.tasks.feature import TASKS
 from node.terminals.feature import COPIES, TERMINALS
@@ -48,11 +50,12 @@ class ReadyHandlers:
         copies = await self.node.get(COPIES).waiting()
         sessions = self.node.get(FLEET).rows() if copies else []
         unfinished = {session["session"] for session in sessions if session.get("cut_short")}
+        said = await self.node.get(REPORT).said_in([copy for _, copy in copies])
         for sender, copy in copies:
             changes = "Unfinished changes" if copy.session in unfinished else "Changes"
             place = {"node": base32(copy.node), "name": tasks.machine_name(copy.node), "project": copy.project}
             row = _row("copy", copy.id, place, f"{changes} in the copy of {copy.name}", rfc3339(copy.since_ms), None)
-            results.append(row | {"is_run": False, "apply_on": sender.name})
+            results.append(row | {"is_run": False, "apply_on": sender.name, "said": said.get(copy.session) or None})
         return sorted([*results, *map(_of_job, await self._jobs())], key=lambda row: str(row["since"]))
 
     async def dismiss(self, call: Call) -> object:
@@ -83,6 +86,7 @@ def _of_task(task: replies.Task, *, has_output: bool) -> dict[str, object]:
     files = task["result"]["files_changed"] if task["result"] else 0
     row = _row("result", task["task"], task, title, task["ended_at"], files)
     left = task["left"]["paths"] if task["left"] and has_output else []
+    row["said"] = end_of(task["message"] or "") or None
     return row | {"is_run": task["kind"] == "run", "left_bytes": sum(path["bytes"] for path in left) if left else None}
 
 

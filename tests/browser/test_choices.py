@@ -78,7 +78,7 @@ async def test_all_three_list_a_result_as_waiting(page: Page, machines: list[Nod
     page.go("inbox")
     page.find(".row", "touch made")
     async with hosting(InboxPane(NodeClient(find_home(str(laptop.home), {})))) as host:
-        await host.sees("1 item", "ready to apply", "\n   touch made")
+        await host.sees("1 item", "has finished", "\n   touch made")
         await host.press("enter")
         await host.until(
             "it opens the diff", lambda: [(a.do, a.subject["task"]) for a in host.acts] == [("diff", task)]

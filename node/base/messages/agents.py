@@ -20,7 +20,7 @@ TOKENS_MAX = 1 << 50
 OUTAGE_BYTES_MAX = 300
 """Bytes of a service's error in an agent's report; the task's output has all of it."""
 MESSAGE_BYTES_MAX = 8 * 1024
-"""Bytes of an agent's final message; the rest is cut off."""
+"""Bytes of an agent's final message; of a longer one, the part before its last sentence or two is left out."""
 
 LoginName = Annotated[str, Size(0, 64)]
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.codec import Count, Range, Registry, Size, added_later
+from node.base.agents.last_words import SAID_BYTES_MAX
 
 SPANS_MAX = 64
 """Times of presence that a machine keeps; older ones are forgotten."""
@@ -62,6 +63,8 @@ class ReportItem:
         of_worker: The machine only ran this task; its requester knows more.
         can_apply: The task's changes can be applied on this machine, or the job can be accepted.
         ran_on: Name of the machine that ran the task.
+        said: End of the agent's last message; empty for a machine that is not trusted.
+        asks: That message is a question which waits for a person.
     """
 
     at_ms: Number
@@ -76,6 +79,8 @@ class ReportItem:
     can_apply: bool = False
     job: Text = added_later("")
     ran_on: Text = added_later("")
+    said: Annotated[str, Size(0, SAID_BYTES_MAX)] = added_later("")
+    asks: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

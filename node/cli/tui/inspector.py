@@ -134,7 +134,7 @@ def titled(title: str, lines: list[Line], columns: int, rows: int) -> list[Line]
 def _status(entry: Entry, now_s: float) -> str:
     if entry.kind == "task":
         return "applied" if entry.row.get("applied_in") else in_words(task_report.state(entry.task))
-    word = {"item": entry.status, "ready": "ready", "subagent": entry.status}.get(entry.kind)
+    word = {"item": entry.status, "ready": "finished", "subagent": entry.status}.get(entry.kind)
     if word is None:
         word = status_of(entry.session) if entry.status == entry.session["status"] else entry.status
     word = ", ".join(dict.fromkeys([*halts_of(entry.session), in_words(word)]))

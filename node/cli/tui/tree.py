@@ -23,7 +23,7 @@ from node.sessions.fleet.filter import SEARCHED
 GROUPS = ("project", "machine", "status")
 SORTS = ("name", "status", "activity", "cost", "context")
 NUMBERS = range(1, 10)
-NEEDS_YOU, READY, TASKS = "Needs you", "Ready for you", "Tasks"
+NEEDS_YOU, READY, TASKS = "Needs you", "Finished", "Tasks"
 _TASK_STATUS = {
     "asking": "needs_you",
     "starting": "working",

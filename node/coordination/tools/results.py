@@ -140,7 +140,7 @@ class Results:
     async def apply(self, one: Submission, call: Call) -> _Json:
         """Merge its changes into the work tree that it started from, if the gate lets the agent edit each file."""
         if one.kind == "job" and (state := (await self.status(one))["state"]) != "ready":
-            raise Refused(f"an agent applies only a job that is ready, and this one is {state}", reason="not_ready")
+            raise Refused(f"an agent applies only a job that has finished, and this one is {state}", reason="not_ready")
         hint = f"your user can apply it: hivemesh {'job ' * (one.kind == 'job')}apply {one.target[:12]}"
         if call.agent and call.agent.is_read_only:  # Neither the tools' server nor the node is in that sandbox.
             raise Refused("this session is read-only, so it changes no file", reason="read_only", hint=hint)

@@ -185,7 +185,7 @@ class Stacks:
             raise Refused(
                 f"job {short} is {run.job.state}, and was not started with --deliver pr",
                 reason="state",
-                hint="such a job can be delivered once it is ready",
+                hint="such a job can be delivered once it has finished",
             )
         if base.commit != base.head:
             raise Refused(

@@ -8,7 +8,7 @@ from node.jobs import engine
 from node.jobs.state.events import Event, Order
 from node.jobs.state.job import Job
 
-_NOTICED = {"job.ready": "is ready", "job.failed": "has failed", "job.blocked": "waits for you"}
+_NOTICED = {"job.ready": "has finished", "job.failed": "has failed", "job.blocked": "waits for you"}
 
 
 def fields_of(job: Job) -> dict[str, object]:

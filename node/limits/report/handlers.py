@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from functools import partial
+from itertools import chain
 from typing import Any
 
 import trio
@@ -29,6 +31,7 @@ from node.base.messages.report import (
 from node.base.operations.call import Call
 from node.base.peers.asking import Answers, ask_all
 from node.base.peers.channels import Conversation
+from node.base.peers.rights import is_trusted
 from node.base.peers.serving import request_of
 from node.hooks.event import HookEvent
 from node.hooks.protocol import USER_PROMPT
@@ -46,11 +49,14 @@ from node.sessions.status.status_rules import is_mid_turn
 from node.tasks.feature import TASKS
 from node.tasks.state.task import REQUESTED, Task
 from node.terminals.feature import COPIES, TERMINALS
+from node.terminals.terminal import Terminal
 
 ANSWER_S = 5.0
 """Time in which the other machines must answer each of the two requests of a report; the rest is named as unheard."""
 ON_RETURN_S = 1.5
 """The same for the report that nobody asked for, which delays another command."""
+LAG_MS = 60_000
+"""Time by which the journal's row of a turn's end may be older than the wait of its copy."""
 ROWS_MAX = 2_000
 """Rows of one event that are read for a report, the newest."""
 
@@ -119,10 +125,13 @@ class ReportHandler:
                 )
                 notes += [f"{machine.label}: {end.trouble}"] if end.trouble else []
         unfinished = {session["session"] for session in node.get(FLEET).rows() if session.get("cut_short")}
-        for sender, copy in await node.get(COPIES).waiting():
+        copies = await node.get(COPIES).waiting()
+        said = await self.said_in([copy for _, copy in copies])
+        for sender, copy in copies:
             what = f"changes in the copy of {copy.name}"
             why = "they are unfinished" if copy.session in unfinished else ""
-            items.append((sender, ReportItem(copy.since_ms, what, why, copy.project, task=copy.id, can_apply=True)))
+            item = ReportItem(copy.since_ms, what, why, copy.project, task=copy.id, can_apply=True)
+            items.append((sender, replace(item, said=said.get(copy.session, ""))))
         used = node.get(SPEND).ledger.since(request.since_ms or 0)
         if used and (lacks := [*(f"{model} has no price" for model in used.unpriced), *filter(None, [used.trouble])]):
             notes.append(f"more may have been spent: {'; '.join(lacks)}")
@@ -140,10 +149,23 @@ class ReportHandler:
             "node": base32(node.replica.me.node),
         }
 
+    async def said_in(self, copies: Sequence[Terminal]) -> dict[str, str]:
+        """Ask the machines of some copies for the end of each session's last message."""
+        if not copies:
+            return {}
+        request = ReportRequest(max(0, min(copy.since_ms for copy in copies) - LAG_MS))
+        holders = [member for member in self.node.replica.members() if any(copy.node == member.node for copy in copies)]
+        answers = await self._ask_all(holders, request, on_return=True)
+        heard = chain(await self.answer(request), *(answer for _, answer in answers.got))
+        return {item.session: item.said for item in heard if isinstance(item, ReportItem) and item.session}
+
     async def serve(self, incoming: Incoming) -> None:
         """Answer another machine."""
         request = request_of(incoming, REPORT_MESSAGES, ReportRequest)
-        await Conversation(incoming.channel, REPORT_MESSAGES).send(*await self.answer(request))
+        answer = await self.answer(request)
+        if not is_trusted(incoming.channel.peer, self.node.live.rights()):
+            answer = [replace(item, said="") if isinstance(item, ReportItem) else item for item in answer]
+        await Conversation(incoming.channel, REPORT_MESSAGES).send(*answer)
 
     async def answer(self, request: ReportRequest) -> list[Struct]:
         """Return this machine's attendance, or its items and their end."""
@@ -158,7 +180,9 @@ class ReportHandler:
             rows += (found := journal.latest(event, since_ms=request.since_ms, limit=ROWS_MAX))
             troubles += [f"only the last {ROWS_MAX} events {event} were read"] if len(found) == ROWS_MAX else []
             await trio.lowlevel.checkpoint()
-        sessions = {state.body.session: state.body for state in self.node.get(WATCHER).listed()}
+        listed = self.node.get(WATCHER).listed()
+        sessions = {state.body.session: state.body for state in listed}
+        said = {state.body.session: state.said for state in listed}
         tasks = self.node.get(TASKS)
         evidence = {id_: self.node.get(WATCHER).evidence(body.agent, id_) for id_, body in sessions.items()}
         planning = {id_ for id_, known in evidence.items() if known and known.seen.has_plan}
@@ -166,7 +190,7 @@ class ReportHandler:
         seen = {id_: known.seen for id_, known in evidence.items() if known}
         in_turn = {id_ for id_ in seen if is_mid_turn(seen[id_]) or seen[id_].event == Kind.INTERRUPTED}
         sources = ItemSources(
-            sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in, planning, holds, in_turn
+            sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in, planning, holds, in_turn, said
         )
         items = items_of(sorted(rows, key=lambda row: (not row.number, row.number, row.at_ms)), sources)
         return [

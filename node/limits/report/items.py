@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mesh.base.names import NodeId
+from node.base.agents.last_words import end_of
 from node.base.agents.prompt_text import as_written
 from node.base.agents.transcript import one_line
 from node.base.journal.store import Entry
@@ -78,6 +79,7 @@ class ItemSources:
         planning: The sessions whose last turn has only proposed a plan.
         holds: Tells whether a limit line still holds any work back.
         in_turn: The sessions whose transcripts end in an unfinished turn.
+        said: The end of each session's last message.
     """
 
     sessions: Mapping[str, SessionBody]
@@ -88,6 +90,7 @@ class ItemSources:
     planning: Collection[str] = ()
     holds: Callable[[str], bool] = lambda line: True
     in_turn: Collection[str] = ()
+    said: Mapping[str, str] = field(default_factory=dict)
 
 
 def items_of(rows: Sequence[Entry], sources: ItemSources) -> list[ReportItem]:
@@ -175,6 +178,7 @@ def _of_tasks(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportIte
             of_worker=task.key.side == WORKED,
             can_apply=bool(result and result.tip) and sources.applied_in(task) is None,
             ran_on=sources.machine_name(task.worker),
+            said=end_of(task.agent.message) if task.agent else "",
         )
 
 
@@ -191,12 +195,20 @@ def _session_item(row: Entry, sources: ItemSources, why: str, otherwise: str) ->
         session,
         _text(row.fields, "task"),
         cost_micro=_bounded(body.cost_micro) if body else None,
+        said=sources.said.get(session, ""),
+        asks=bool(body and body.asks and not why),
     )
 
 
 def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportItem]:
     """Tell the last state of each session; one that was only closed has done nothing new."""
-    own = [row for row in rows if row.event in _OF_SESSIONS]
+    # The question of an open session waits, even if it is older than the rows.
+    own = [
+        Entry(body.since_ms or 0, "session.status", {"session": session, "agent": body.agent, "status": "your_turn"})
+        for session, body in sources.sessions.items()
+        if body.asks and body.status != "ended"
+    ]
+    own += [row for row in rows if row.event in _OF_SESSIONS]
     worked = {row.fields.get("session") for row in own if row.fields.get("status") in ("working", "your_turn")}
     braked = {
         row.fields.get("session"): row.event

@@ -9,6 +9,7 @@ from typing import Any
 from mesh.base.clock import rfc3339
 from mesh.base.names import base32
 from mesh.base.ports import Member
+from node.base.agents.last_words import SAID_BYTES_MAX
 from node.base.agents.transcript import one_line
 from node.base.messages.report import TEXT_BYTES_MAX, ReportItem
 
@@ -16,14 +17,15 @@ _TASK_ID = re.compile(r"[a-z2-7]{26}")
 
 
 def done_and_stopped(items: Sequence[tuple[Member, ReportItem]]) -> dict[str, list[dict[str, Any]]]:
-    """Return both lists, oldest first; a task that two machines tell of is listed once, as its requester knows it."""
+    """Return the lists, oldest first; a task that two machines tell of is listed once, as its requester knows it."""
     of_requesters = {item.task for _, item in items if item.task and not item.session and not item.of_worker}
     kept = sorted(
         (pair for pair in items if not (pair[1].of_worker and pair[1].task in of_requesters)),
         key=lambda pair: pair[1].at_ms,
     )
     return {
-        "done": [_row(machine, item) for machine, item in kept if not item.why],
+        "questions": [_row(machine, item) for machine, item in kept if item.asks],
+        "done": [_row(machine, item) for machine, item in kept if not (item.why or item.asks)],
         "stopped": [_row(machine, item) | {"why": _shown(item.why)} for machine, item in kept if item.why],
     }
 
@@ -39,6 +41,7 @@ def _row(machine: Member, item: ReportItem) -> dict[str, Any]:
         "job": _shown(item.job),
         "session": _shown(item.session),
         "what": _shown(item.what) or "",
+        "said": one_line(item.said, SAID_BYTES_MAX) or None,
         "node": base32(machine.node),
         "name": machine.name,
         "ran_on": _shown(item.ran_on),

@@ -19,13 +19,14 @@ from functools import reduce
 
 from node.base.agents.calls import tool_call
 from node.base.agents.formats import sessions_of
+from node.base.agents.last_words import end_of
 from node.base.agents.registry import hook_of
 from node.base.agents.say_label import without_labels
 from node.base.agents.service_errors import names_used_up_quota
 from node.base.agents.transcript import fit
 from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
-from node.hooks.protocol import MAIL_SENTENCE
+from node.hooks.protocol import MAIL_SENTENCE, TEXT_CHARS_MAX
 from node.sessions.transcripts.stored_text import title_of
 from node.sessions.transcripts.transcript_state import EDITS_MAX, PENDING_MAX, Edit, Redact
 
@@ -86,6 +87,7 @@ class Stop:
     """An agent's attempt to end its turn, which any of its hooks can delay or refuse.
 
     Attributes:
+        said: End of the agent's last message; redacted.
         script: Nobody sits in front of the session.
         command: What runs in the background, other than sub-agents; redacted.
         window_tokens: Size of the context of ``model``; 0 if it is not stated.
@@ -93,6 +95,7 @@ class Stop:
 
     at_ms: int
     agent: str
+    said: str
     script: bool
     command: str
     model: str
@@ -270,7 +273,8 @@ def _signal_of(event: HookEvent, redact: Redact) -> Signal:
 
 def _stop_of(event: HookEvent, redact: Redact) -> Stop:
     command = fit(redact(event.background_command), TEXT_BYTES_MAX)
-    return Stop(event.at_ms, event.agent, event.interactive is False, command, event.model, event.window_tokens)
+    said = end_of(event.text, TEXT_CHARS_MAX, redact)
+    return Stop(event.at_ms, event.agent, said, event.interactive is False, command, event.model, event.window_tokens)
 
 
 def _apply(state: HookState, signal: Signal) -> HookState:
@@ -335,6 +339,7 @@ def _prompt(state: HookState, signal: Signal) -> HookState:
             end_reason="",
             failure=None,
             used=True,
+            stop=state.stop and replace(state.stop, said=""),
             title=state.title or title_of(signal.text).strip() or None,
         )
     return _moved(state, signal, working=True)

@@ -13,6 +13,7 @@ from functools import partial
 from itertools import chain
 
 from node.base.agents.formats import sessions_of
+from node.base.agents.last_words import is_question
 from node.base.agents.pricing import PriceTable
 from node.base.agents.registry import hook_of
 from node.base.agents.transcript import Kind, ProcessNote
@@ -551,6 +552,9 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
     if stored.deleted and not session.alive:
         hooks = replace(hooks, title=None, last_words=None)
     words = (hooks.last_words, seen.failure or seen.last_words)
+    said = _said(hooks, seen) if session.alive or not stored.deleted else ""
+    is_headless = hooks.stop.script if hooks.stop else seen.person is False
+    has_moved_on = seen.event == Kind.INTERRUPTED or hooks.end_reason == "clear"
     return SessionFacts(
         session=stored.session,
         agent=stored.agent,
@@ -568,6 +572,8 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
         last_words=words[0]
         if hooks.words_ms >= (seen.event_ms or 1) or hooks.gate_ms > (seen.turn_ms or 0)
         else words[1] or words[0],
+        said=said,
+        asks=is_question(said) and (seen.in_app or not is_headless) and not has_moved_on,
         errors=max(seen.errors, hooks.errors),
         typing=session.life.typing,
         overdue=overdue,
@@ -578,6 +584,14 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
         opened=status.word == "your_turn" and session.is_only_opened,
         cut_off=status.background and _has_command_of_interrupted_turn(session),
     )
+
+
+def _said(hooks: HookState, seen: TranscriptState) -> str:
+    """Return the end of the last message. The transcript may lag, and a hook gets only the start of a long one."""
+    stop = hooks.stop
+    if stop is None or not stop.said or stop.at_ms < (seen.turn_ms or 0):
+        return seen.said
+    return seen.said if seen.said and stop.said.endswith("…") else stop.said
 
 
 def _has_command_of_interrupted_turn(session: _Session) -> bool:

@@ -142,6 +142,7 @@ class SessionBody:
             ``died``, ``lost`` with its terminal, or ``limit``; else empty.
         cleared_from: Id of the session that ``/clear`` ended when it began this one; else empty.
         no_hooks: Why no hook reports of it: ``setup`` if it was open before they were installed, or ``silent``.
+        asks: Its last turn ended with a question to a person, and no prompt has followed.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -184,6 +185,7 @@ class SessionBody:
     cut_short: Annotated[str, Size(0, 16)] = added_later("")
     cleared_from: Annotated[str, Size(0, 64)] = added_later("")
     no_hooks: Annotated[str, Size(0, 16)] = added_later("")
+    asks: bool = added_later(False)
 
     @property
     def is_stopping(self) -> bool:
@@ -220,6 +222,7 @@ class SessionState:
         idle_at_dialog: It needs a person only for a dialog outside a turn, such as a menu.
         turn_unfinished: Its transcript ends in a turn that is running or was interrupted.
         awaits_subagents: It is ``working`` only because sub-agents work after its turn.
+        said: End of the agent's last message. It is not published, since machines that are not trusted read records.
     """
 
     body: SessionBody
@@ -233,6 +236,7 @@ class SessionState:
     idle_at_dialog: bool = False
     turn_unfinished: bool = False
     awaits_subagents: bool = False
+    said: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,6 +270,8 @@ class SessionFacts:
     guarded_again: bool = False
     cleared_from: str = ""
     no_hooks: str = ""
+    said: str = ""
+    asks: bool = False
 
 
 class UsageFields(TypedDict):
@@ -343,6 +349,8 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         cleared_from=text(facts.cleared_from, "session") or "",
         no_hooks=facts.no_hooks,
     )
+    if facts.asks and body.turn_status in ("your_turn", "ended") and not body.cut_short:
+        body = replace(body, asks=True)
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
     local = (facts.started_ms, facts.pid, facts.hooks_only, facts.seen.tracker.errors.bit_count(), facts.seen.cwd or "")
@@ -353,6 +361,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         facts.status.source,
         *local,
         turn_unfinished=facts.seen.event not in ("", Kind.ENDED.value, Kind.LIMIT.value),
+        said=facts.said,
         awaits_subagents=is_idle and any(sub.status.word == "working" for sub in facts.status.subagents),
     )
 
@@ -549,6 +558,7 @@ def fleet_row(
         **({"overdue": True} if body.overdue else {}),
         **({"background": True} if body.background else {}),
         **({"stopping": True} if body.is_stopping else {}),
+        **({"asks": True} if body.asks else {}),
         **({"opened": True} if body.opened else {}),
         **({"turn_goes_on": True} if body.turn_goes_on else {}),
         **({"guarded_again": True} if body.guarded_again else {}),

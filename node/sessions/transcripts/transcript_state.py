@@ -15,9 +15,11 @@ from hive.observation.command_kinds import checksum
 from hive.observation.tracker import NEW, Checksum, TrackerState
 from mesh.base.codec import Count, Range, Size, added_later
 from node.base.agents.formats import sessions_of
+from node.base.agents.last_words import SAID_BYTES_MAX, end_of
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import (
     MODELS_MAX,
+    PROSE_CHARS_MAX,
     TOKENS_MAX,
     Kind,
     QuotaNote,
@@ -179,6 +181,7 @@ class TranscriptState:
         requested: The name by which the agent asked for ``model``.
         goal_ms: Time of the person's last prompt or new goal, if a goal has taken the work over since.
         has_plan: A reply since the last prompt has proposed a plan.
+        said: End of the last prose of the model, in one line; empty once a prompt has followed it.
         in_app: A person writes its prompts in an editor's extension or a desktop app.
     """
 
@@ -234,6 +237,7 @@ class TranscriptState:
     failure_cause: Annotated[str, Size(0, 16)] | None = added_later(None)
     has_plan: bool = added_later(False)
     in_app: bool = added_later(False)
+    said: Annotated[str, Size(0, SAID_BYTES_MAX)] = added_later("")
 
     def without_texts(self) -> TranscriptState:
         """Return it without what was said and run, as a state that is read again if its file comes back."""
@@ -242,6 +246,7 @@ class TranscriptState:
             title=None,
             named=False,
             last_words=None,
+            said="",
             failure=None,
             pending=(),
             finished=(),
@@ -329,6 +334,7 @@ class TranscriptReducer:
         self.finished = {call.call_id: call for call in state.finished}
         self.turn_ms, self.role, self.named = state.turn_ms, state.role, state.named
         self.in_app = state.in_app
+        self.said = state.said
         self.speed, self.spawned_ms = state.speed, state.spawned_ms
         self.total_tokens, self.blurred = state.total_tokens, state.blurred
         self.goal_ms = state.goal_ms
@@ -634,6 +640,7 @@ class TranscriptReducer:
         elif row.text:
             self.turns += 1
         if row.kind is Kind.PROMPT:
+            self.said = ""
             if not row.by_goal:
                 self.goal_ms = None
             elif self.goal_ms is None:
@@ -646,7 +653,7 @@ class TranscriptReducer:
                 self.tracker.said(words, row.at_ms or 0)
             self.title = self.title or title_of(without_labels(row.text)) or None
         elif row.text:
-            self.last_words = row.text
+            self.last_words = self.said = row.text
 
     def freeze(self, redact: Redact, *, brief: bool = False) -> TranscriptState:
         """Return the state as a value that can be stored.
@@ -657,6 +664,7 @@ class TranscriptReducer:
         """
         if brief:
             self.title, self.last_words, self.finished, self.edits = None, None, {}, {}
+            self.said = ""
         return TranscriptState(
             session=_fit(self.session, 64),
             parent=_fit(self.parent, 64),
@@ -710,6 +718,7 @@ class TranscriptReducer:
             goal_ms=_time(self.goal_ms),
             has_plan=self.has_plan,
             in_app=self.in_app,
+            said=self.said if self.said is self._stored.said else end_of(self.said, PROSE_CHARS_MAX, redact),
             named=self.named,
             version=0 if brief else VERSION,
             tracker=NEW if brief else self.tracker.freeze(),

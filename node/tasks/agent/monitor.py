@@ -16,6 +16,7 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.printable import truncate
 from node.base.agents.event_stream import EventParser
+from node.base.agents.last_words import SAID_BYTES_MAX, end_of, is_question
 from node.base.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
 from node.base.agents.service_errors import Cause, cause_of
 from node.base.agents.task_events import (
@@ -154,7 +155,7 @@ class AgentAccount:
             else _added(finished.cost_micro, before.cost_micro or 0, COST_MICRO_MAX)
         )
         return AgentReport(
-            message=self.last_words.encode("utf-8", "replace")[:MESSAGE_BYTES_MAX].decode("utf-8", "ignore"),
+            message=_shortened(self.last_words),
             cost_micro=cost,
             input_tokens=_added(finished.input_tokens, before.input_tokens, TOKENS_MAX) if finished else 0,
             output_tokens=_added(finished.output_tokens, before.output_tokens, TOKENS_MAX) if finished else 0,
@@ -217,9 +218,17 @@ class AgentAccount:
             if self._denials
             else ""
         )
-        if self.report.message.rstrip().endswith("?"):
+        if is_question(self.last_words):
             return "done", "question", f"{denied}the agent ended with a question. "
         return "done", "", denied
+
+
+def _shortened(message: str) -> str:
+    """Leave out the middle of a message that is too long to be stored."""
+    whole = truncate(message, MESSAGE_BYTES_MAX + 4)
+    if len(whole.encode()) <= MESSAGE_BYTES_MAX:
+        return whole
+    return f"{truncate(message, MESSAGE_BYTES_MAX - SAID_BYTES_MAX - 2)}\n\n{end_of(message)}"
 
 
 class AgentMonitor:

@@ -8,6 +8,7 @@ from mesh.base.codec import encode
 from node.base.messages.report import Attendance, Span
 from node.base.storage.checksummed import write_object
 from tests.features.fleet import open_network
+from tests.features.sessions.test_fleet import TOKEN, Agent
 from tests.process.nodes import repository, until
 from tests.process.terminals import ask
 
@@ -63,3 +64,28 @@ def test_the_report_tells_of_all_machines_and_names_the_unheard(tmp_path):
         report = ask(mini, "report", since_ms=0)
         assert (report["checked"], report["unheard"]) == (["mini"], ["laptop"])
         assert [(row["name"], row["task"], row["apply"]) for row in report["done"]] == [("mini", done["task"], None)]
+
+
+def test_a_last_question_waits_and_only_a_trusted_machine_gets_its_words(tmp_path):
+    with open_network(tmp_path) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        agent = Agent(mini, "asker", repository(mini), "the tax")
+        network.pair(laptop.up(), mini.up())
+        agent.hook("UserPromptSubmit", prompt="mend the log")
+        agent.hook("Stop", last_assistant_message=f"{'I read it. ' * 60}With {TOKEN}, should I drop the broken lines?")
+        [question] = until("it waits", lambda: heard(laptop, since_ms=0)["questions"])
+        assert question["said"].endswith(", should I drop the broken lines?")
+        assert TOKEN[-8:] not in question["said"]
+        assert heard(laptop, since_ms=0)["done"] == []
+        assert len(heard(laptop, since_ms=int(1000 * time.time()) + HOUR_MS)["questions"]) == 1
+        printed = laptop.run("fleet", "report", "--since", "1h").out
+        assert printed.index("Waits for you (1)") < printed.index("broken")
+        until("the inbox counts it", lambda: "1 session asked you a question" in laptop.run("inbox").out)
+        assert laptop.ask("inbox") == []
+        assert "broken" not in agent.run("fleet report")[1]
+
+        mini.run("machine", "trust", "laptop", "--must-ask", "yes")
+        assert [row["said"] for row in heard(laptop, since_ms=0)["questions"]] == [None]
+        assert "broken" not in str(laptop.ask("fleet"))
+        agent.hook("UserPromptSubmit", prompt="no")
+        until("it waits no more", lambda: not heard(mini, since_ms=0)["questions"])

@@ -147,7 +147,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         await press(app, "y", "enter")
         await shows(app, "approve: done")
         await press(app, B, "t")
-        await shows(app, "Ready for you", "to accept", " 1 waiting ")
+        await shows(app, "Finished", "to accept", " 1 waiting ")
         await press(app, "home", "j", "enter")
         await shows(app, "Y accept")
         await press(app, "Y", "y")

@@ -83,7 +83,7 @@ def test_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(fle
     fleet.release("docs")
     ran = fleet.home.finish(command, timeout_s=120)
     job = ran.out.strip()
-    assert f"job {job[:12]} is ready: 3 of 3 steps done" in ran.err
+    assert f"job {job[:12]} has finished: 3 of 3 steps done" in ran.err
     assert "added jwt.py" in fleet.prompts("Your step: tests")[0].text
     assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == [
         "backend/jwt.py",
@@ -259,7 +259,7 @@ def test_a_plan_file_needs_no_planner_and_a_missing_profile_is_exit_3_for_anthre
     assert fleet.show(job)["state"] == "waiting"
     command = home.begin("wait", job)
     home.run("job", "profile", "edit", "check", "true", "--anyway", cwd=shop)
-    assert "is ready" in home.finish(command, timeout_s=120).err
+    assert "has finished" in home.finish(command, timeout_s=120).err
     assert len(fleet.prompts(PLANNER)) == 1
 
 

@@ -195,7 +195,7 @@ def test_red_ci_a_conflict_and_an_expired_token_are_items_with_a_way_on(scene):
     said(scene, "inbox", "answer", item, "fix")
     assert "+mended" in scene.answer(1, "push")
     goes_on(scene)
-    assert "pull requests are ready to merge" in said(scene, "inbox")
+    assert "its pull requests are open" in said(scene, "inbox")
 
     stored = scene.home.user / "credentials"
     stored.write_text(password := server.url.replace("://", "://owner:mine@") + "\n")

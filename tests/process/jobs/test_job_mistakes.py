@@ -144,7 +144,7 @@ def test_a_plan_is_offered_to_run_and_a_message_waits_for_the_lead(fleet):
     fleet.on(PLANNER).play(plan(task("a"), task("b")))
     planned = fleet.home.ask("job", "start", "write a and b", "--plan-only", "--detach", cwd=top)["job"]
     fleet.wait(planned, "ready")
-    assert "a job's plan is ready to run" in typed(fleet, "inbox")
+    assert "a job has finished its plan" in typed(fleet, "inbox")
     with chdir(top):
         assert "approve the plan (2 steps)" in typed(
             fleet, "job", "accept", planned, dialog=("Run the plan?", "\n"), code=5

@@ -223,7 +223,9 @@ def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job
             ask(laptop, "leave")
         file = laptop.ask("self", "backup", str(tmp_path), **SEALED)["file"]
         first.touch(), second.touch()
-        until("the notice arrives", lambda: [one for one in posted if f"job {job[:12]} is ready".encode() in one.body])
+        until(
+            "the notice arrives", lambda: [one for one in posted if f"job {job[:12]} has finished".encode() in one.body]
+        )
         laptop.end()
         for path in laptop.home.glob("tasks.db*"):  # Else the restore takes the job's end from them.
             path.unlink()

@@ -48,11 +48,14 @@ def on_terminal(node: Node, *words: str, **environ: str) -> str:
 def test_the_table_shows_what_ended_since_a_person_last_looked_on_any_machine(world: World) -> None:
     laptop, mini = world.laptop, world.mini
     assert {row["status"] for row in laptop.ask("fleet")} == {"your_turn"}
-    assert "yesterday work" in laptop.run("fleet").out
+    piped = laptop.run("fleet")
+    assert "2 sessions ended over an hour ago" in piped.err
+    assert "night work" not in piped.out
     on_terminal(laptop, "fleet", CLAUDECODE="1")
     on_terminal(laptop, "fleet", "--project", "vault")
     table = on_terminal(laptop, "fleet")
-    assert "yesterday work" in table, "JSON, a pipe, an agent and a filtered table are no looks"
+    assert "2 sessions ended" in table, "JSON, a pipe, an agent and a filtered table are no looks"
+    table = on_terminal(laptop, "fleet", "--all")
     assert table.index("the tax") < table.index("about night work") < table.index("finished night work")
     assert " 4h " in table or " 5h " in table
     until("mini knows of the look", lambda: "yesterday" not in statuses(mini, table=True))

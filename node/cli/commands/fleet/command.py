@@ -28,6 +28,7 @@ from node.cli.shared.sessions.fleet_table import (
     on_screen,
     pipe_lines,
     screen_lines,
+    seconds,
     states_of,
     totals_line,
 )
@@ -38,11 +39,13 @@ from node.cli.watch import HEAD_LINES, updates, watch
 
 FOCUSES = ("attention", "over-budget", "high-context", "unknown", "conflict")
 SESSIONS = Listing(
-    "sessions", (*STATES, "shared"), fields(), hidden="all ended sessions, not only those since you last looked"
+    "sessions", (*STATES, "shared"), fields(), hidden="all ended sessions, not only those of the last hour"
 )
 """Declares the options only: the operation ``fleet`` has the filters."""
 ENDED_PUBLISHED_MAX = 50
 """Ended sessions that a machine publishes; it may have more where as many are listed."""
+ENDED_LISTED_S = 3600
+"""Time for which the plain table has a row for an ended session; then it only counts it."""
 
 Select = Callable[[list["replies.Session"]], list["replies.Session"]]
 
@@ -117,20 +120,29 @@ def show_fleet(
     if console.as_json:
         console.json(found)
         return 0
+    is_plain = select is None and not args.get("all")
+    rows = [row for row in found if not (is_plain and _is_old(row))]
     if not found:
         console.note(empty_note(console, "sessions", _no_sessions(args, filtered=select is not None)))
-    elif console.on_terminal:
-        lines, below = _screen(console, found, tree=tree)
+    elif rows and console.on_terminal:
+        lines, below = _screen(console, rows, tree=tree)
         console.line("\n".join([*lines, "", *below]))
-    else:
-        console.line(
-            "\n".join(tree_lines(found, columns=None, colour=False) if tree else pipe_lines(found, time.time()))
-        )
-    for name in _cut(found):
+    elif rows:
+        console.line("\n".join(tree_lines(rows, columns=None, colour=False) if tree else pipe_lines(rows, time.time())))
+    if old := len(found) - len(rows):
+        console.flush()
+        console.note(f"{counted(old, 'session')} ended over an hour ago; to list them: hivemesh fleet --all")
+    for name in _cut(rows):
         console.note(f"{shown(name)} may have more ended sessions; they are listed there: hivemesh fleet --all")
     if select is None:
         _record_look(console)
     return 0
+
+
+def _is_old(row: replies.Session) -> bool:
+    """Tell whether a session ended long ago, and left neither a question nor an unfinished turn."""
+    is_over = row["status"] == "ended" and not (row.get("asks") or row.get("cut_short"))
+    return is_over and time.time() - (seconds(row["since"] or row["last_active"]) or 0) > ENDED_LISTED_S
 
 
 def _sessions(console: Console, args: Mapping[str, object]) -> list[replies.Session]:

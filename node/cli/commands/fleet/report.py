@@ -53,7 +53,7 @@ def show_on_return(console: Console) -> bool:
         report: Any = call(console.home, "report", {"on_return": True})
     except MeshError:
         return False
-    if not report or not (report["waits"] or report["done"] or report["stopped"] or report["spent_usd"]):
+    if not report or not any(report[part] for part in ("waits", "questions", "done", "stopped", "spent_usd")):
         return False
     _print(console, report, ON_RETURN_ROWS)
     console.line("")
@@ -87,14 +87,16 @@ def report_lines(report: _Row, rows_max: int | None) -> Iterator[str]:
         (f"{_place(row)}  {_cut(row['what'] if row.get('mode') == 'decision' else row['command'] or row['what'])}",)
         for row in report["waits"]
     ]
-    yield from section("Waits for you", waits)
-    yield from ["    hivemesh inbox"] if waits else []
-    yield from section("Done", [(_head(row), _figures(row), _apply(row, here)) for row in reversed(report["done"])])
-    yield from section(
-        "Stopped", [(_head(row), shown(row["why"]), _apply(row, here)) for row in reversed(report["stopped"])]
+    questions, done, stopped = (
+        [_item_lines(row, here) for row in reversed(report[part])] for part in ("questions", "done", "stopped")
     )
+    yield from section("Waits for you", [*waits, *questions])
+    yield from ["    hivemesh inbox"] if waits else []
+    yield from ["    hivemesh say SESSION TEXT"] if questions else []
+    yield from section("Done", done)
+    yield from section("Stopped", stopped)
     yield ""
-    if not (waits or report["done"] or report["stopped"] or report["unheard"]):
+    if not (waits or questions or done or stopped or report["unheard"]):
         yield "Nothing waits for you, was done or has stopped."
     yield f"Spent: {'unknown' if spent is None else f'${spent:.2f}'}"
     yield from map(shown, report["notes"])
@@ -117,20 +119,15 @@ def _place(row: _Row) -> str:
     )
 
 
-def _head(row: _Row) -> str:
-    return f"{_place(row)}  {_cut(row['what'])}"
+def _item_lines(row: _Row, here: str) -> list[str]:
+    lines = [f"{_place(row)}  {_cut(row['what'])}", shown(row.get("why") or _figures(row))]
+    if row["said"]:
+        lines.append(f'"{shown(row["said"])}"')
+    if row["apply"]:
+        lines.append(row["apply"] if row["node"] == here else f"on {shown(row['name'])}, type there: {row['apply']}")
+    return lines
 
 
 def _figures(row: _Row) -> str:
     files, cost = row["files_changed"], row["cost_usd"]
     return ", ".join(filter(None, (files and f"{files} file{'s' * (files != 1)} changed", cost and f"${cost:.2f}")))
-
-
-def _apply(row: _Row, here: str) -> str:
-    return (
-        ""
-        if not row["apply"]
-        else row["apply"]
-        if row["node"] == here
-        else f"on {shown(row['name'])}, type there: {row['apply']}"
-    )

@@ -10,7 +10,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.base import replies
 from node.cli.client import NodeError, call
-from node.cli.commands.inbox.item_text import has_choices, item_notes, quoted_text, ready_words
+from node.cli.commands.inbox.item_text import has_choices, item_notes, quoted_text, ready_words, said_lines
 from node.cli.commands.inbox.results import list_results, print_results
 from node.cli.commands.rule.suggest import mention_new
 from node.cli.console import Console, age, counted, shown, size
@@ -87,12 +87,13 @@ def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: ar
     empty = "no such items" if filters_of(arguments) else "nothing waits for you"
     now = datetime.now(UTC)
     found = sorted(found, key=lambda row: not row["actionable"])
-    ready = [] if arguments.id or arguments.limit or filters_of(arguments) else _ready(console)
+    is_whole = not (arguments.id or arguments.limit or filters_of(arguments))
+    ready, asking = _finished(console) if is_whole else ([], 0)
     # The output of a detached run was named nowhere yet, so it gets a row.
     counted_runs = [row for row in ready if row.get("is_run") and not row.get("left_bytes")]
     runs = len(counted_runs)
     ready = [row for row in ready if row not in counted_runs and (console.on_terminal or row["kind"] != "copy")]
-    if runs:
+    if runs or asking:
         empty = "no prompts wait for you"
     rows = [
         (
@@ -111,18 +112,21 @@ def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: ar
         empty="" if rows else empty_note(console, "prompts", empty),
         below=below,
     )
+    if asking:
+        console.text(console.advice(f"{counted(asking, 'session')} asked you a question: hivemesh fleet report"))
     if runs:
         console.text(
             console.advice(f"{counted(runs, 'run')} left changes; to list them: hivemesh inbox --state result")
         )
 
 
-def _ready(console: Console) -> Any:
-    """List the finished work that waits; an agent gets none."""
+def _finished(console: Console) -> tuple[Any, int]:
+    """List the finished work that waits, and count the sessions that asked a question; an agent gets none."""
     try:
-        return call(console.home, "ready", {"all": True})
+        ready = call(console.home, "ready", {"all": True})
+        return ready, sum(bool(row.get("asks")) for row in call(console.home, replies.FLEET, {"own": True}))
     except NodeError:
-        return []
+        return [], 0
 
 
 def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
@@ -136,7 +140,7 @@ def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
     if row.get("left_bytes"):
         words = f"a detached run left {size(row['left_bytes'])}B of output"
         return [words, *title, console.advice(f"hivemesh show {short}, or hivemesh inbox dismiss {short}")]
-    return [ready_words(row), *title, console.advice(f"hivemesh diff {short}, then {take}")]
+    return [ready_words(row), *title, *said_lines(row), console.advice(f"hivemesh diff {short}, then {take}")]
 
 
 def _print_hooks(console: Console) -> None:

@@ -52,10 +52,15 @@ def ready_words(ready: Mapping[str, Any]) -> str:
     if ready["kind"] == "copy":
         return f"a terminal's copy has changes to apply on {shown(ready['apply_on'])}"
     if ready.get("plan_only"):
-        return "a job's plan is ready to run"
+        return "a job has finished its plan"
     if ready.get("open_prs"):
-        return "a job's pull requests are ready to merge"
-    return "a job is ready to accept" if ready["kind"] == "job" else "a task's result is ready to apply"
+        return "a job has finished, and its pull requests are open"
+    return "a job has finished" if ready["kind"] == "job" else "a task has finished, and left changes"
+
+
+def said_lines(ready: Mapping[str, Any]) -> list[str]:
+    """Quote the last words of the agent that made a result, not escaped; a list of at most one line."""
+    return [f"the agent said: {ready['said']}"] if ready.get("said") else []
 
 
 def item_notes(row: replies.InboxItem, now: datetime) -> list[str]:

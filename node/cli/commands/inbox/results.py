@@ -8,6 +8,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.base import replies
 from node.cli.client import call
+from node.cli.commands.inbox.item_text import said_lines
 from node.cli.console import Console, counted, shown, size
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.task_report import first_line
@@ -51,7 +52,9 @@ def print_results(console: Console, results: list[dict[str, Any]]) -> None:
         )
         for row in labelled(console, results)
     ]
-    print_table(console, _HEADS, rows, empty="no results wait for you")
+    # A pipe gets one line for each.
+    below = [said_lines(row) for row in results if console.on_terminal]
+    print_table(console, _HEADS, rows, empty="no results wait for you", below=below if any(below) else ())
     if rows:
         console.flush()
         console.note("hivemesh diff TASK, then hivemesh apply TASK or hivemesh inbox dismiss TASK")

@@ -63,7 +63,8 @@ def state_word(job: replies.Job) -> str:
 
 def standing(job: replies.Job) -> str:
     """Return a job's state as the end of a sentence."""
-    return "has failed" if job["state"] == "failed" else f"is {shown(state_word(job))}"
+    word = state_word(job)
+    return {"failed": "has failed", "ready": "has finished"}.get(word, f"is {shown(word)}")
 
 
 def lacks_profile(job: replies.Job) -> bool:

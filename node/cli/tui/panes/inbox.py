@@ -14,7 +14,7 @@ from mesh.base.errors import MeshError, OurFault
 from mesh.base.ids import short_session
 from node.base import replies
 from node.base.operations.unheard import away_names
-from node.cli.commands.inbox.item_text import item_notes, ready_words
+from node.cli.commands.inbox.item_text import item_notes, ready_words, said_lines
 from node.cli.console import counted, shown
 from node.cli.table import Column, time_ago
 from node.cli.tui.answers import Answers, identity
@@ -67,7 +67,12 @@ def item_lines(item: replies.InboxItem, machine: str, now: datetime) -> Iterator
 
 def _ready_lines(ready: Item, machine: str) -> list[Line]:
     fields = (("machine", machine), ("project", ready["project"]), ("files changed", ready["files_changed"]))
-    return [Line(ready_words(ready), BOLD), *field_lines(fields), Line(ready["title"], head="  ")]
+    return [
+        Line(ready_words(ready), BOLD),
+        *field_lines(fields),
+        Line(ready["title"], head="  "),
+        *map(Line, said_lines(ready)),
+    ]
 
 
 class InboxPane(ListPane):

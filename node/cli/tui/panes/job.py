@@ -317,7 +317,7 @@ class JobPane(ListPane):
             warnings = [Line(one, YELLOW) for one in accept_warnings(found)]
             self._page = (f"accepted {progress(job)}", warnings) if warnings else None
             is_merged = found["state"] == "accepted"
-            self.tell(f"accepted into {found['branch']}" if is_merged else "it is being updated; accept it when ready")
+            self.tell(f"accepted into {found['branch']}" if is_merged else "it is being updated; accept it afterwards")
 
         self._page = (
             ("Accept", [Line("the branch has moved; testing the merge…", DIM)]) if job["base"].get("moved") else None

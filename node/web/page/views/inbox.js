@@ -8,7 +8,7 @@ import { disarm, isArmed } from "../guard.js";
 import { agentName, away, drafts, isAnswerable, machineName, may, now, redraw, redrawNow, state, waitingCount } from "../state.js";
 import { action, badge, button, dot, draft, empty, field, heading, lazy, loading, meta, paged, problem, unheard } from "../widgets.js";
 import { capitalized, details, explained, named, remark, whereToAnswer } from "../wording.js";
-import { readyRows } from "./ready.js";
+import { askingRow, readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
 /** The answer to a call that was denied for now may ask the person to write to the agent. */
@@ -317,10 +317,11 @@ export function inboxView(id) {
   const isMissing = Boolean(id) && !all.some(isNamed);
   // Only a list that is up to date proves that something is not there.
   const isKnown = state.connection === "live";
+  const rows = [askingRow(), ...readyRows()].filter(Boolean);
   return h("div.pane.narrow", { key: id },
     heading("Inbox", meta(waitingCount() > 0 && `${waitingCount()} waiting`), h("a.button.quiet", { href: link("inbox", "notifications") }, "Notifications")),
     isKnown ? isMissing && h("p.hint", "The request that you opened is no longer waiting.") : (isMissing || !all.length) && loading(),
     all.length ? paged("inbox", all, (shown) => h("div.requests", shown.map((place) => request(place, "h2"))))
-      : isKnown && (unheard(away(), "prompts") || (!state.ready.length && empty("Nothing is waiting", "Prompts, questions, plans and finished work appear here, from all your machines."))),
-    state.ready.length > 0 && h("ul.panel.list", readyRows()));
+      : isKnown && (unheard(away(), "prompts") || (!rows.length && empty("Nothing is waiting", "Prompts, questions, plans and finished work appear here, from all your machines."))),
+    rows.length > 0 && h("ul.panel.list", rows));
 }

@@ -1,15 +1,15 @@
 // Finished work that waits: jobs to accept, and results to apply.
 
 import { h } from "../dom.js";
-import { age, counted, link, sessionTitle } from "../format.js";
+import { age, counted, link, sessionLink, sessionTitle } from "../format.js";
 import { machineName, projectName, state } from "../state.js";
 import { dot, meta } from "../widgets.js";
 
-export function waitingRow(key, href, title, facts, word, since) {
+export function waitingRow(key, href, title, facts, word, since, said) {
   return h("li", { key },
     h("a.row.task", { href, "data-row": true },
       dot("needs_you"),
-      h("span.what", h("span.line.title", title), meta(...facts)),
+      h("span.what", h("span.line.title", title), meta(...facts), said && h("span.words.dim", said)),
       h("span.toned.number.amber", word),
       h("span.dim.number", age(since))));
 }
@@ -20,5 +20,13 @@ export const readyRows = () =>
     const facts = [machineName(work), projectName(work), work.files_changed && counted(work.files_changed, "file")];
     const session = work.kind === "copy" && state.sessions.find((row) => row.terminal === work.id && row.title);
     if (session?.cut_short) facts.unshift("unfinished");
-    return waitingRow(work.id, link(...view, work.id, "diff"), session ? sessionTitle(session) : work.title, facts, word, work.since);
+    return waitingRow(work.id, link(...view, work.id, "diff"), session ? sessionTitle(session) : work.title, facts, word, work.since, work.said);
   });
+
+/** One row for all sessions whose turn ended with a question. It is in no count, so it notifies nobody. */
+export function askingRow() {
+  const [first, ...more] = state.sessions.filter((row) => row.asks && row.status !== "ended");
+  if (!first) return null;
+  const facts = [machineName(first), projectName(first), more.length > 0 && `and ${more.length} more`];
+  return waitingRow("asking", sessionLink(first), sessionTitle(first), facts, "asks you", first.since);
+}

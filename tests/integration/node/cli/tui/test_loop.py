@@ -47,7 +47,7 @@ def test_all_that_is_counted_stands_first_under_the_names_that_people_gave():
     state.ready = [ready("job", "j1", "Rate limit"), ready("result", "task-fmt", "fmt")]
     assert [entry.name for entry in entries(state, View(), NOW_S, 300)] == [
         *("Needs you", "push", "Approve the plan"),
-        *("Ready for you", "Rate limit", "fmt"),
+        *("Finished", "Rate limit", "fmt"),
         *("shop", "Round the prices"),
         *("Tasks", "Write the notes"),
     ]

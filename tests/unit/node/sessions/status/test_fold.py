@@ -121,6 +121,28 @@ def test_a_session_is_known_from_its_hooks_alone():
     assert machine.rows.told() == ["started your_turn", *statuses, "ended ended"]
 
 
+def test_a_last_question_waits_until_any_prompt():
+    machine = asking()
+    machine.hook("Stop", 4, text="Done. " * 300 + "**Drop hunter2?**")
+    assert machine.body.asks
+    assert machine.listing.listed()[0].said.endswith(" Done. **Drop [secret]?**")
+    assert b"Drop" not in encode_body(machine.body)
+    machine.hook("UserPromptSubmit", 5, text="no")
+    assert not machine.body.asks
+    machine.process(6, "idle")
+    assert (machine.body.status, machine.body.asks) == ("your_turn", False)
+    machine.hook("Stop", 7, text="Drop it?", interactive=False)
+    assert not machine.body.asks
+
+
+def test_the_end_of_a_message_that_the_hook_has_cut_comes_from_the_transcript():
+    machine = asking()
+    machine.hook("Stop", 4, text="Why? " * 819 + "?")
+    assert not machine.body.asks
+    machine.file("ended", 4, said="Drop it?")
+    assert machine.body.asks
+
+
 def test_answers_that_fire_no_hook():
     assert asking().process(4, "busy", word_ms=ms(1)) == asking().process(4, "waiting") == ASKED
     assert asking().process(5, "busy") == ("working", 5, "Bash make")

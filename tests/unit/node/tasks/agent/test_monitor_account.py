@@ -72,7 +72,7 @@ def test_the_report_of_an_agent():
         AgentText("first"), over(text="last", denials=2), over(text="é" * MESSAGE_BYTES_MAX, denials=1)
     ).report
     assert (report.cost_micro, report.input_tokens, report.output_tokens, report.denials) == (5, 3, 4, 2)
-    assert report.message == "é" * (MESSAGE_BYTES_MAX // 2)
+    assert report.message == "é" * ((MESSAGE_BYTES_MAX - 242) // 2) + "\n\n…" + "é" * 118
     assert account(AgentText("all there is"), over()).report.message == "all there is"
     assert account().report.cost_micro is None
 
