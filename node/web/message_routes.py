@@ -101,7 +101,6 @@ class _Uploads:
         upload = self._open.get(id_)
         if upload is None or (upload.token, upload.session) != (request.token.id, args["session"]):
             raise Refused("the start of this file is no longer here", reason="closed", hint="attach it again")
-        # A browser repeats a request by itself if its connection broke.
         if args.get("offset", 0) != len(upload.data) or len(upload.data) + len(piece) > upload.size_bytes:
             del self._open[id_]
             raise Usage("this piece does not continue the file", hint="attach it again")
@@ -134,7 +133,7 @@ class _Uploads:
 
 async def _put(request: Request, upload: _Upload) -> str:
     pieces = [b"", bytes(upload.data)]
-    upload.size_bytes = -1  # No further piece fits, so a repeated request cannot store the file twice.
+    upload.size_bytes = -1  # No further piece fits, so there is only this one copy in memory.
 
     async def receive() -> bytes:
         return pieces.pop()

@@ -24,7 +24,15 @@ BODY_BYTES_MAX = 256 << 10
 """Bytes of a request's body; a larger one gets a 413 before it is read."""
 
 _TARGET = re.compile(rb"/(?:[\w.~:%@+-]+/)*[\w.~:%@+-]*(?:\?[\x21-\x7e]*)?")
-_KEPT = (b"authorization", b"content-type", b"accept-encoding", b"if-none-match", b"sec-fetch-site")
+_KEPT = (
+    b"authorization",
+    b"content-type",
+    b"accept-encoding",
+    b"if-none-match",
+    b"sec-fetch-site",
+    b"idempotency-key",
+    b"idempotency-age",
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,7 @@ class Request:
         rights: The token's rights that are in effect on this connection.
         args: Parts of the path, and the fields of the query or body, of the declared types.
         pids: Processes at the other end of the connection; none if it comes from another machine.
+        secret: That of the token.
     """
 
     token: Token
@@ -56,6 +57,7 @@ class Request:
     args: Mapping[str, Any]
     pids: tuple[int, ...]
     operations: Operations
+    secret: str = field(default="", repr=False)
 
     async def call(
         self, operation: Name[Reply], args: Mapping[str, object] | None = None, on_event: OnEvent | None = None

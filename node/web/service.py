@@ -18,7 +18,7 @@ import trio
 from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException
 
-from mesh.base.errors import MeshError, OurFault, Refused, Usage, outside
+from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage, outside
 from node.base.config.addresses import Endpoint
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.system.process_table import process_table
@@ -29,6 +29,7 @@ from node.web.kept_login import keeping_origin
 from node.web.openapi import openapi_document
 from node.web.page_files import PageFile, read_page
 from node.web.ports import WebParts
+from node.web.repeats import Repeats, Work
 from node.web.request_filter import BODY_BYTES_MAX
 from node.web.route import Raw, Request, Route, Send, Stream, encode, no_consent, sse
 from node.web.routes import make_routes, me
@@ -94,6 +95,7 @@ class Service:
     def __init__(self, parts: WebParts) -> None:
         self._parts = parts
         self._feed = Feed(parts.operations, parts.changes)
+        self._repeats = Repeats()
         self._streams: list[Token] = []
         self.app = app = QuartTrio(__name__, static_folder=None, template_folder=None)
         app.config.update(
@@ -153,8 +155,10 @@ class Service:
         self.accept = Connections(self._serve).accept
 
     async def run(self) -> None:
-        """Read the topics of events, until cancelled."""
-        await self._feed.run()
+        """Read the topics of events and do the work of requests, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._repeats.run)
+            await self._feed.run()
 
     async def _serve(self, scope: dict[str, Any], receive: _Asgi, send: _Asgi) -> None:
         exchange = scope["exchange"] = _Exchange(scope["state"]["connection"])
@@ -220,8 +224,17 @@ class Service:
         )
 
     async def _login(self, route: Route, exchange: _Exchange, in_path: dict[str, str]) -> object:
-        connection, tokens = exchange.connection, self._parts.tokens
-        ticket = tokens.take_code_untrusted((await _arguments(route, in_path))["code"])
+        connection, code = exchange.connection, (await _arguments(route, in_path))["code"]
+        # The connection is read first, since it may be closed by the time that the code is exchanged.
+        address, peer = connection.socket.getsockname()[:2], Peer("unknown")
+        if self._parts.tokens.has_code(code):
+            peer = await connection.peer(fresh=True)
+            _refuse_unknown(peer)
+        return await self._once(route, "", code, partial(self._exchange_code, connection, address, peer, code))
+
+    async def _exchange_code(self, connection: Connection, address: tuple[str, int], peer: Peer, code: str) -> object:
+        tokens = self._parts.tokens
+        ticket = tokens.take_code_untrusted(code)
         if ticket is None or not connection.entrance.accepts(ticket):
             await trio.sleep(GUESS_PAUSE_S)
             raise _Unauthorized(
@@ -229,8 +242,6 @@ class Service:
                 reason="code",
                 hint="get a new one: hivemesh dashboard, or hivemesh dashboard phone",
             )
-        peer = await connection.peer(fresh=True)
-        _refuse_unknown(peer)
         self._parts.operations.check("dashboard", {}, peer.pids)
         if secret := ticket.secret:
             token = tokens.find_untrusted(secret)
@@ -243,14 +254,23 @@ class Service:
         origin = None
         if token.kind == "page":
             programs = await trio.to_thread.run_sync(lambda: list(map(process_table().name, peer.pids)))
-            origin = keeping_origin(connection.entrance, Endpoint(*connection.socket.getsockname()[:2]), programs)
+            origin = keeping_origin(connection.entrance, Endpoint(*address), programs)
         return {"token": secret, **me(Request(token, rights, {}, peer.pids, self._parts.operations)), "keep_at": origin}
+
+    async def _once(self, route: Route, token_id: str, args: object, work: Work) -> object:
+        """Do the work of a request, unless it repeats an earlier one with the same key."""
+        headers = quart.request.headers
+        key = headers.get("idempotency-key")
+        if not key:
+            return await work()
+        age_s = headers.get("idempotency-age", 0, int)
+        return await self._repeats.once(f"{token_id} {route.path}", [key, args], age_s, partial(_in_time, route, work))
 
     async def _handover(self, request: Request) -> object:
         if request.token.kind != "device":
             raise Refused("only a paired phone hands its login over", reason="rights")
         request.operations.refuse_agents("a code for a phone's login", request.pids)
-        return {"code": self._parts.tokens.new_handover(request.token, _bearer()), "valid_s": HANDOVER_S}
+        return {"code": self._parts.tokens.new_handover(request.token, request.secret), "valid_s": HANDOVER_S}
 
     async def _proof(self, route: Route, exchange: _Exchange, in_path: dict[str, str]) -> object:
         proof = self._parts.tokens.prove_untrusted(**await _arguments(route, in_path))
@@ -288,11 +308,14 @@ class Service:
             raise Refused("the rights of this phone have just changed", reason="rights", hint="try it again")
         connection.note_use(token)
         assert route.handler is not None
-        found = (
-            await route.handler(Request(token, rights, args, peer.pids, self._parts.operations))
-            if tokens.is_valid(token)
-            else None
-        )
+        if not tokens.is_valid(token):
+            raise _no_token()
+        work = partial(route.handler, Request(token, rights, args, peer.pids, self._parts.operations, secret))
+        # An agent's limits are found by its process, so its request must not outlast that, or get another's reply.
+        if route.method == "POST" and self._parts.operations.check("api", {}, peer.pids) is None:
+            found = await self._once(route, token.id, args, work)
+        else:
+            found = await work()
         if found is None or (route.method == "GET" and not tokens.is_valid(token)):
             raise _no_token()
         if isinstance(found, Stream) and quart.request.method != "HEAD":
@@ -362,14 +385,18 @@ async def _arguments(route: Route, in_path: dict[str, str]) -> dict[str, Any]:
     return given | in_path
 
 
+async def _in_time(route: Route, work: Work) -> object:
+    with trio.move_on_after(math.inf if route.is_long else HANDLER_S):
+        return await work()
+    raise Unreachable(f"the request was not done within {HANDLER_S:.0f} s")
+
+
 async def _view(route: Route, run: _Run, /, **in_path: str) -> quart.Response:
     scope: Any = quart.request.scope
     try:
-        with trio.move_on_after(math.inf if route.is_long else HANDLER_S):
-            return _reply(route.status, await run(route, scope["exchange"], in_path))
+        return _reply(route.status, await _in_time(route, partial(run, route, scope["exchange"], in_path)))
     except MeshError as error:
         return _error(401 if isinstance(error, _Unauthorized) else outside(error).http_status, error)
-    return _error(504, OurFault(f"the request was not done within {HANDLER_S:.0f} s"))
 
 
 def _reply(status: int, found: object, more: Mapping[str, str] | None = None) -> quart.Response:

@@ -11,16 +11,12 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Literal
 
-import trio
-
 from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.limits.hold.stop import Ask, Outcome, Row, pause_session, resume_all, resume_session, stop_all, stop_task
 from node.web.route import Request, Route, no_consent, pass_on
 from node.web.tokens import CHOOSE
 
-FINISH_S = 120.0
-"""Seconds for which a stop goes on after its caller has left, as a phone does that is put away."""
 _WHO_RESUMES = "Needs `manage`, or `choose` for a phone's own."
 
 
@@ -94,14 +90,10 @@ async def _resume_all(request: Request) -> Outcome:
     return await resume_all(_ask_for(request))
 
 
-async def _finished(work: Callable[[Request], Awaitable[Outcome]], request: Request) -> object:
-    with trio.move_on_after(FINISH_S, shield=True):
-        outcome = await work(request)
-        stopped = [one.json() for one in outcome.stopped]
-        return {"stopped": stopped, "lines": outcome.lines(), "warnings": outcome.warnings}
-    raise Refused(
-        f"this was not done within {FINISH_S:.0f} s", reason="limit", hint="see what still runs, and repeat it"
-    )
+async def _reported(work: Callable[[Request], Awaitable[Outcome]], request: Request) -> object:
+    outcome = await work(request)
+    stopped = [one.json() for one in outcome.stopped]
+    return {"stopped": stopped, "lines": outcome.lines(), "warnings": outcome.warnings}
 
 
 def stop_routes() -> list[Route]:
@@ -126,7 +118,7 @@ def stop_routes() -> list[Route]:
     )
     fields = {_stop_session: {"now": bool}, _stop_all: {"now": bool}}
     routes = [
-        Route("POST", path, right, partial(_finished, work), summary, fields.get(work, {}))
+        Route("POST", path, right, partial(_reported, work), summary, fields.get(work, {}))
         for path, right, work, summary in table
     ]
     summary = "List the commands that a session has left in the background. With `pid`, first end that one."

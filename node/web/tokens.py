@@ -308,6 +308,10 @@ class TokenStore:
     def _handovers(self, secret: str) -> list[str]:
         return [digest for digest, (ticket, _) in self._codes.items() if ticket.secret == secret]
 
+    def has_code(self, code: str) -> bool:
+        """Return whether a code waits to be used."""
+        return _digest(code) in self._codes
+
     def take_code_untrusted(self, code: str) -> Ticket | None:
         """Use up a code; None if it is unknown, used or too old."""
         ticket, until_ms = self._codes.pop(_digest(code), (None, 0))

@@ -198,12 +198,3 @@ def test_sessions_of_a_machine_that_is_away_are_marked(page: Page, machines: lis
     page.find("a.session.stale", "machine away")
     page.go("machines")
     page.find(".map .away", "mini")
-
-
-def test_after_a_restart_of_the_node_the_page_says_how_to_log_in(page: Page, machines: list[Node]):
-    laptop, address = machines[0], page.browser.evaluate("location.host")
-    laptop.end()
-    page.find(".banner", "Connection lost")
-    laptop.up("--api", address)
-    page.find(".gate", "hivemesh dashboard")
-    assert page.browser.evaluate("sessionStorage.length + localStorage.length") == 0

@@ -65,6 +65,7 @@ class SpendHandlers:
             warnings.append("some use is not recorded: a transcript is missing, has only a total, or cannot be read")
         return {
             "since": rfc3339(since_ms),
+            "today": ledger.calendar.day_of(ledger.clock().wall_ms // SLOT_MS).isoformat(),
             "by": by,
             "project": project,
             "total_usd": sum(one.micro for one in sums) / 1_000_000,

@@ -1,49 +1,65 @@
 // Requests to the node, and the token that goes with them.
 // A tab has its token in sessionStorage. It is in localStorage too, for other tabs, if it is a phone's or the node has named this origin as safe.
 
+import { dropDrafts, stored } from "./drafts.js";
 import { checkListener } from "./proof.js";
 import { redraw, state } from "./state.js";
 
 const TOKEN = "hivemesh.token";
 export const PICTURES = "hivemesh.pictures";
 export const SEEN = "hivemesh.seen";
-export const DRAFTS = "hivemesh.drafts";
 /** A browser sends a cookie to every port of a host, so its name has the port. */
 const HANDOVER = `hivemesh.handover.${location.port}`;
 const ANSWER_MS = 120_000;
+/** A repeat joins the work of the first request, so a line that may be dead is given up early. */
+const POST_MS = 15_000;
+const REPEAT_MS = 1000;
 /** Elsewhere TLS proves the listener, or the browser has no cryptography with which to check it. */
 const ON_LOOPBACK = isSecureContext && location.protocol === "http:";
+/** Tells the other tabs of a logout. A tab without a stream could not tell that from a restart of the node. */
+const logouts = new BroadcastChannel("logouts");
 let token = null;
 
-/** Use the browser's storage; where it is switched off, nothing outlives the page. */
-export function stored(use) {
-  try {
-    return use();
-  } catch {
-    return null;
-  }
-}
+logouts.addEventListener("message", ({ data }) => forget(data, true));
 
 export const path = (...parts) => `/api/${parts.map(encodeURIComponent).join("/")}`;
 export const get = async (url, signal) => (await request(url, { signal })).json();
-export const post = async (url, body = {}) => (await request(url, posting(body))).json();
+export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+export const isOnPhone = () => (state.me ? state.me.kind === "device" : location.protocol === "https:" || !["127.0.0.1", "localhost", "[::1]"].includes(location.hostname));
 export const keptToken = () => stored(() => localStorage.getItem(TOKEN));
-const posting = (body) => ({ method: "POST", body: JSON.stringify(body), headers: { "Content-Type": "application/json" } });
+const posting = (body, headers) => ({ method: "POST", body: JSON.stringify(body), headers: { "Content-Type": "application/json", ...headers } });
 
-async function send(url, options, hint) {
+/** Repeat a request until the node answers. By its key, the node acts once and gives each repeat the same reply. */
+export async function post(url, body = {}) {
+  const headers = { "Idempotency-Key": crypto.getRandomValues(new Uint32Array(4)).join("-") };
+  const pressedAt = Date.now();
+  for (;;) {
+    try {
+      const response = await request(url, { ...posting(body, headers), signal: AbortSignal.timeout(POST_MS) });
+      return await response.json();
+    } catch (error) {
+      // A server's error that has no kind is that of a proxy.
+      if (error.kind || error.status < 500) throw error;
+    }
+    await pause(REPEAT_MS);
+    headers["Idempotency-Age"] = Math.max(1, Math.ceil((Date.now() - pressedAt) / 1000));
+  }
+}
+
+async function send(url, options) {
   const signal = options.signal ?? AbortSignal.timeout(ANSWER_MS);
   const response = await fetch(url, { ...options, signal, credentials: "omit", cache: "no-store", redirect: "error" }).catch(() => {
-    throw Object.assign(new Error("The machine did not answer."), { hint });
+    throw new Error("The machine did not answer.");
   });
   if (response.ok) return response;
-  const { error } = await response.json().catch(() => ({}));
+  const { error } = response.headers.get("Content-Type") === "application/json" ? await response.json() : {};
   throw Object.assign(new Error(), { message: `The machine answered with status ${response.status}.`, ...error, status: response.status });
 }
 
 async function sendWith(secret, url, options) {
   if (secret && ON_LOOPBACK) await checkListener(secret, (body) => send(path("proof"), { ...posting(body), signal: options.signal }));
   const headers = { ...options.headers, ...(secret && { Authorization: `Bearer ${secret}` }) };
-  return send(url, { ...options, headers }, options.body && "It may have received the request. Check before you try again.");
+  return send(url, { ...options, headers });
 }
 
 /**
@@ -53,7 +69,7 @@ async function sendWith(secret, url, options) {
 export async function request(url, options = {}) {
   const sent = token;
   try {
-    return Object.assign(await sendWith(sent, url, options), { forgetToken: () => forget(sent) });
+    return Object.assign(await sendWith(sent, url, options), { forgetToken: () => forget(sent, true) });
   } catch (error) {
     if (error.status !== 401 || !sent) throw error;
     forget(sent);
@@ -73,6 +89,9 @@ export function findToken() {
   const mayTake = !ON_LOOPBACK || "direct" in document.documentElement.dataset;
   return use(stored(() => sessionStorage.getItem(TOKEN)) ?? (mayTake ? keptToken() : null));
 }
+
+/** Take over a later login of this browser. */
+export const resumeLogin = () => use(keptToken());
 
 export async function logIn(code) {
   token = null;
@@ -96,9 +115,8 @@ export async function takeHandover() {
   const cookies = ON_LOOPBACK ? [] : (stored(() => document.cookie.split("; ")) ?? []);
   const code = cookies.find((cookie) => cookie.startsWith(`${HANDOVER}=`))?.slice(HANDOVER.length + 1);
   if (!code) return null;
-  const error = await logIn(code).catch((error) => error);
-  // Without an answer, the code may still work at the next start.
-  if (!error || error.status) leaveHandover("", 0);
+  await logIn(code).catch(() => {});
+  leaveHandover("", 0);
   return token;
 }
 
@@ -108,17 +126,21 @@ export async function logOut() {
   while (token) {
     const ending = token;
     await revoke(ending);
-    forget(ending);
+    forget(ending, true);
+    // oxlint-disable-next-line unicorn/require-post-message-target-origin
+    logouts.postMessage(ending);
   }
 }
 
-/** Drop a token that has ended. Go on with a newer login of this browser, or else drop all that the token showed. */
-function forget(ended) {
+/** Drop a token that has ended. Go on with a newer login of this browser, or else drop all that the token showed. Drafts outlast only a restart of the node. */
+function forget(ended, isRevoked = false) {
   if (ended !== token) return;
   if (keptToken() === token) stored(() => localStorage.removeItem(TOKEN));
   if (use(keptToken())) return;
   leaveHandover("", 0);
-  stored(() => [localStorage, sessionStorage].forEach((storage) => [PICTURES, DRAFTS, SEEN].forEach((key) => storage.removeItem(key))));
+  if (isRevoked || isOnPhone()) dropDrafts();
+  stored(() => [localStorage, sessionStorage].forEach((storage) => [PICTURES, SEEN].forEach((key) => storage.removeItem(key))));
+  state.hasLapsed = !isRevoked;
   Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, ready: [], tasks: null, peers: null, topology: null, hold: null });
   redraw();
 }

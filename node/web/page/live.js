@@ -1,6 +1,6 @@
 // Keeps the state equal to the node's by its stream of events, and connects again when that breaks.
 
-import { get, path, request } from "./api.js";
+import { get, path, pause, request } from "./api.js";
 import { tabWish } from "./notify.js";
 import { now, redraw, state } from "./state.js";
 
@@ -84,8 +84,6 @@ async function listen(stop) {
     cut();
   }
 }
-
-const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 async function follow(stop) {
   for (let waitMs = 250; ; waitMs = Math.min(2 * waitMs, RETRY_MS_MAX)) {

@@ -1,7 +1,8 @@
 // Entry of the page: login, the frame around the views, and the choice of a view by the address.
 
-import { findToken, keptToken, logIn, logOut, stored, takeHandover } from "./api.js";
+import { findToken, isOnPhone, keptToken, logIn, logOut, resumeLogin, takeHandover } from "./api.js";
 import { h, patch } from "./dom.js";
+import { keepDrafts, stored } from "./drafts.js";
 import { age, clock, counted } from "./format.js";
 import { guarded } from "./guard.js";
 import { help, onKey, showHelp } from "./keys.js";
@@ -101,17 +102,19 @@ function followLink({ target }) {
 }
 
 function loggedOut() {
-  const onPhone = state.me ? state.me.kind === "device" : location.protocol === "https:" || !["127.0.0.1", "localhost", "[::1]"].includes(location.hostname);
+  const onPhone = isOnPhone();
+  const why = onPhone ? "This phone's login was revoked, or has expired." : "HiveMesh has restarted, or this login has expired. Keep this tab open: it has your unsent text, and continues after your next login.";
   return h("main.gate",
     logo,
     h("h1", "You are logged out"),
+    state.hasLapsed && h("p", why),
     problem(state.refusal),
     keptToken() && h("p", h("a", { href: "/" }, "Continue with this browser's login")),
     navigator.standalone && h("p", "If Safari is still logged in, open the page there and add it to the Home Screen again."),
     h("p.dim", "For a new link, run this on the machine:"),
     h("pre", onPhone ? "hivemesh dashboard phone" : "hivemesh dashboard"),
-    // An installed page has no address bar.
-    onPhone && h("input", { type: "url", placeholder: "Or paste the link here", "aria-label": "Link for pairing", autocomplete: "off", onchange: followLink }));
+    // An installed page has no address bar, and a login behind a forwarded port reaches no other tab.
+    (onPhone || state.hasLapsed) && h("input", { type: "url", placeholder: "Or paste the link here", "aria-label": "Link for logging in", autocomplete: "off", onchange: followLink }));
 }
 
 // A view that fails must not leave an old state on the screen.
@@ -132,6 +135,7 @@ function draw() {
   const title = `${mark}${state.connection === "out" ? "Logged out" : label} · HiveMesh`;
   if (document.title !== title) document.title = title;
   const ready = state.sessions && state.inbox && state.tasks && state.peers && state.status;
+  if (ready) keepDrafts();
   const frame = () =>
     h("div.frame", { class: state.connection },
       side(),
@@ -180,6 +184,7 @@ if (theme) document.documentElement.dataset.theme = theme;
 state.route = readRoute();
 onRedraw(draw);
 addEventListener("hashchange", navigate);
+addEventListener("storage", () => state.hasLapsed && state.connection === "out" && resumeLogin() && connect());
 addEventListener("keydown", onKey);
 setInterval(() => document.hidden || redraw(), 1000);
 start();

@@ -1,6 +1,6 @@
 // Starts a phone's service worker, and shows the notifications of a desktop's open tab, which need no push service.
 
-import { stored } from "./api.js";
+import { stored } from "./drafts.js";
 import { cut, link, sessionLink, sessionTitle } from "./format.js";
 import { machineName, state } from "./state.js";
 import { visible } from "./text.js";

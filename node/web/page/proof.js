@@ -13,7 +13,8 @@ export async function checkListener(token, ask) {
   // Computed first, so that the request follows the proof at once.
   const expected = await sign(`proof ${challenge}`);
   const response = await ask({ fingerprint: await sign("fingerprint"), challenge });
-  const reply = await response.json().catch(() => null);
+  // A reply that breaks off is a fault of the line, and no sign of another program.
+  const reply = await new Response(await response.text()).json().catch(() => null);
   if (reply?.proof !== expected) {
     throw Object.assign(new Error("Another program answers at this address. Close this tab."), { status: response.status });
   }

@@ -7,6 +7,8 @@ export const state = {
   heardAt: null,
   /** The node's last refusal of a login or of the stream. */
   refusal: null,
+  /** The login has ended without a logout, as by a restart of the node. */
+  hasLapsed: false,
   /** The token's kind and rights. */
   me: null,
   /** The parts of the address, as in ["tasks", ID, "diff"]. */
@@ -28,7 +30,7 @@ export const state = {
   skewMs: 0,
 };
 
-/** Typed text by the name of its field; it outlives the field, but not the tab. */
+/** Typed text by the name of its field; it outlives the field. */
 export const drafts = new Map();
 
 export const now = () => Date.now() + state.skewMs;

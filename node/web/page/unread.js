@@ -1,6 +1,7 @@
 // Which sessions have news that this browser has not shown.
 
-import { SEEN, stored } from "./api.js";
+import { SEEN } from "./api.js";
+import { stored } from "./drafts.js";
 import { statusOf } from "./format.js";
 
 const SESSIONS_MAX = 500;

@@ -1,9 +1,11 @@
 // Small parts that several views use.
 
+import { get, path } from "./api.js";
 import { withChangesMarked } from "./calls.js";
 import { h } from "./dom.js";
 import { words } from "./format.js";
 import { isArmed } from "./guard.js";
+import { resource } from "./resource.js";
 import { absentLabels, drafts, redraw, state } from "./state.js";
 import { errorText } from "./wording.js";
 
@@ -140,17 +142,27 @@ export async function openAfter(request, linkOf) {
 }
 
 const modules = new Map();
+const RELOAD_MS = 5000;
+
+/** A browser remembers a failed import, also of a file's own imports, so only a reload tries again. It waits until the node answers, and no request runs. */
+function reloadSoon() {
+  const isIdle = () => ![...actions.values()].some(({ busy }) => busy);
+  if (performance.now() > RELOAD_MS) resource("reload", () => get(path("me")).then(() => isIdle() && location.reload()), { maxAgeMs: RELOAD_MS });
+}
 
 /** A function of a file in views/ that is fetched when it is first drawn, so that the first view stays small. */
 export function lazy(file, name, meanwhile = (text) => h("div.pane", text)) {
   return (...args) => {
-    if (!modules.has(file)) {
+    if (!modules.has(file) && state.connection !== "lost") {
       modules.set(file, {});
-      const failed = () => ({ error: { message: "This part of the page could not be loaded.", hint: "Reload the page." } });
-      import(`./views/${file}.js`).catch(failed).then((module) => (modules.set(file, module), redraw()));
+      import(`./views/${file}.js`).catch((error) => ({ error })).then((module) => (modules.set(file, module), redraw()));
     }
-    const module = modules.get(file);
-    return module[name] ? module[name](...args) : meanwhile(problem(module.error) ?? loading());
+    const module = modules.get(file) ?? {};
+    if (module[name]) return module[name](...args);
+    // Any other error would come again.
+    if (module.error instanceof TypeError) reloadSoon();
+    else if (module.error) return meanwhile(problem({ message: `This part of the page could not be loaded: ${module.error.message}` }));
+    return meanwhile(loading());
   };
 }
 

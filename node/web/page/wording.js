@@ -39,8 +39,11 @@ const RIGHTS = {
 
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-/** The class of a text that begins with a machine's name, which gets no capital. */
-export const named = (text) => [state.status?.node, ...(state.peers ?? [])].some((machine) => text.startsWith(`${machine?.name} `)) && "named";
+/** The class of a text that begins with a machine's name, a quotation or a path, which gets no capital. */
+export function named(text) {
+  const isName = [state.status?.node, ...(state.peers ?? [])].some((machine) => text.startsWith(`${machine?.name} `));
+  return (isName || /^\P{L}/u.test(text)) && "named";
+}
 
 export const details = (...texts) => h("details.more-text", h("summary", "Details"), texts.map((text) => text && h("p", text)));
 

@@ -15,11 +15,17 @@ import { outcome } from "./say.js";
 
 const LINES_SHOWN = 1500;
 const LINE_CHARS = 2000;
-/** For each agent: its notes, how many lines are drawn, and how often the person asked for a new diff. It never changes under their notes by itself. */
+/** For each agent: how many lines are drawn, and how often the person asked for a new diff. It never changes under their notes by itself. */
 const reviews = new Map();
 const drawn = new WeakMap();
 
-const noteName = (to, file, line) => JSON.stringify(["note", to.name, file.commit, file.path, line.before, line.after, cut(line.text, 200)]);
+/** A note is a draft whose name has all that its message needs, so it outlasts a reload and a change of the diff. */
+const noteName = (to, { commit, path }, { before, after, text }) => `note ${to.name} ${JSON.stringify({ commit, path, line: { before, after, text: cut(text, 200) } })}`;
+
+function notesTo(to) {
+  const start = `note ${to.name} `;
+  return [...drafts].filter(([name]) => name.startsWith(start)).map(([name, text]) => ({ ...JSON.parse(name.slice(start.length)), name, text }));
+}
 
 function lineRow(line, path, write) {
   const props = write && line.kind !== "hunk" && {
@@ -35,18 +41,18 @@ function lineRow(line, path, write) {
     h("code", colouredLine(cut(line.text, LINE_CHARS), line.marked, path)));
 }
 
-function noteBox(review, name, place) {
-  const remove = () => (review.notes.delete(name), drafts.delete(name), redraw());
+function noteBox(name, place) {
+  const remove = () => (drafts.delete(name), redraw());
   return h("div.note", { key: name },
     place && h("p.hint", place),
     field("textarea", name, { rows: 2, placeholder: "Your note on this line", "aria-label": "Your note on this line" }),
     button("Remove", remove, { class: "quiet" }));
 }
 
-function fileView(to, review, file, count, placed) {
+function fileView(to, file, count, placed) {
   const rows = file.lines.slice(0, count).map((line) => {
     const write = (name) => {
-      review.notes.set(name, { path: file.path, commit: file.commit, line });
+      drafts.set(name, draft(name));
       redrawNow();
       document.activeElement.closest(".code")?.nextElementSibling?.querySelector("textarea")?.focus();
     };
@@ -55,7 +61,7 @@ function fileView(to, review, file, count, placed) {
       drawn.set(line, { refused: to.refused, name, row: lineRow(line, file.path, to.refused === "" && (() => write(name))) });
     }
     const { name, row } = drawn.get(line);
-    return [row, review.notes.has(name) && placed.add(name) && noteBox(review, name)];
+    return [row, drafts.has(name) && placed.add(name) && noteBox(name)];
   });
   return h("section.panel.file", { key: `${file.commit} ${file.path}` }, h("header", h("h3", pathLine(file.path)), changedLines(file)), h("div", rows));
 }
@@ -81,16 +87,16 @@ function sectionTitle({ commit, subject, commits, files }) {
 
 /** The diff is fetched again when `version` changes. With `isAway`, the caller has said why that may fail. */
 export function diffView(to, url, version = "", isAway = false) {
-  if (!reviews.has(to.name)) reviews.set(to.name, { notes: new Map(), lines: LINES_SHOWN, version: 0 });
+  if (!reviews.has(to.name)) reviews.set(to.name, { lines: LINES_SHOWN, version: 0 });
   const review = reviews.get(to.name);
   const load = () => get(url).then((found) => ({ ...found, sections: [...(found.commits ?? []), found].map(withFiles) }));
   const { value, error } = resource(`diff ${to.name}`, load, { version: `${review.version} ${version}` });
   const sending = action(`notes ${to.name}`);
-  const notes = [...review.notes].map(([name, note]) => ({ ...note, name, text: draft(name) })).filter((note) => note.text.trim());
+  const notes = notesTo(to).filter((note) => note.text.trim());
   const off = sending.blocked || !notes.length || to.refused !== "";
   const send = (answers) => off || sending.run(async () => {
     const sent = await to.send(notesMessage(notes), { answers });
-    for (const { name, text } of notes) if (draft(name) === text) (review.notes.delete(name), drafts.delete(name));
+    for (const { name, text } of notes) if (draft(name) === text) drafts.delete(name);
     return sent;
   }, { answers });
   const placed = new Set();
@@ -98,21 +104,21 @@ export function diffView(to, url, version = "", isAway = false) {
   const filesOf = (section) => section.files.map((file) => {
     const count = left;
     left -= file.lines.length + 5;
-    return count > 0 && fileView(to, review, file, count, placed);
+    return count > 0 && fileView(to, file, count, placed);
   });
   const sections = value?.sections.map((section) => [
     sectionTitle(section),
     filesOf(section),
     section.cut && h("div.banner.amber", "This is only the start of the diff.", details("To see all of it: " + (section.commit ? `git show ${section.commit}` : "hivemesh diff"))),
   ]);
-  const adrift = [...review.notes].filter(([name]) => value && !placed.has(name));
+  const adrift = notesTo(to).filter(({ name }) => value && !placed.has(name));
   const hint = to.refused === "" ? "Pick a line for a note." : !isAway && to.whyNot;
   return form("review", send,
     !isAway && problem(error),
     (value?.notes ?? []).map((note) => banner({ class: "hint amber" }, note, "This diff may be incomplete.")),
     sections ?? (!error && loading()),
     left < -5 && button("Show more lines", () => ((review.lines += LINES_SHOWN), redraw())),
-    adrift.map(([name, { path, line }]) => noteBox(review, name, `${path}, line ${line.after ?? line.before}, which has changed since`)),
+    adrift.map(({ name, path, line }) => noteBox(name, `${path}, line ${line.after ?? line.before}, which has changed since`)),
     h("footer",
       problemOrQuestion(sending, send),
       notes.length > 0 && h("details", h("summary", "The message"), h("pre", notesMessage(notes))),

@@ -33,19 +33,13 @@ function jobRow(/** @type {Job} */ job, chosen) {
       h("span.dim.number", age(job.created))));
 }
 
-/** Seconds that one Accept waits for the check of a merge. A proxy may end a longer request. */
-const CHECK_WAIT_S = 45;
-
-/** The next request finds the same check. */
-const patiently = (url, body) => post(url, body).catch((error) => (error.reason === "checking" ? patiently(url, body) : Promise.reject(Object.assign(error, { body }))));
-
 /** The outcome of Accept: its warnings, or its refusal with the ways on. */
-function accepted(/** @type {Job} */ job, { error, result }, send) {
-  const again = (more) => () => send("accept", { ...error.body, ...more });
+function accepted(/** @type {Job} */ job, { error, result, sent }, send) {
+  const again = (more) => () => send("accept", { ...sent.body, ...more });
   const offer = (...ways) => confirmation(`accept ${job.job} ${error.reason}`, error.message, ...ways);
   const mayHaveMoved = job.base.moved || !job.repository;
   if (error?.reason === "runs_later") return offer("Yes, accept it", again({ yes_executes: true }));
-  if (error?.reason === "conflict" && mayHaveMoved && !error.body.update) return offer("Have an agent resolve it", again({ update: true, no_check: false }));
+  if (error?.reason === "conflict" && mayHaveMoved && !sent.body.update) return offer("Have an agent resolve it", again({ update: true, no_check: false }));
   if (error?.reason === "check_failed")
     return offer("Have an agent fix it", again({ update: true }), button("Accept it as it is", () => confirm("Merge it although the check fails?") && again({ no_check: true })(), { class: "danger" }));
   if (error) return problem(error);
@@ -71,11 +65,11 @@ function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
   const acting = action(name);
   const offered = (step ?? job).actions.filter((one) => !one.refused && !OF_GATE.includes(one.do) && may(one.do === "cancel" ? "work" : "always"));
   const text = draft(name).trim();
-  const send = (verb, body) => acting.run(() => patiently(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), verb);
+  const send = (verb, body) => acting.run(() => post(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), { verb, body });
   const press = (/** @type {Action} */ one) => {
     const target = one.do === "accept" ? `merge this job${job.base.branch ? ` into ${job.base.branch}` : ""}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
-    send(one.do, one.do === "accept" ? { wait_s: CHECK_WAIT_S, updated: job.line } : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
+    send(one.do, one.do === "accept" ? { updated: job.line } : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
   };
   const kinds = { accept: "primary", cancel: "danger", discard: "danger" };
   return [
@@ -86,7 +80,7 @@ function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
     !step && job.state === "ready" && job.deliver !== "pr" && !may("always") && explained("Accept it on the machine where you started it.", `hivemesh job accept ${job.job.slice(0, 12)}`),
     acting.busy && !step && job.state === "ready" && job.base.moved && h("p.dim", "The branch has moved, so a merge is checked first."),
     acting.result?.at_next_call === false && step?.stage === "write" && h("p.banner.amber", "Its agent cannot take this now, so the message waits. Cancel stops the step."),
-    acting.sent === "accept" ? accepted(job, acting, send) : problem(acting.error),
+    acting.sent?.verb === "accept" ? accepted(job, acting, send) : problem(acting.error),
   ];
 }
 

@@ -1,7 +1,8 @@
 // What a paired phone does while its page is open: it keeps its subscription to Web Push alive, closes the notifications
 // of answered requests, and leaves a code for the installed page.
 
-import { get, leaveHandover, path, post, stored } from "../api.js";
+import { get, leaveHandover, path, post } from "../api.js";
+import { stored } from "../drafts.js";
 import { h } from "../dom.js";
 import { link } from "../format.js";
 import { worker } from "../notify.js";

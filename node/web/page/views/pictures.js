@@ -1,13 +1,11 @@
 // Small copies of the pictures that this browser has sent. They are kept here, because no route reads a file of a machine.
 
-import { PICTURES, stored } from "../api.js";
-import { state } from "../state.js";
+import { PICTURES } from "../api.js";
+import { storage, stored } from "../drafts.js";
 
 const SIDE_PX = 640;
 const KEPT_CHARS = 1_500_000;
 
-// Another program may get the port of a desktop's page, and with it all that outlives the tab.
-export const storage = () => (state.me?.kind === "device" ? localStorage : sessionStorage);
 const kept = () => stored(() => JSON.parse(storage().getItem(PICTURES))) ?? [];
 
 export const pictureAt = (path) => kept().find((picture) => picture.path === path)?.url;

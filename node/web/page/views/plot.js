@@ -4,7 +4,6 @@ import { get, path } from "../api.js";
 import { h } from "../dom.js";
 import { compact, counted, dollars, spent } from "../format.js";
 import { resource } from "../resource.js";
-import { now } from "../state.js";
 
 const DAY_MS = 86_400_000;
 const MEASURES = {
@@ -15,11 +14,11 @@ const MEASURES = {
 export const spendBy = (by, count, maxAgeMs = 30_000) => resource(`spend ${by} ${count}`, () => get(`${path("spend")}?by=${by}&days=${count}`), { maxAgeMs });
 export const dayName = (key) => new Date(key).toLocaleDateString("en", { month: "short", day: "numeric", timeZone: "UTC" });
 
-/** List every day up to today, also those without use. The node's calendar may be ahead of the browser's. */
+/** List every day up to today in the node's time zone, also those without use. */
 export function days(spend, count) {
   const byKey = new Map(spend.rows.map((row) => [row.key, row]));
   const times = spend.rows.map((row) => Date.parse(row.key)).filter(Number.isFinite);
-  const last = Math.max(Math.floor((now() - new Date().getTimezoneOffset() * 60_000) / DAY_MS) * DAY_MS, ...times);
+  const last = Math.max(Date.parse(spend.today), ...times);
   const length = Math.min(count + 2, Math.max(count, (last - Math.min(last, ...times)) / DAY_MS + 1));
   return Array.from({ length }, (_, at) => {
     const key = new Date(last - (length - 1 - at) * DAY_MS).toISOString().slice(0, 10);

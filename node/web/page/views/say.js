@@ -1,23 +1,20 @@
 // Messages to an agent: to a session, or to a finished task, which a new task then continues.
 
-import { DRAFTS, get, path, post, stored } from "../api.js";
+import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { isPaused, link } from "../format.js";
 import { resource } from "../resource.js";
-import { drafts, machineName, may, redraw } from "../state.js";
+import { drafts, machineName, may, redraw, state } from "../state.js";
 import { action, button, draft, field, form, openAfter, refusal } from "../widgets.js";
 import { explained, remark } from "../wording.js";
-import { storage } from "./pictures.js";
+import { upload } from "./attach.js";
 import { problemOrQuestion } from "./question.js";
 
 const AGAIN_MS = 2000;
 const WAY_MS = 10_000;
-const DRAFTS_MAX = 20;
 const STATES = { handed: "The agent has it.", delivered: "Delivered." };
 /** The files of each message box. Each has a `name`, and the `part` that is sent, then a `path` or an `error`. */
 const attached = new Map();
-/** The text of each message box as this tab has last stored it. */
-const saved = new Map();
 let uploading = Promise.resolve();
 
 /** Say what has become of a message that `send` has returned. Its machine is asked again while it waits. */
@@ -63,15 +60,15 @@ function attach(to, chosen) {
     const entry = { name: file.name, part: 0 };
     attached.set(to.name, [...filesOf(to), entry]);
     const progress = (part) => ((entry.part = part), redraw(), filesOf(to).includes(entry));
-    uploading = uploading.then(() => import("./attach.js")).then(({ upload }) => upload(to.filesTo, file, progress))
+    uploading = uploading.then(() => upload(to.filesTo, file, progress))
       .then((where) => (entry.path = where), (error) => (entry.error = error)).then(redraw);
   }
   redraw();
 }
 
 function fileRow(to, file) {
-  const state = file.error ? `was not attached: ${file.error.message}` : file.path ? "is attached" : `${Math.round(100 * file.part)}%`;
-  return h("p.attached", { class: file.error ? "problem" : "hint", role: file.error && "alert" }, h("span", `${file.name} ${state}`),
+  const progress = file.error ? `was not attached: ${file.error.message}` : file.path ? "is attached" : `${Math.round(100 * file.part)}%`;
+  return h("p.attached", { class: file.error ? "problem" : "hint", role: file.error && "alert" }, h("span", `${file.name} ${progress}`),
     button("Remove", () => detach(to, [file]), { class: "quiet", "aria-label": `Remove ${file.name}` }));
 }
 
@@ -95,25 +92,12 @@ function fileHandlers(to) {
   };
 }
 
-/** Restore a draft when its box is first drawn, and store it after each change. */
-function keepDraft(name) {
-  if (saved.get(name) === draft(name)) return;
-  const kept = stored(() => new Map(JSON.parse(storage().getItem(DRAFTS)))) ?? new Map();
-  if (!saved.has(name) && kept.has(name)) drafts.set(name, kept.get(name));
-  saved.set(name, draft(name));
-  kept.delete(name);
-  if (draft(name)) kept.set(name, draft(name));
-  stored(() => (kept.size ? storage().setItem(DRAFTS, JSON.stringify([...kept].slice(-DRAFTS_MAX))) : storage().removeItem(DRAFTS)));
-}
-
 /** Bring along what was written to the session that this one has replaced. Its attached files stay behind. */
 function inheritDraft(to) {
   const [former, name] = [boxName({ name: to.formerName }), boxName(to)];
-  keepDraft(former);
   if (!draft(former) || draft(name)) return;
   drafts.set(name, draft(former));
   drafts.delete(former);
-  [former, name].forEach(keepDraft);
 }
 
 // For browsers without `field-sizing`; the others fit the box exactly.
@@ -125,7 +109,6 @@ export const boxName = (to) => `say ${to.name}`;
 export function sayBox(to, request) {
   const name = boxName(to);
   const holdsTurn = ["dialog", "there"].includes(request?.mode) && !request.wakes;
-  keepDraft(name);
   if (to.formerName) inheritDraft(to);
   const saying = action(name);
   const said = saying.result && outcome(saying.result);
@@ -138,8 +121,9 @@ export function sayBox(to, request) {
     const message = [text, ...files.map((file) => `Attached file: \`${file.path}\``)].filter(Boolean).join("\n");
     const sent = await to.send(message, { ownWords: true, answers });
     if (draft(name) === text) drafts.delete(name);
-    keepDraft(name);
     detach(to, files);
+    // The column is reversed, so 0 is its end.
+    document.querySelector(".of-session .log")?.scrollTo(0, 0);
     return sent;
   }
   const say = (answers) => isOff() || saying.run(() => send(answers), { answers });
@@ -152,7 +136,8 @@ export function sayBox(to, request) {
       field("textarea", name, { rows: rowsFor(draft(name)), placeholder: "Write to the agent", "aria-label": "Message to the agent", "data-key": "i" }),
       to.filesTo && attachButton(to),
       h("span.hint.grow", request && draft(name) && `Send does not answer the request${holdsTurn ? ": the message waits for the turn's end" : ""}.`),
-      h("button", { class: !request && "primary", "aria-disabled": String(isOff()) }, "Send")),
+      h("button", { class: !request && "primary", "aria-disabled": String(isOff()) }, saying.busy ? "Sending…" : "Send")),
+    state.connection === "lost" && draft(name) && h("p.hint.toned.red", saying.busy ? "No connection. Still trying; it will not arrive twice." : "No connection. Your text is kept until you can send it."),
     problemOrQuestion(saying, say),
     h("p.hint", { role: "status" }, !draft(name) && said, note && `${note}.`));
 }

@@ -2,6 +2,7 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
+import { remarksOn } from "../drafts.js";
 import { age, clock, compact, dollars, duration, hasOwnChanges, healthOf, isPaused, link, sessionLink, sessionTitle, statusOf } from "../format.js";
 import { resource } from "../resource.js";
 import { agentName, belongsTo, byUrgency, machineName, may, projectName, redraw, successorOf } from "../state.js";
@@ -118,7 +119,7 @@ export function sessionDetail(listedRow, id, part, searching) {
     !row.stale && (row.findings ?? []).map((finding) => h("div.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, h("div.sentence", finding.text))),
     row.no_hooks === "setup" && !requests.some(({ item }) => item.kind === "problem") && h("p.banner.amber", "Restart this session: it was open during the setup, so it cannot be answered or stopped from here."),
     row.session && backgroundLine(row),
-    started?.terminal === id && started.notes.map(remark),
+    remarksOn(id).map(remark),
     shown === "conversation" && talk(),
     shown === "terminal" && terminalView(row.terminal, started?.terminal === id && part === "terminal"),
     shown === "diff" && (wide.matches && row.session ? h("div.beside", h("div.pane", talk()), h("div.pane", changes())) : changes()));

@@ -75,7 +75,7 @@ function report(spend) {
   return [
     doubts.map((text) => banner({ class: "amber" }, text, "These figures may be wrong or incomplete.")),
     h("dl.figures",
-      figure("Today", spent(rows.at(-1))),
+      figure("Today", spent(rows.find((row) => row.key === spend.today))),
       figure(`${period} days`, spent({ usd: spend.total_usd, approximate: spend.approximate })),
       figure("A day", spent({ usd: spend.total_usd / period, approximate: spend.approximate })),
       figure("Tokens", compact(spend.tokens))),

@@ -2,6 +2,7 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
+import { keepRemarks } from "../drafts.js";
 import { link } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, machineName, may, redraw, state } from "../state.js";
@@ -48,11 +49,12 @@ function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
   if (!may(right)) return detail(frame, empty(`This login may not start ${noun}s`));
   const starting = action(`start ${noun}`);
   const off = starting.blocked || !ready;
-  // A repeated request must not forget the answer that it brings.
+  // "Ask again" must not erase the answer that a request brings.
   const asking = (answers) => route !== "start" && { asks: true, answers, ...(answers && { install: null }) };
   const start = (answers) =>
     starting.run(async () => {
       const started = await openAfter(post(path(route), { ...body, ...asking(answers) }), linkOf);
+      keepRemarks(started);
       drafts.delete("install");
       drafts.delete("branch");
       drafts.delete(`new ${noun}`);

@@ -6,6 +6,7 @@ import { isPaused } from "../format.js";
 import { may, redraw, state } from "../state.js";
 import { action, button, icon, problem } from "../widgets.js";
 import { details, explained, named, worded } from "../wording.js";
+import { reviewBeforeResume } from "./pending.js";
 
 const KEYS = { stop: "Z", resume: "C" };
 const NOW = { now: true };
@@ -24,8 +25,8 @@ function control(label, url, question, props, body, /** @type {Session} */ row) 
     if (question && !confirm(question)) return;
     shown = url;
     acting.run(async () => {
-      const pending = url.endsWith("/resume") && (await import("./pending.js"));
-      return !pending || (await pending.reviewBeforeResume(row)) ? post(url, body) : null;
+      if (url.endsWith("/resume") && !(await reviewBeforeResume(row))) return null;
+      return post(url, body);
     });
   }
   return may("answer") && button(label, press, { key: url, disabled: acting.blocked, ...props });

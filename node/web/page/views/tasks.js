@@ -2,6 +2,7 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
+import { remarksOn } from "../drafts.js";
 import { counted, cut, dollars, duration, isOver, link, shardOf, shortId, taskTitle } from "../format.js";
 import { resource } from "../resource.js";
 import { agentName, machineName, may, now, projectName, redraw, state } from "../state.js";
@@ -59,7 +60,7 @@ function taskDetail(id, shown) {
     task.state !== "done" && banner({ class: tone(task.state) }, task.detail, adviceOn(task)),
     !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
     task.not_sent?.length > 0 && h("p.banner.amber", `Not sent: ${task.not_sent.map(({ path, why }) => `${path} (${why})`).join(", ")}`),
-    action("start task").result?.task === id && action("start task").result.notes.filter((note) => !note.startsWith("not sent:")).map(remark),
+    remarksOn(id).filter((note) => !note.startsWith("not sent:")).map(remark),
     about(task),
     task.artifacts_in && h("details",
       h("summary", counted(task.result.artifacts.length, "artifact")),

@@ -1,7 +1,7 @@
 // The live picture of one terminal, and its keys. Keys carry a stamp in the clock of the terminal's machine, which drops
 // those that are late or that would answer a prompt that was not drawn yet (node/base/system/late_keys.py).
 
-import { path, post, request } from "../api.js";
+import { path, pause, post, request } from "../api.js";
 import { eachEvent } from "../live.js";
 import { redraw, redrawNow } from "../state.js";
 
@@ -109,7 +109,7 @@ export class TerminalStream {
       await this.#follow().catch((error) => (this.error = error));
       if (this.error || !this.frame?.state.ended) this.frame = null;
       redraw();
-      await new Promise((resolve) => setTimeout(resolve, this.error ? 3 * RETRY_MS : RETRY_MS));
+      await pause(this.error ? 3 * RETRY_MS : RETRY_MS);
     }
   }
 }

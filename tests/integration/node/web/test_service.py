@@ -16,12 +16,13 @@ import trio
 import trio.testing
 
 from mesh.base.clock import read_clock
+from mesh.base.errors import Refused, Usage
 from mesh.replica.kind_watchers import KindWatchers
 from node.base.config.addresses import Endpoint
 from node.base.messages.sessions import AskDiff
 from node.base.operations.call import Call
 from node.sessions.handlers import DIFFS_MAX, SessionHandlers
-from node.web import connections, feed
+from node.web import connections, feed, repeats
 from node.web.actions import answer_refusal
 from node.web.feature import open_api_listeners
 from node.web.feed import TOPICS, Topic
@@ -45,7 +46,11 @@ class Served:
         self.tokens = TokenStore(folder / "tokens", read_clock, bool, lambda *_, **__: None)
         self.tokens.accept_for_run(Ticket("script", "test"), "T")
         self.changes, self.rows, self.reads, self.port = KindWatchers(), [{"node": "a"}], 0, 0
-        operations = Operations({"peers": self._peers, "status": self._broken}, lambda call: None)
+        self.dismissed: list[object] = []
+        self.may_finish = trio.Event()
+        operations = Operations(
+            {"peers": self._peers, "status": self._broken, "ready.dismiss": self._dismiss}, lambda call: None
+        )
         changes = dict.fromkeys(TOPICS, partial(self.changes.watch, {0}))
         orders = LeftOrders(folder / "tokens", self.tokens, operations)
         self.parts = WebParts(self.tokens, operations, changes, self._metrics, orders)
@@ -56,6 +61,13 @@ class Served:
 
     async def _broken(self, call: Call) -> object:
         raise KeyError("inner detail")
+
+    async def _dismiss(self, call: Call) -> object:
+        await self.may_finish.wait()
+        self.dismissed.append(call.args["task"])
+        if call.args["task"] == "bad":
+            raise Usage(f"refusal {len(self.dismissed)}")
+        return {"count": len(self.dismissed)}
 
     async def _metrics(self) -> bytes:
         return b"up 1\n"
@@ -152,6 +164,71 @@ async def test_the_logins_of_pages_end_with_their_listener(tmp_path: Path):
         page, _ = await served.tokens.mint(Ticket("page", "dashboard"))
         assert (await served.ask("GET /api/peers", token=page))[0] == 200
     assert (served.tokens.find_untrusted(page), bool(served.tokens.find_untrusted("T"))) == (None, True)
+
+
+async def press(served: Served, token: str, task: str, key: str, *headers: str) -> tuple[int, Any]:
+    status, text = await served.ask(f"POST /api/tasks/{task}/dismiss", f"Idempotency-Key: {key}", *headers, token=token)
+    return status, json.loads(text.partition("\r\n\r\n")[2])
+
+
+async def test_a_request_outlasts_its_connection_and_its_repeats_get_its_outcome(tmp_path: Path):
+    async with serving(tmp_path) as served:
+        (page, token), (other, _) = [await served.tokens.mint(Ticket("page", "dashboard")) for _ in range(2)]
+        async with await served.open("POST /api/tasks/a/dismiss", "Idempotency-Key: 1", token=page):
+            while not served.may_finish.statistics().tasks_waiting:  # noqa: ASYNC110
+                await trio.sleep(0.01)
+        assert (await served.ask("GET /api/peers"))[0] == 200
+        assert served.may_finish.statistics().tasks_waiting == 1, "the work goes on without its connection"
+        served.may_finish.set()
+        assert [await press(served, page, "a", "1") for _ in range(2)] == [(200, {"count": 1})] * 2
+        assert await press(served, page, "a", "2") == (200, {"count": 2}), "a second press"
+        assert await press(served, page, "b", "1") == (200, {"count": 3}), "another request"
+        assert await press(served, other, "a", "1") == (200, {"count": 4}), "another token"
+        refusals = [await press(served, page, "bad", "3") for _ in range(2)]
+        assert [(status, reply["error"]["message"]) for status, reply in refusals] == [(400, "refusal 5")] * 2
+        await served.tokens.revoke(token.id)
+        assert (await press(served, page, "a", "1"))[0] == 401
+        assert served.dismissed == ["a", "a", "b", "a", "bad"]
+
+
+async def test_a_repeat_from_before_the_nodes_start_does_nothing(tmp_path: Path):
+    async with serving(tmp_path) as served:
+        page, _ = await served.tokens.mint(Ticket("page", "dashboard"))
+        served.may_finish.set()
+        status, reply = await press(served, page, "a", "1", "Idempotency-Age: 110")
+        assert (status, reply["error"]["reason"], served.dismissed) == (403, "forgotten", [])
+
+
+async def test_outcomes_are_bounded_and_a_late_repeat_does_nothing(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: object
+):
+    monkeypatch.setattr(repeats, "KEPT_MAX", 2)
+    kept, runs = repeats.Repeats(), []
+
+    async def work() -> int:
+        runs.append(None)
+        return len(runs)
+
+    async def outcome(key: str, age_s: int = 0, owner: str = "page") -> object:
+        try:
+            return await kept.once(owner, key, age_s, work)
+        except Refused as refused:
+            return refused.reason
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(kept.run)
+        await trio.sleep(repeats.KEPT_S + 1)
+        assert await outcome("a", 5) == 1, "the first request was lost"
+        assert [await outcome("b", 121), await outcome("b")] == ["late"] * 2, "also if the first one still arrives"
+        assert [await outcome(key, owner="phone") for key in "abca"] == [2, 3, 4, 5]
+        assert await outcome("a", 500) == 1
+        await trio.sleep(repeats.KEPT_S)
+        assert await outcome("a", 605) == "forgotten"
+        for key in "xy":
+            nursery.start_soon(kept.once, "page", key, 0, trio.sleep_forever)
+        await trio.testing.wait_all_tasks_blocked()
+        assert await outcome("z") == "limit"
+        nursery.cancel_scope.cancel()
 
 
 def test_rights_by_token_and_connection():
