@@ -7,31 +7,25 @@ import unicodedata
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from itertools import islice
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from hive.advice.curriculum_text import (
-    INSTRUCTIONS,
     LINE_CHARS_MAX,
-    NOTES,
     accepted_claim,
-    block,
     exported_note,
     instruction_line,
     line_head,
     source_name,
 )
+from hive.advice.lesson_block import block, fit, is_similar
 from hive.knowledge.lessons import Contribution, Lesson, decay, mass
-from hive.unit import APPROVE, ARTIFACT, DENY, GLOBAL, LESSON, NOTE_TOOL, Unit, scope_of, short_id_of
+from hive.unit import APPROVE, ARTIFACT, DENY, GLOBAL, LESSON, NOTE_TOOL, Unit, scope_of
 from mesh.base.names import NodeId, OwnerId
 
-CURRICULUM_CHARS_MAX = 4000
-"""Characters of all lessons in a prompt, with their tags; a lesson that does not fit is left out."""
-CANDIDATES_MAX = 1000
-"""Lessons, the best first, that are tried for one curriculum; further ones are left out."""
-SIMILAR = 0.8
-"""Share of common words from which two texts count as one."""
+if TYPE_CHECKING:
+    from hive.advice.lesson_block import Quote
 
+_SCOPE_FACTORS = {"project": 4, "language": 2, GLOBAL: 1}
 _FILLERS = frozenset(
     {"a", "an", "the", "please", "always", "you", "should", "must", "remember", "to", "is", "are", "that", "do"}
 )
@@ -46,7 +40,6 @@ class Work:
         files: Files and folders from the top of the project, or bare names of files; none means the whole project.
         repository: Identity of the repository; empty outside one. None for a project that a person has only named.
         other_names: The project's names in its other clones.
-        loaded: The text of the instruction files that the agent loads by itself.
     """
 
     project: str = ""
@@ -54,13 +47,12 @@ class Work:
     files: tuple[str, ...] = ()
     repository: str | None = None
     other_names: tuple[str, ...] = ()
-    loaded: str = ""
 
     @property
-    def scopes(self) -> dict[str, int]:
-        """The scopes that apply, each with the factor of its lessons' rank."""
-        projects = {scope_of(name): 4 for name in (self.project, *self.other_names)}
-        return {**projects, **{scope_of(language=name): 2 for name in self.languages}, GLOBAL: 1}
+    def scopes(self) -> set[str]:
+        """The scopes that apply."""
+        projects = map(scope_of, (self.project, *self.other_names))
+        return {*projects, *(scope_of(language=name) for name in self.languages), GLOBAL}
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,20 +73,11 @@ class Sources:
 
 
 class Curriculum(NamedTuple):
-    """The text for a prompt, and the keys of its lessons, with those that the agent's instruction files have.
-
-    Attributes:
-        left_out: The short ids of the lessons for which it has no room.
-    """
+    """The text for a prompt, the short ids of its lessons, and those of the lessons for which it has no room."""
 
     text: str = ""
-    keys: tuple[bytes, ...] = ()
-    left_out: tuple[str, ...] = ()
-
-    @property
-    def lessons(self) -> list[str]:
-        """The short ids of the lessons."""
-        return [short_id_of(key) for key in self.keys]
+    lessons: Sequence[str] = ()
+    left_out: Sequence[str] = ()
 
 
 class _Candidate(NamedTuple):
@@ -108,51 +91,47 @@ def build_curriculum(
 ) -> Curriculum:
     """Choose at most ``count_max`` lessons and quote them; the result does not depend on their order."""
     scopes = work.scopes
+    quotes = ranked_quotes((lesson for lesson in lessons if lesson.scope in scopes), sources, now_ms, work.files)
+    chosen, told, left_out = fit(quotes, count_max)
+    return Curriculum(block(chosen), told, left_out)
+
+
+def ranked_quotes(lessons: Iterable[Lesson], sources: Sources, now_ms: int, files: Sequence[str] = ()) -> list[Quote]:
+    """Quote the lessons that may be told, the best first."""
 
     def rank(one: _Candidate) -> tuple[bool, float, bytes]:
-        strength = scopes[one.lesson.scope] * (0.5 + mass(one.uses))
+        strength = _SCOPE_FACTORS[one.lesson.scope.partition(":")[0]] * (0.5 + mass(one.uses))
         if not sources.works(one.lesson.lesson):
             strength *= decay(now_ms - one.lesson.last_observed)
-        return not (work.files and _files_of(one.part.unit)), -strength, one.lesson.key
+        return not (files and _files_of(one.part.unit)), -strength, one.lesson.key
 
-    found = (one for lesson in lessons if lesson.scope in scopes and (one := _candidate(lesson, sources)))
-    wanted = (
-        one
-        for one in sorted(found, key=rank)
-        if touches(_files_of(one.part.unit), work.files) and sources.may_tell(one.part)
-    )
-    sections: dict[str, list[str]] = {}
-    told: dict[bytes, frozenset[str]] = {}
-    left_out: list[str] = []
-    for lesson, part, _ in islice(wanted, CANDIDATES_MAX):
-        gist = _gist(part.unit)
-        if work.loaded and f"(lesson {lesson.lesson}) {exported_note(part.unit)}" in work.loaded:
-            told[lesson.key] = gist
-            continue
-        if sum(map(len, sections.values())) >= count_max:
-            left_out.append(lesson.lesson)
-            continue
-        introduction, line = _line(lesson, part, sources, now_ms)
-        if not line or any(_is_similar(gist, other) for other in told.values()):
-            continue
-        longer = sections | {introduction: [*sections.get(introduction, ()), line]}
-        if len(block(longer)) <= CURRICULUM_CHARS_MAX:
-            sections = longer
-            told[lesson.key] = gist
-        else:
-            left_out.append(lesson.lesson)
-    return Curriculum(block(sections), tuple(told), tuple(left_out))
+    candidates = filter(None, (_candidate(lesson, sources) for lesson in lessons))
+    return [
+        _quote(lesson, part, sources, now_ms)
+        for lesson, part, _ in sorted(candidates, key=rank)
+        if touches(_files_of(part.unit), files) and sources.may_tell(part)
+    ]
 
 
-def _line(lesson: Lesson, part: Contribution, sources: Sources, now_ms: int) -> tuple[str, str]:
-    """Return a lesson's introduction and its line, which is empty if it tells an agent nothing."""
-    if part.owner == lesson.viewpoint.owner and part.unit.is_in_own_words:
-        return INSTRUCTIONS, instruction_line(part.unit)
-    person = source_name(sources.owner_name(part.owner), part.owner)
-    machine = source_name(sources.node_name(part.author), part.author)
-    head = line_head(lesson, person, machine, min(part.unit.last_observed_ms, now_ms))
-    claim = accepted_claim(part.unit, LINE_CHARS_MAX - len(head))
-    return NOTES, claim and head + claim
+def _quote(lesson: Lesson, part: Contribution, sources: Sources, now_ms: int) -> Quote:
+    is_instruction = part.owner == lesson.viewpoint.owner and part.unit.is_in_own_words
+    if is_instruction:
+        line = instruction_line(part.unit)
+    else:
+        person = source_name(sources.owner_name(part.owner), part.owner)
+        machine = source_name(sources.node_name(part.author), part.author)
+        head = line_head(lesson, person, machine, min(part.unit.last_observed_ms, now_ms))
+        claim = accepted_claim(part.unit, LINE_CHARS_MAX - len(head))
+        line = claim and head + claim
+    return {
+        "lesson": lesson.lesson,
+        "scope": lesson.scope,
+        "repositories": lesson.repositories(part.unit.content_id),
+        "is_instruction": is_instruction,
+        "line": line,
+        "exported": f"(lesson {lesson.lesson}) {exported_note(part.unit)}",
+        "gist": sorted(_gist(part.unit)),
+    }
 
 
 def tellable(lessons: Iterable[Lesson], sources: Sources) -> list[Contribution]:
@@ -205,16 +184,9 @@ def _gist(unit: Unit) -> frozenset[str]:
 
 def says_the_same(text: str, other: str) -> bool:
     """Tell whether a prompt would take two texts for one lesson."""
-    return _is_similar(_gist_of_text(text), _gist_of_text(other))
+    return is_similar(_gist_of_text(text), _gist_of_text(other))
 
 
 def _gist_of_text(text: str) -> frozenset[str]:
     text = _NEGATION.sub("not", unicodedata.normalize("NFKC", text).casefold())
     return frozenset(word.removesuffix("s") for word in re.findall(r"\w+", text) if word not in _FILLERS)
-
-
-def _is_similar(one: frozenset[str], other: frozenset[str]) -> bool:
-    """Compare two gists; a negation or a number makes a difference however long they are."""
-    return len(one & other) >= SIMILAR * len(one | other) and not any(
-        word == "not" or word.isdigit() for word in one ^ other
-    )

@@ -50,7 +50,9 @@ of their work, at code, tests and documents, at tools, and at how they want an a
   number in `replaces`, and in `rule` the new text, or nothing if the lesson should end.
 - For each known lesson that messages ask for again, in any session, give its number in `repeats`, and all these
   messages. You may add a clearer wording in `rule`, and in `command` the shell command at which the lesson matters.
-- If instruction files are quoted, propose nothing that they already say, and nothing that contradicts them.
+- If instruction files are quoted, propose nothing that they already say, and nothing that contradicts them. But where
+  messages of several sessions still ask for something that the files demand, give that demand in `rule`, all these
+  messages, `in_files = true`, and in `command` the shell command at which an agent should be reminded of it.
 - Set `general = true` for a habit of the person that does not depend on this project, such as a style of writing.
 - No secrets, and no paths below the home folder.
 
@@ -93,7 +95,8 @@ class Instruction(NamedTuple):
         cited: The messages that show it.
         replaces: Index of the known lesson that it changes or ends.
         repeats: Index of the known lesson that the messages ask for again; ``text`` is then a clearer wording, if any.
-        command: The shell command at which that lesson matters, if any.
+        command: The shell command at which it matters, if any.
+        is_in_files: The project's instruction files say it already.
         is_general: It does not depend on the project.
     """
 
@@ -103,6 +106,7 @@ class Instruction(NamedTuple):
     repeats: int | None
     command: str
     is_general: bool
+    is_in_files: bool = False
 
 
 class _Answer(Written, frozen=True):
@@ -112,6 +116,7 @@ class _Answer(Written, frozen=True):
     repeats: int | None = None
     command: str = ""
     general: bool = False
+    in_files: bool = False
 
     @property
     def is_empty(self) -> bool:
@@ -183,5 +188,5 @@ def instructions_in(answer: str, messages: Sequence[Message], known_count: int) 
             found.append(Instruction(text, cited, None, lesson.repeats - 1, lesson.command, False))
         elif 2 * len(cited) > len(numbers) and sum(one.repeats is None for one in found) < PROPOSALS_MAX:
             replaced = None if lesson.replaces is None else lesson.replaces - 1
-            found.append(Instruction(text, cited, replaced, None, "", lesson.general))
+            found.append(Instruction(text, cited, replaced, None, lesson.command, lesson.general, lesson.in_files))
     return found

@@ -129,6 +129,8 @@ class Curator:
         unerased_topics: Topics of the keys that ``on_forget`` gets, as far as the view had them since the start.
         on_forget: Called with the keys of lessons that were forgotten here or on another machine, to erase what came of
             them. After a crash or a ``MeshError`` all are called again.
+        on_decided: Awaited after lessons were accepted, muted or forgotten, or an accepted one or a person's trust has
+            changed, and before that is acknowledged.
     """
 
     def __init__(
@@ -148,7 +150,8 @@ class Curator:
         self._keeping = keeping or Keeping()
         self.peers = PeerLessons(records, directory, sealer, sharing)
         self.view = View(lambda: directory.me, self._now_ms, self.peers.owner_name)
-        self.trust = TrustStore(database, self.view, self._own_changed)
+        self.trust = TrustStore(database, self.view, self._trust_changed)
+        self.on_decided: list[Callable[[], Awaitable[None]]] = []
         self.unerased_topics: dict[bytes, Topic] = {}
         self.on_forget: list[Callable[[frozenset[bytes]], Awaitable[None]]] = []
         self._mark_records = MarkRecords(records, directory, sealer)
@@ -239,7 +242,17 @@ class Curator:
             if new_marks is not None and new_marks != self._marks:
                 self._take_marks(new_marks)
             self._take_units(*changed)
+        if marks:
+            await self._decided()
         return result
+
+    async def _decided(self) -> None:
+        for listener in self.on_decided:
+            await listener()
+
+    async def _trust_changed(self) -> None:
+        self._own_changed()
+        await self._decided()
 
     def _take_units(self, changed: Mapping[bytes, Unit | None], serial: int) -> None:
         self._serial, me = serial, self._directory.me
@@ -300,6 +313,7 @@ class Curator:
         await self._reading.do()
         while self.peers.is_behind:
             await self._reading.do()
+        await self._decided()
 
     async def _read(self) -> None:
         """Read changed records; the view gets them even if the disk is full."""
@@ -321,6 +335,8 @@ class Curator:
             self._are_marks_merged = False
             self._own_changed()
         await self._merge_marks()
+        if any(key in self.view.accepted or key in self._mark_records.acceptances for _, key, _ in changes):
+            await self._decided()
         if self._void != self._repeated:
             void = set(self._void)
             await self._write(partial(mark_store.repeat, keys={key for key, _ in void}), marks=True)
@@ -534,10 +550,14 @@ class Curator:
 
     def accepted_by(self, unit: Unit) -> frozenset[NodeId]:
         """List the user's machines on which a person accepted this content, this one included."""
-        me, key, content_id = self._directory.me.node, unit.topic.key, unit.content_id
+        return self.accepting_machines(unit.topic.key, unit.content_id)
+
+    def accepting_machines(self, key: bytes, content_id: bytes) -> frozenset[NodeId]:
+        """Do the same for a content of which only the id is known."""
+        me = self._directory.me.node
         machines = {} if self.is_forgotten(key) else self._mark_records.acceptances.get(key, {})
         others = frozenset(node for node, mark in machines.items() if node != me and mark.content_id == content_id)
-        return others | {me} if self.accepted_here(unit) else others
+        return others | {me} if content_id in self.view.accepted.get(key, ()) else others
 
     def acceptance_times(self) -> dict[bytes, int]:
         """Return when each lesson was last typed or accepted on a machine of the user, by that machine's clock."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import astuple, replace
 from typing import Any
 
@@ -27,7 +27,9 @@ CREATE TABLE IF NOT EXISTS muted(key BLOB PRIMARY KEY) WITHOUT ROWID;
 class TrustStore:
     """Keeps a view's trust and muted lessons; each change is on disk before the view has it."""
 
-    def __init__(self, database: Database, view: View, on_change: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, database: Database, view: View, on_change: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+    ) -> None:
         self._database = database
         self._view = view
         self._on_change = on_change
@@ -74,7 +76,7 @@ class TrustStore:
             with trio.CancelScope(shield=True):
                 await self._database.write(_put_muted, key, muted)
             self._view.muted = keys
-        self._on_change()
+        await self._on_change()
 
     async def adopt(self, published: Mapping[OwnerId, Trust]) -> None:
         """Take back the trust that this machine published after the backup from which its database was restored."""
@@ -100,7 +102,7 @@ class TrustStore:
         with trio.CancelScope(shield=True):
             await self._database.write(_put_trust, changed)
         self._view.trust = {**self._view.trust, **changed}
-        self._on_change()
+        await self._on_change()
 
 
 def _put_trust(connection: Connection, changed: dict[OwnerId, Trust]) -> None:

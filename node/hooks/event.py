@@ -52,6 +52,7 @@ class HookEvent:
         background_command: The latest of the other things that still run then, such as a command or a monitor.
         window_tokens: Size of the context of ``model``, as Claude Code states it at the end of a turn; 0 if unknown.
         suggestions: The lasting choices of a prompt, in the agent's own form.
+        lessons: Ids of the lessons that the hook has just told, with spaces between them.
         sandboxed: It came from a sandboxed terminal; set by the node.
         form: The fields of an MCP server's question; None if it leads to a web page, or is not understood.
     """
@@ -82,6 +83,7 @@ class HookEvent:
     suggestions: tuple[Mapping[str, Any], ...] = ()
     sandboxed: bool = False
     form: list[FormField] | None = None
+    lessons: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +166,7 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
             one[:WAKE_UP_CHARS_MAX] for one in typed("wake_ups", list, [])[:WAKE_UPS_MAX] if isinstance(one, str)
         ),
         background_command=text_of(fields, "background_command")[:TEXT_CHARS_MAX],
+        lessons=text_of(fields, "lessons")[:TEXT_CHARS_MAX],
         model=text_of(fields, "model")[:ID_CHARS_MAX],
         window_tokens=max(0, min(typed("window_tokens", int, 0), 1 << 31)),
         suggestions=tuple(entry for entry in typed("suggestions", list, []) if isinstance(entry, dict)),

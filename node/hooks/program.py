@@ -28,6 +28,7 @@ from node.hooks.protocol import (
     COUNT,
     DIALOG_WAIT,
     IDLE,
+    LESSONS_FILE,
     LISTEN,
     MISSED_COUNT,
     NOT_SAVED,
@@ -341,27 +342,45 @@ class Hook:
         if self._event == USER_PROMPT:
             self._check_attachments()
             self._check_plan()
+        lessons = self._lessons()
         # The notes of other machines must be in place before Claude Code reads them.
         more_s = GATE_S if self._event == SESSION_START and os.path.lexists(f"{gate_dir}/memory") else 0
         if more_s:
             self._watchdog.stop()
-        lessons = text_of(self._node.ask(self._report, taken_s=NODE_S + more_s, wait_s=REPLY_S + more_s) or {}, "text")
+        text = text_of(self._node.ask(self._report, taken_s=NODE_S + more_s, wait_s=REPLY_S + more_s) or {}, "text")
+        text = f"{text}\n\n{lessons}".strip()
         if self._event == SESSION_START and not self._dry:
             from node.hooks.gate.check import meet
 
             self._note_provider()
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
-            lessons = f"{self._notice}\n\n{lessons}".strip()
-        self._reply("teach" if lessons else "none", lessons)
+            text = f"{self._notice}\n\n{text}".strip()
+        self._reply("teach" if text else "none", text)
+
+    def _has_lessons(self) -> bool:
+        return not self._dry and os.path.lexists(f"{self._home.gate_dir}/{LESSONS_FILE}")
+
+    def _lessons(self) -> str:
+        """Return the lessons that the conversation lacks, and name them in the report, for the node's counts."""
+        # Even without lessons, an emptied context must be noted as having none.
+        is_emptied = self._report["reason"] in ("clear", "compact") and not self._dry
+        if self._report["subagent"] or not (self._has_lessons() or is_emptied):
+            return ""
+        self._watchdog.stop()  # Git may run, with a time limit of its own.
+        from node.hooks.lessons import for_conversation
+
+        text, lessons = for_conversation(self._home.gate_dir, self._report)
+        self._report["lessons"] = " ".join(lessons)
+        return text
 
     def _teach_subagent(self) -> None:
-        """Wait longer than at a session's start, since no later prompt can make up for missing lessons."""
-        if not self._part.can(SUBAGENT_START, "teach"):
-            self._tell()
-            return
-        self._watchdog.stop()
-        if lessons := text_of(self._node.ask(self._report, taken_s=LESSONS_S, wait_s=GATE_S) or {}, "text"):
-            self._reply("teach", lessons)
+        self._tell()
+        if self._part.can(SUBAGENT_START, "teach") and self._has_lessons():
+            self._watchdog.stop()
+            from node.hooks.lessons import for_subagent
+
+            if lessons := for_subagent(self._home.gate_dir, self._report["cwd"]):
+                self._reply("teach", lessons)
 
     def _check_attachments(self) -> None:
         """Refuse a prompt by which the agent would send a denied file."""

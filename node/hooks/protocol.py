@@ -60,6 +60,8 @@ TRIGGERS_FILE = "triggers.json"
 """File in the gate's folder with the calls and errors at which lessons are told. That of a task also has the
 texts, and under SUBAGENT_START the lessons for its sub-agents.
 """
+LESSONS_FILE = "lessons.json"
+"""File in the gate's folder with the accepted lessons of all projects, quoted and ranked."""
 OPEN_CALLS = "open"
 """Folder in the store of ``undo`` with a file for each call whose end is awaited."""
 DIALOG_WAIT = "codex_wait_s"

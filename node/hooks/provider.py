@@ -43,7 +43,9 @@ def note_provider(gate_dir: str, agent: str, session: str, provider: str, *, is_
 
 
 def session_entry(gate_dir: str, agent: str, session: str) -> Entry:
-    """Return the file with a session's ``provider``, and the ids of the ``lessons`` with which it began."""
+    """Return the file with a session's ``provider``, the ids of the ``lessons`` with which it began, those that its
+    context was ``told``, and the ``version`` of their file.
+    """
     return Entry(gate_dir, "sessions", f"provider {agent} {session}")
 
 

@@ -65,7 +65,7 @@ class ReplyRank(IntEnum):
     MAIL = 2
     HANDOFF = 3
     CHECKPOINT = 4
-    LESSONS = 5
+    MEMORY = 5
 
 
 class Hooks:

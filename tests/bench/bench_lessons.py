@@ -174,7 +174,8 @@ class Replay:
     async def score(self, path: Path) -> None:
         """Note for each error of a session when its cure would have been told, by the lessons at its start."""
         accepted = {part.key: part.unit.text for part in await self.teacher.accepted()}
-        first = (await self.teacher.curriculum(lambda: Work(PROJECT))).keys
+        at_start = (await self.teacher.curriculum(lambda: Work(PROJECT))).lessons
+        first = [self.curator.view.resolve(lesson).key for lesson in at_start]
         told, met, at_calls = {accepted[key]: "before" for key in first}, set(), set()
         for _, line, result in calls_of(path):
             output = searchable(result.output) if result.failed or " " in line else ""

@@ -469,6 +469,7 @@ PARTS = (
                     "facts.json",
                     "git.json",
                     "triggers.json",
+                    "lessons.json",
                     "limits.json",
                     "exclusive.json",
                     "heard-*",

@@ -130,17 +130,24 @@ def note_clones(gate_dir: str, pairs: Iterable[tuple[str, str]]) -> bool:
     return True
 
 
-def restricted_names(gate_dir: str, tree: WorkTree) -> tuple[str, ...]:
-    """List the names whose restrictions hold in a work tree, and remember its repository."""
-    project, quick = tree.project() or "", quick_identity(tree)
-    if not quick:
-        return names_of(project) if project else ()
-    clones = read_clones(gate_dir)
+def noted_identity(gate_dir: str, tree: WorkTree) -> str:
+    """Return the identity of a work tree's repository, and remember it; empty for a plain folder."""
+    if not (quick := quick_identity(tree)):
+        return ""
     # The search for root commits can take all of its time, so a tree with an origin gets only one.
     start = quick if origin_of(quick) else f"{quick} r"
-    identity = next((one for one, _ in reversed(clones.pairs) if one.startswith(start)), "") or identify(tree)
-    note_clones(gate_dir, [(identity, project)])
-    return clones.restricted_as(project, identity)
+    pairs = reversed(read_clones(gate_dir).pairs)
+    identity = next((one for one, _ in pairs if one.startswith(start)), "") or identify(tree)
+    note_clones(gate_dir, [(identity, tree.project() or "")])
+    return identity
+
+
+def restricted_names(gate_dir: str, tree: WorkTree) -> tuple[str, ...]:
+    """List the names whose restrictions hold in a work tree, and remember its repository."""
+    project = tree.project() or ""
+    if identity := noted_identity(gate_dir, tree):
+        return read_clones(gate_dir).restricted_as(project, identity)
+    return names_of(project) if project else ()
 
 
 def is_restricted_as(gate_dir: str, pattern: str, tree: WorkTree) -> bool:

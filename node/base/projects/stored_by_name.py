@@ -59,3 +59,28 @@ def is_stored_for(gate_dir: str, name: str, subject: str, identity: str) -> bool
     """Return whether a repository gets a subject; a folder without one gets only what no repository has. Blocks."""
     owner = owner_of(gate_dir, name, subject, identity)
     return owner is not None and (not owner or is_same_or_copy(owner, identity))
+
+
+class LessonsOfRepository:
+    """Selects the lessons of one repository, or of a folder without one. Its methods block.
+
+    Attributes:
+        names: The project's names in all its clones.
+    """
+
+    def __init__(self, gate_dir: str, project: str, identity: str) -> None:
+        self._gate_dir, self._identity = gate_dir, identity
+        self._by_name: dict[str, bool] = {}
+        self.names = (project, *read_clones(gate_dir).names_by_origin(project, identity))
+
+    def includes(self, name: str, stated: list[str]) -> bool:
+        """Judge a lesson by the name of its project, if it has one, and the repositories that it states."""
+        if not name:
+            return True
+        if name not in self.names:
+            return False
+        if stated:
+            return any(is_same_or_copy(one, self._identity) for one in stated)
+        if name not in self._by_name:
+            self._by_name[name] = is_stored_for(self._gate_dir, name, LESSONS, self._identity)
+        return self._by_name[name]

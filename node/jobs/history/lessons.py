@@ -17,17 +17,17 @@ import trio
 from hive.advice.curriculum import Work
 from hive.knowledge.count_decisions import finding_untrusted
 from hive.knowledge.view import View
-from hive.unit import FAILURE, LESSON, Finding
+from hive.unit import FAILURE, LESSON, Finding, short_id_of
 from mesh.base.crypto import digest
 from mesh.base.db import Database
 from mesh.base.errors import Refused
 from node.base.git.command import Git, GitFailed
+from node.base.projects.languages import languages_of
 from node.jobs.history import store
 from node.jobs.history.failed_tests import Diagnosis
 from node.jobs.history.origin import DAY_MS, Origin
 from node.jobs.history.reverts import is_reverted
 from node.jobs.state.actions import Record, RunAgent
-from node.learning.observe.languages import languages_of
 from node.learning.observe.repositories import repository_at
 from node.learning.prompts.teacher import Teacher
 
@@ -88,8 +88,10 @@ class JobLessons:
             return action
         found = await self._teacher.curriculum(partial(_work, origin, owns), self._curator.view.me().node, chosen=keys)
         if own is None:
+            by_id = {short_id_of(key): key for key in keys}
+            told = [by_id[lesson] for lesson in found.lessons]
             await self._database.write(
-                store.put_lessons, job=origin.job, step=action.step, keys=found.keys, now_ms=self._now_ms()
+                store.put_lessons, job=origin.job, step=action.step, keys=told, now_ms=self._now_ms()
             )
         return msgspec.structs.replace(action, prompt=(*action.prompt, f"\n\n{found.text}")) if found.text else action
 

@@ -90,6 +90,7 @@ class _Distilling:
         )
         effects = LessonEffects(self._curator, f"{folder}/repeats.json")
         self._proposals.on_reworded = effects.pass_on
+        self._proposals.read_projects = _Switches(node).projects
         node.get(TEACHER).repeats_of, node.get(TEACHER).works = effects.repeats_of, effects.works
         self._repeated = StillRepeated(self._curator, self._questions, effects, self._proposals)
         git = node.get(TASKS).context.own_git

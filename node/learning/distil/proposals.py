@@ -63,12 +63,14 @@ class _State(msgspec.Struct, frozen=True):
         lessons: The time at which each took one of a week's places.
         retired: Those that are proposed no further.
         general: Those that do not depend on their project.
+        in_files: Those that an instruction file has already.
     """
 
     lessons: dict[str, int] = {}
     retired: frozenset[str] = frozenset()
     taken_back: dict[str, _TakenBack] = {}
     general: frozenset[str] = frozenset()
+    in_files: frozenset[str] = frozenset()
 
 
 class _Candidate(NamedTuple):
@@ -105,6 +107,7 @@ class LessonProposals:
 
     Attributes:
         on_reworded: Gets the old and the new unit.
+        read_projects: Returns the projects whose messages a model reads; bare corrections are not proposed there.
     """
 
     def __init__(self, curator: Curator, box: NodeQuestions, path: str, left_out: LeftOut) -> None:
@@ -113,10 +116,15 @@ class LessonProposals:
         self._open: dict[str, tuple[object, Question]] = {}
         self._lock = trio.Lock()
         self.on_reworded: Callable[[Unit, Unit], Awaitable[None]] = _nothing
+        self.read_projects: Callable[[], Sequence[str]] = tuple
 
     async def mark_general(self, key: bytes) -> None:
         """Offer a proposal for all projects too."""
         await self._file.change(lambda state: replace(state, general=state.general | {short_id_of(key)}))
+
+    async def mark_in_files(self, key: bytes) -> None:
+        """Say beside a proposal that an instruction file has it already."""
+        await self._file.change(lambda state: replace(state, in_files=state.in_files | {short_id_of(key)}))
 
     async def retire(self, keys: Collection[bytes]) -> None:
         """Propose some lessons no further; they stay suggested."""
@@ -192,7 +200,7 @@ class LessonProposals:
         own = {_id(unit): unit for unit in self._curator.own_units() if unit.category == LESSON and unit.text}
         retired = self._file.state.retired
         units = [unit for name, unit in own.items() if is_on and name not in retired and self._waits(unit)]
-        waiting = await self._curator.database.write(partial(_candidates, units)) if units else {}
+        waiting = await self._curator.database.write(partial(_candidates, units, self.read_projects())) if units else {}
         now_ms, times = self._curator.view.viewpoint().now_ms, self._file.state.lessons
         recent = [name for name, at_ms in times.items() if abs(now_ms - at_ms) < WEEK_MS]
         accepted = sum(bool(self._curator.accepted_by(own[name])) for name in recent if name in own)
@@ -209,6 +217,7 @@ class LessonProposals:
                 lessons=kept | dict.fromkeys(new, now_ms),
                 retired=state.retired & set(own),
                 general=state.general & set(own),
+                in_files=state.in_files & set(own),
             )
 
         await self._file.change(updated, if_changed=True)
@@ -243,7 +252,8 @@ class LessonProposals:
             if _id(one.unit) in self._file.state.general and one.ends is None
         ]
         group = [*group, *general]
-        text, spans = as_lines([Asked("Tick those that apply.", tuple(map(_choice, group)), True)], numbered=True)
+        choices = tuple(_choice(one, is_in_files=_id(one.unit) in self._file.state.in_files) for one in group)
+        text, spans = as_lines([Asked("Tick those that apply.", choices, True)], numbered=True)
         return Question(
             key,
             PROPOSAL,
@@ -329,26 +339,29 @@ async def _nothing(old: Unit, new: Unit) -> None:
     pass
 
 
-def _candidates(units: list[Unit], connection: Connection) -> dict[str, _Candidate]:
+def _candidates(units: list[Unit], read_projects: Sequence[str], connection: Connection) -> dict[str, _Candidate]:
     """Rank lessons by their sessions. A bare correction needs two, or words that make it a lasting rule."""
     found = []
     for unit in units:
         sessions, example = store.evidence_for(connection, unit.topic.key)
         subjects = (row["subject"] for row in store.examples(connection, unit.topic.key)) if example else ()
         quotes = dict.fromkeys(subject.removeprefix(TYPED) for subject in subjects if subject.startswith(TYPED))
-        if example or sessions + is_lasting(unit.text) > 1:
+        is_rule = unit.topic.project not in read_projects and sessions + is_lasting(unit.text) > 1
+        if example or is_rule:
             public = "" if example.startswith(TYPED) else example
             found.append(_Candidate(unit, sessions, public, tuple(quotes)[:QUOTES_MAX]))
     found.sort(key=lambda one: (-one.sessions, -one.unit.last_observed_ms, one.unit.text))
     return {_id(one.unit): one for one in found}
 
 
-def _choice(one: _Candidate) -> Choice:
+def _choice(one: _Candidate, *, is_in_files: bool) -> Choice:
     if one.only_ends:
         return Choice(f"End this lesson: {one.unit.text}", "a later message takes it back")
     if one.instead_of:
         return Choice(f"{one.unit.text}\n(for all projects)", f"tick it instead of {one.instead_of}")
     about = [f"{'seen' if one.example else 'said'} in {one.sessions} session{'s' * (one.sessions != 1)}"]
+    if is_in_files:
+        about[0] += ", although an instruction file says it"
     if one.ends is not None:
         about.append(f"in place of: {one.ends.text}")
     return Choice(f"{one.unit.text}\n{_files(one.unit)}".strip(), "\n".join(filter(None, (*about, one.example))))

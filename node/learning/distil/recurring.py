@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -16,10 +15,10 @@ import trio
 from msgspec.structs import replace
 
 from hive.advice.curriculum import says_the_same
+from hive.advice.trigger import trigger_of, with_trigger
 from hive.distil.recurring import INSTRUCTIONS_CHARS_MAX, Instruction, Message, instructions_in, prompt_for
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
-from hive.observation.corrections import correction_untrusted
 from hive.observation.text import scrubbed
 from hive.unit import LESSON, NOTE_TOOL, TYPED, Finding, text_pattern
 from mesh.base.codec import Malformed
@@ -32,7 +31,7 @@ from node.base.storage.state_file import StateFile
 from node.hooks.provider import session_entry
 from node.learning.distil.consent import Readable
 from node.learning.distil.distiller import PAUSE_MS, RUNS_MAX, SessionDistiller
-from node.learning.distil.effects import Effect, LessonEffects, ReadSession
+from node.learning.distil.effects import REPEATS_MIN, Effect, LessonEffects, ReadSession
 from node.learning.distil.history import PastSessions, Project, mark_of
 from node.learning.distil.known_lessons import is_bare, known_lessons, lessons_for_model
 from node.learning.distil.proposals import WEEK_MS, LessonProposals
@@ -200,11 +199,9 @@ class RecurringLessons:
 
     async def _note_advice(self, lesson: Lesson, repeat: Instruction) -> None:
         """Keep what the model advises for a repeated lesson; it has no effect before the person has chosen it."""
-        wording, command = scrubbed(repeat.text), repeat.command.strip()
+        wording, command = scrubbed(repeat.text), _command_of(repeat)
         if text_pattern(wording) == lesson.pattern:
             wording = ""
-        if not _COMMAND.fullmatch(command) or scrubbed(command) != command:
-            command = ""
         await self._effects.change(lesson.unit, lambda effect: replace(effect, wording=wording, command=command))
 
     async def _count(self, project: Project, messages: Sequence[Message], said: dict[bytes, list[Message]]) -> None:
@@ -235,23 +232,31 @@ class RecurringLessons:
     ) -> bytes | None:
         """Suggest a text, and return the key of its lesson, or of a known one that says the same."""
         text, latest = instruction.text, max(instruction.cited, key=lambda message: message.at_ms)
+        if instruction.is_in_files and len(set(map(_mark, instruction.cited))) < REPEATS_MIN:
+            return None
         if replaced is not None and (latest.at_ms <= replaced.last_observed or replaced.pattern == text_pattern(text)):
             return None
         others = (lesson for lesson in known if lesson is not replaced)
         same = next((lesson.key for lesson in others if text and says_the_same(text, lesson.unit.text)), None)
+        if text and instruction.is_in_files and not any(trigger_of(text)):
+            text = with_trigger(_command_of(instruction), "", text)
         key = _key_of(project, text) if text and same is None else None
         if replaced is not None:
             await self._proposals.take_back(replaced.unit, key, project.name, _quote(latest))
         if key is None:
             return same
         await self._add_evidence(project, text, instruction.cited)
-        if instruction.is_general:
+        if instruction.is_in_files:
+            await self._proposals.mark_in_files(key)
+        elif instruction.is_general:
             await self._proposals.mark_general(key)
-        corrections = filter(
-            None, map(partial(correction_untrusted, refused=True), (m.text for m in instruction.cited))
-        )
-        await self._proposals.retire({_key_of(project, correction) for correction in corrections} - {key})
         return key
+
+
+def _command_of(instruction: Instruction) -> str:
+    """Return the model's command if it can be a trigger."""
+    command = instruction.command.strip()
+    return command if _COMMAND.fullmatch(command) and scrubbed(command) == command else ""
 
 
 def _key(readable: Readable) -> str:

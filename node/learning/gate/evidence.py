@@ -18,6 +18,7 @@ from node.base.config.project_names import names_of
 from node.base.messages.inbox import FIELD_BYTES_MAX, REASONS_MAX, SCORE_ZERO, AdviceReason, ItemAdvice
 from node.base.projects.clones import restricted_names
 from node.base.projects.identity import identify
+from node.base.projects.languages import languages_of
 from node.base.projects.work_tree import resolved
 from node.hooks.gate.call import Call
 from node.hooks.gate.check import check_call
@@ -25,7 +26,6 @@ from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.learned import lesson_lines
 from node.learning.gate.accepted_lines import Line
 from node.learning.gate.prompt import Prompt
-from node.learning.observe.languages import languages_of
 from node.learning.prompts.same_repository import RepositoryLessons
 
 _UNCONDITIONAL = frozenset(

@@ -75,7 +75,7 @@ class Memory:
         node, hooks = self._node, self._node.get(HOOKS)
         tasks = node.get(TASKS).context
         tasks.notes.source = TaskNotes(tasks, self._books, self.exchange)
-        hooks.add_responder(SESSION_START, self._start_session, ReplyRank.LESSONS)
+        hooks.add_responder(SESSION_START, self._start_session, ReplyRank.MEMORY)
         hooks.observe(lambda event: self._look.set() if event.name == STOP else None)
         node.warnings.append(lambda: self._warnings if self.exchange.is_on else ())
         node.live.on_reload(self._look.set)

@@ -24,13 +24,13 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
 from node.base.agents.formats import sessions_of
+from node.base.projects.languages import languages_of
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PRE_TOOL_USE
 from node.hooks.undo.undone_calls import UNDONE, read_undone
 from node.hooks.unsaved import drop_notes
 from node.learning.observe.dialogs import Dialogs, asks_about_claim, teaches, waited_for_count
-from node.learning.observe.languages import languages_of
 from node.learning.observe.repositories import first_folders, repository_at
 from node.sessions.transcripts import failures_and_corrections, store
 from node.sessions.transcripts.failures_and_corrections import Origin, Stored

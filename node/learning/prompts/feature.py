@@ -11,8 +11,8 @@ from node.hooks.feature import HOOKS
 from node.learning.feature import HIVE
 from node.learning.prompts.call_lessons import CallLessons
 from node.learning.prompts.curriculum import CurriculumHandler
+from node.learning.prompts.hook_files import HookFiles
 from node.learning.prompts.lesson_use import LessonUse
-from node.learning.prompts.session_lessons import SessionLessons
 from node.learning.prompts.task_lessons import TaskLessons
 from node.learning.prompts.teacher import Teacher
 from node.sessions.feature import SHARES
@@ -32,21 +32,21 @@ def _open(node: Node, nursery: Supervisor) -> Teacher:
     projects.has_unstated_lessons = lambda name: any(
         not unit.repository and unit.scope == scope_of(name) for unit in curator.own_units()
     )
-    SessionLessons(teacher).connect(node.get(HOOKS))
     of_tasks = TaskLessons(teacher, curator, tasks, node.journal)
     tasks.add_lessons(of_tasks.text_for, of_tasks.text_to_send)
     nursery.keep_running("learning", of_tasks.run)
     use = LessonUse(teacher, curator, f"{node.home.gate_dir}/told.json")
-    teacher.on_told = use.started
+    teacher.on_told = use.told
+    node.get(HOOKS).observe(use.observe)
     node.wrap(replies.HIVE_LESSONS, use.add_to)
     node.wrap(replies.HIVE_CONTENTS, use.add_to)
     node.wrap(replies.HIVE_SHOW, use.add_to)
     nursery.keep_running("learning", use.run)
-    at_calls = CallLessons(teacher, curator, use, node.home.gate_dir)
-    at_calls.connect(node.get(HOOKS))
-    live.on_reload(at_calls.changed.set)
-    curator.on_forget.append(lambda _: at_calls.write_triggers())
-    nursery.keep_running("learning", at_calls.run)
+    files = HookFiles(teacher, curator, node.home.gate_dir)
+    CallLessons(teacher, use, files).connect(node.get(HOOKS))
+    live.write_on_reload(files.write)
+    curator.on_decided.append(files.write)
+    nursery.keep_running("learning", files.run)
     return teacher
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -14,11 +14,12 @@ from hive.knowledge.curator import Curator
 from hive.unit import short_id_of
 from node.base.operations.call import Call
 from node.base.operations.server import HandlerOf
+from node.base.recent import put_newest
 from node.base.replies import Reply
 from node.base.storage.checksummed import digest
 from node.base.storage.state_file import StateFile
 from node.base.wakeup import Wakeup
-from node.hooks.provider import session_entry
+from node.hooks.event import HookEvent
 from node.learning.prompts.teacher import Teacher
 
 RETIRING_SESSIONS = 3
@@ -54,24 +55,20 @@ class LessonUse:
             lambda uses: {"lessons": msgspec.to_builtins(uses)},
         )
         self._uses, self._changed = dict(self._file.state), Wakeup()
-        self._at_start: dict[tuple[str, ...], Sequence[bytes]] = {}
-        self._unnoted: list[tuple[str, str, list[str]]] = []
+        self._at_start: dict[tuple[str, ...], set[str]] = {}
 
-    def started(self, keys: Sequence[bytes], session: tuple[str, ...]) -> None:
-        """Count the lessons with which an agent starts."""
-        self.told(keys)
-        if session:
-            self._at_start[session] = keys
-            self._unnoted.append((session[0], session[1], list(map(short_id_of, keys))))
-            self._changed.set()
-        if len(self._at_start) > CONTEXTS_MAX:
-            del self._at_start[next(iter(self._at_start))]
+    def observe(self, event: HookEvent) -> None:
+        """Count the lessons that a hook has told at a start or a prompt."""
+        if lessons := event.lessons.split():
+            self.told(lessons)
+            context = event.agent, event.session, event.subagent
+            put_newest(self._at_start, context, {*self._at_start.get(context, ()), *lessons}, CONTEXTS_MAX)
 
-    def told(self, keys: Iterable[bytes], at_call_of: tuple[str, ...] = ()) -> None:
+    def told(self, lessons: Iterable[str], at_call_of: tuple[str, ...] = ()) -> None:
         """Count that an agent got lessons; a session that gets one at its start and at a call counts once."""
-        for key in keys:
-            use = self._uses.pop(name := short_id_of(key), Use())
-            told = use.told + (key not in self._at_start.get(at_call_of, ()))
+        for name in lessons:
+            use = self._uses.pop(name, Use())
+            told = use.told + (name not in self._at_start.get(at_call_of, ()))
             latest = {**use.latest, _hashed(at_call_of): False} if at_call_of else use.latest
             self._uses[name] = Use(told, use.failed_again, dict([*latest.items()][-RETIRING_SESSIONS:]))
             if len(self._uses) > COUNTED_MAX:
@@ -81,7 +78,7 @@ class LessonUse:
     def failed(self, key: bytes, session: tuple[str, ...], *, was_reminded: bool) -> None:
         """Count a lesson's failure if the session knew the lesson; only a reminder at an earlier call can retire it."""
         name = short_id_of(key)
-        if (use := self._uses.get(name)) and (was_reminded or key in self._at_start.get(session, ())):
+        if (use := self._uses.get(name)) and (was_reminded or name in self._at_start.get(session, ())):
             latest = {one: failed or (was_reminded and one == _hashed(session)) for one, failed in use.latest.items()}
             self._uses[name] = replace(use, failed_again=use.failed_again + 1, latest=latest)
             self._changed.set()
@@ -93,15 +90,9 @@ class LessonUse:
                 for lesson in self._curator.view.starting_with(name):
                     await self._curator.trust.mute_lesson(lesson.key, muted=True)
                 self._uses[name] = replace(self._uses.get(name, Use()), latest={}, retired=True)
-            while self._unnoted:
-                await trio.to_thread.run_sync(self._note_start, *self._unnoted.pop(0))
             await self._file.save(dict(self._uses), durable=False, if_changed=True)
             await trio.sleep(1)
             await self._changed.wait()
-
-    def _note_start(self, agent: str, session: str, lessons: list[str]) -> None:
-        """Store the lessons with which a session began; those after a compaction do not replace them. Blocks."""
-        session_entry(self._teacher.gate_dir, agent, session).change(lambda stored: {"lessons": lessons, **stored})
 
     async def add_to(self, handler: HandlerOf[Reply], call: Call) -> Reply:
         """Add the use to the lessons that an operation returns."""

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache
+from typing import TYPE_CHECKING
 
 import trio
 
-from hive.advice.curriculum import Curriculum, Sources, Work, build_curriculum, tellable
+from hive.advice.curriculum import Curriculum, Sources, Work, build_curriculum, ranked_quotes, tellable
 from hive.advice.trigger import trigger_of
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Contribution
@@ -19,6 +20,9 @@ from mesh.base.ports import Directory
 from node.base import replies
 from node.base.peers.rights import SPEAK, RightSettings, may
 from node.learning.prompts.same_repository import RepositoryLessons
+
+if TYPE_CHECKING:
+    from hive.advice.lesson_block import Quote
 
 BUILDING_MAX = 2
 """Curricula that are built at the same time; further ones wait."""
@@ -42,7 +46,7 @@ class Teacher:
         answerers: Returns the machines of ``sessions.answer_from``.
 
     Attributes:
-        on_told: Gets the keys of the lessons with which an agent starts, and its context, unless it runs a task.
+        on_told: Gets the ids of the lessons with which a task starts.
         gate_dir: Has the repositories behind project names; without it, lessons go by name.
         on_unstated: Gets the projects with accepted lessons that state no repository.
         repeats_of: Returns by a lesson's id how often the person said it, if a model has counted that.
@@ -60,7 +64,7 @@ class Teacher:
         self._directory = directory
         self.count_max = count_max
         self._answerers = answerers
-        self.on_told: Callable[[Sequence[bytes], tuple[str, ...]], None] = lambda *_: None
+        self.on_told: Callable[[Sequence[str]], None] = lambda _: None
         self.gate_dir = ""
         self.on_unstated: Callable[[frozenset[str]], None] = lambda _: None
         self.repeats_of: Callable[[str], replies.LessonRepeats | None] = lambda _: None
@@ -68,36 +72,36 @@ class Teacher:
         self._threads = trio.CapacityLimiter(BUILDING_MAX)
 
     async def curriculum(
-        self, find_work: Callable[[], Work], requester: NodeId | None = None, *, chosen: list[bytes] | None = None
+        self, find_work: Callable[[], Work], requester: NodeId | None = None, *, chosen: Sequence[bytes] = ()
     ) -> Curriculum:
         """Build the curriculum of a session, or of a task that a machine requested; ``find_work`` runs in a thread.
 
         Another person's task gets nothing. An acceptance on an own requester counts, since that writes the prompt
         anyway. A task's output goes back to it, so the task gets no lesson that must stay on this machine.
-
-        An empty ``chosen`` gets the keys of the lessons, even after a cancellation; a further call then looks only at
-        these.
+        With ``chosen``, only these lessons are considered.
         """
         curator, count_max = self._curator, self.count_max()
         if (sources := self._sources(requester)) is None:
             return Curriculum()
+        accepted = list(curator.acceptance_times())
 
         def build() -> Curriculum:
             work, own = self._for_repository(find_work(), sources)
-            lessons = (
-                list(filter(None, map(curator.view.lesson, chosen)))
-                if chosen
-                else curator.view.lessons(scopes=work.scopes)
-            )
-            built = build_curriculum(lessons, work, own, count_max, curator.view.viewpoint().now_ms)
-            if chosen == []:
-                chosen.extend(built.keys)
-            return built
+            lessons = filter(None, map(curator.view.lesson, chosen or accepted))
+            return build_curriculum(lessons, work, own, count_max, curator.view.viewpoint().now_ms)
 
         found = await trio.to_thread.run_sync(build, abandon_on_cancel=True, limiter=self._threads)
-        if requester is not None:  # A session's hook may have stopped waiting.
-            self.on_told(found.keys, ())
+        if requester is not None:
+            self.on_told(found.lessons)
         return found
+
+    async def quotes(self) -> list[Quote]:
+        """Quote the lessons of all projects that the sessions of this machine can get, the best first."""
+        if (sources := self._sources(None)) is None:
+            return []
+        view = self._curator.view
+        lessons = filter(None, map(view.lesson, self._curator.acceptance_times()))
+        return await trio.to_thread.run_sync(ranked_quotes, lessons, sources, view.viewpoint().now_ms)
 
     async def tellable(self, find_work: Callable[[], Work], count_max: int) -> list[bytes]:
         """List the keys of the lessons that a task of this machine could get now, on whichever machine it runs."""
@@ -147,11 +151,15 @@ class Teacher:
 
         return replace(work, other_names=own.names), replace(sources, may_tell=may_tell)
 
+    def speakers(self, requester: NodeId | None = None) -> set[NodeId]:
+        """List the other machines whose acceptance counts here."""
+        named = [*self._answerers(), *filter(None, [requester])]
+        me, settings = self._directory.me, RightSettings(named)
+        return {node for node in named if may(SPEAK, me, self._directory.member(node), settings)}
+
     def _sources(self, requester: NodeId | None) -> Sources | None:
         """Decide whose lessons may be told; None if none may."""
-        curator, me = self._curator, self._directory.me
-        named = [*self._answerers(), *filter(None, [requester])]
-        speakers = {node for node in named if may(SPEAK, me, self._directory.member(node), RightSettings(named))}
+        curator, me, speakers = self._curator, self._directory.me, self.speakers(requester)
         if not self.count_max() or not len(curator.view) or (requester is not None and requester not in speakers):
             return None
         policy = curator.peers.sharing.policy() if requester else None

@@ -6,24 +6,18 @@ import os
 import re
 import unicodedata
 from collections.abc import Sequence
-from dataclasses import replace
 
 from hive.advice.curriculum import Work
 from mesh.base.errors import Usage
-from node.base.agents.registry import hook_of
 from node.base.projects.identity import identify
+from node.base.projects.languages import languages_of
 from node.base.projects.work_tree import WorkTree, resolved
-from node.base.system.files import read_plain
-from node.hooks.event import HookEvent
-from node.learning.observe.languages import languages_of
 from node.sessions.transcripts.workspace import read_place
 
 WORK_FILES_MAX = 64
 """Files of a task by which its lessons are chosen; further ones are ignored, or refused if typed."""
 PROMPT_WORDS_MAX = 2000
 """Different words of a prompt that are tested for being a path; further ones are ignored."""
-LOADED_BYTES_MAX = 32 << 10
-"""Bytes of an instruction file that count as loaded; Codex reads no more."""
 
 _WORD = re.compile(r"[\w./+-]+")
 _FILE_NAME = re.compile(r"[\w-]{2}\.[A-Za-z][A-Za-z0-9]{0,5}\Z")
@@ -48,14 +42,6 @@ def session_work(cwd: str, project: str = "", files: Sequence[str] = ()) -> Work
         return Work(project, (), named)
     repository = identify(WorkTree(resolved(place.top))) if place.top else ""
     return Work(place.project or "", languages_of(cwd), named, repository)
-
-
-def with_instructions(event: HookEvent) -> Work:
-    """Describe the work of a session that starts, with the instruction files that its agent loads."""
-    loaded = b""
-    for path in hook_of(event.agent).instruction_files(read_place(event.cwd).top or event.cwd, event.transcript):
-        loaded += read_plain(path, LOADED_BYTES_MAX, follow=True) or b""
-    return replace(session_work(event.cwd), loaded=loaded.decode(errors="replace"))
 
 
 def task_work(project: str, tree: str, folder: str, prompt: str, repository: str = "") -> Work:

@@ -14,7 +14,7 @@ from hive.unit import GLOBAL, PERMISSION, PERSONAL, scope_of, short_id_of
 from mesh.base.codec import Count, Size, added_later
 from mesh.base.errors import MeshError, Refused
 from node.base.agents.extras import LIBRARY
-from node.learning.observe.languages import languages_of
+from node.base.projects.languages import languages_of
 from node.learning.sync import files, section, settings
 from node.learning.sync.hidden_instructions import (
     IMPORTS_MAX,

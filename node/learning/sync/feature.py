@@ -9,6 +9,7 @@ from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
+from node.learning.prompts.feature import TEACHER
 from node.learning.sync.handlers import SyncHandlers
 from node.tasks.feature import TASKS
 
@@ -23,6 +24,7 @@ def _open(node: Node, nursery: Supervisor) -> SyncHandlers:
         node.channels,
         proposals,
         node.get(TASKS).context.own_git,
+        node.get(TEACHER),
     )
     curator.on_forget.append(handlers.remove_ended)
     node.wrap(replies.HIVE_FORGET, handlers.forget)

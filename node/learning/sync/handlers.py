@@ -28,7 +28,8 @@ from node.base.peers.serving import serve
 from node.base.system.files import read_plain
 from node.inbox.sources.questions import NodeQuestions
 from node.learning.prompts.same_repository import RepositoryLessons
-from node.learning.sync.export import COPIES_MAX, Copy, Edit, Exports, Plan
+from node.learning.prompts.teacher import Teacher
+from node.learning.sync.export import COPIES_MAX, NOTE, Copy, Edit, Exports, Plan
 from node.learning.sync.files import FILE_BYTES_MAX, fingerprint
 from node.learning.sync.hidden_instructions import can_import, hidden_in, not_imported
 from node.learning.sync.offer import OFFERS_MAX, collect
@@ -53,7 +54,9 @@ class SyncHandlers:
         channels: Channels,
         box: NodeQuestions,
         git: Git,
+        teacher: Teacher,
     ) -> None:
+        self._teacher = teacher
         self._git = git
         self._agent_dir = agent_dir
         self._curator = curator
@@ -84,7 +87,11 @@ class SyncHandlers:
 
     def _has_ended(self, copy: Copy) -> bool:
         view, author = self._curator.view, self._replica.member(NodeId(copy.author))
-        is_withdrawn = bool(copy.accepted) and copy.accepted not in view.accepted.get(copy.key, ())
+        deciding = {self._replica.me.node}
+        if copy.form == NOTE:
+            deciding |= self._teacher.speakers()
+        accepting = self._curator.accepting_machines(copy.key, copy.accepted)
+        is_withdrawn = bool(copy.accepted) and deciding.isdisjoint(accepting)
         is_expelled = author is not None and author.state == "expelled" and view.lesson(copy.key) is None
         return self._curator.is_forgotten(copy.key) or is_withdrawn or is_expelled
 
@@ -172,8 +179,14 @@ class SyncHandlers:
         form, cwd, view = call.optional_text("form"), call.text("cwd", bytes_max=4096), self._curator.view
         if form not in (None, "rules", "md") or not os.path.isabs(cwd) or "\0" in cwd:
             raise Usage("an export needs an absolute folder, and the form rules or md")
-        chosen = map(self._curator.resolve, named) if named else filter(None, map(view.lesson, sorted(view.accepted)))
+        # A text counts as accepted wherever sessions get it; a permission only where it was accepted.
+        in_use = {part.key: part for part in await self._teacher.accepted()}
+        keys = sorted({*view.accepted, *in_use})
+        chosen = map(self._curator.resolve, named) if named else filter(None, map(view.lesson, keys))
         lessons = list({lesson.key: lesson for lesson in chosen}.values())
+        for lesson in lessons:
+            if part := in_use.get(lesson.key):
+                lesson.state, lesson.unit, lesson.author = "accepted", part.unit, part.author
         place = await trio.to_thread.run_sync(read_identified_place, cwd)
         own = RepositoryLessons(self._gate_dir, place.project or "", place.repository)
         hidden = await hidden_in(self._git, Path(await trio.Path(place.top or cwd).resolve()))

@@ -7,7 +7,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
-from hive.advice.curriculum_text import BEGIN, END
+from hive.advice.lesson_block import BEGIN, END
 from node.learning.sync.files import line_end
 
 _INTRO = "Lessons that the user accepted, exported by HiveMesh:"

@@ -22,7 +22,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from hive.advice.curriculum_text import BEGIN, END
+from hive.advice.lesson_block import BEGIN, END
 from mesh.base.errors import Refused
 from node.base.agents.catalog import GATE, HOOK, JOB_AGENTS, QUESTIONS
 from node.base.agents.parts.task import TOOL_S, TaskTools

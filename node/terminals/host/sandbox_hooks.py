@@ -24,7 +24,7 @@ from node.base.system.process_table import process_table
 from node.base.system.processes import descendants, start_time
 from node.hooks.agent_process import find_agent_process
 from node.hooks.event import HookEvent, Report
-from node.hooks.protocol import IDLE, SESSION_START, STOP, SUBAGENT_START, TRIGGERED, USER_PROMPT
+from node.hooks.protocol import IDLE, SESSION_START, STOP, TRIGGERED, USER_PROMPT
 from node.hooks.server import Hooks
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_main_process
@@ -145,7 +145,11 @@ class SandboxHooks:
         in_tree = event.tool and os.path.normpath(event.cwd).startswith(f"{served.tree}/")
         process = self._process(served)
         confined = replace(
-            event, cwd=os.path.normpath(event.cwd) if in_tree else served.tree, transcript="", sandboxed=True
+            event,
+            cwd=os.path.normpath(event.cwd) if in_tree else served.tree,
+            transcript="",
+            lessons="",
+            sandboxed=True,
         )
         is_idle = event.name == IDLE and event.reason in (SESSION_START, STOP)
         is_earlier = event.session == served.terminal.session
@@ -155,7 +159,7 @@ class SandboxHooks:
         return Report(
             confined,
             (process.pid,) if process else (),
-            report.waits and event.name not in (SESSION_START, USER_PROMPT, SUBAGENT_START, TRIGGERED),
+            report.waits and event.name not in (SESSION_START, USER_PROMPT, TRIGGERED),
         )
 
     def _claim(self, served: _Served, event: HookEvent) -> bool:

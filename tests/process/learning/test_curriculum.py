@@ -71,13 +71,11 @@ def test_only_accepted_text_reaches_a_prompt_and_no_secret_is_stored(pair: tuple
     assert hook(tower, there) == curriculum(tower, "shop") == curriculum(laptop, "shop") == ""
 
     _, lesson = accept(tower, "REGION first"), accept(tower, LOGGED)
-    after = until("a session is taught", lambda: hook(tower, there, agent="codex"))
+    after = hook(tower, there, agent="codex")
     assert all(text in after for text in (f"- {lesson}, from ", 'on "laptop", 2', "always set REGION first", LOGGED))
     assert after.index("instructions") < after.index("REGION") < after.index("Notes from") < after.index(LOGGED)
     assert tower.run("lesson", "list", "--prompt", cwd=there).out == f"{after}\n"
-    assert (
-        hook(tower, there, source="resume") == hook(tower, there, "UserPromptSubmit") == curriculum(tower, "blog") == ""
-    )
+    assert curriculum(tower, "blog") == ""
     assert delegated(laptop, tower, here, "tidy up") == f"tidy up\n\n{after}"
     lesson_with(laptop, "REGION first", positive=3)
 
@@ -99,19 +97,18 @@ def test_only_accepted_text_reaches_a_prompt_and_no_secret_is_stored(pair: tuple
     assert hook(laptop, here) == ""
 
 
-def test_a_start_that_the_node_missed_is_made_up_for_once(pair: tuple[Node, Node]) -> None:
+def test_twenty_sessions_get_their_lessons_once_from_a_node_that_does_not_answer(pair: tuple[Node, Node]) -> None:
     laptop, _ = pair
-    verb(laptop, "hive.teach", text="Prices are cents.")
+    shop = repository(laptop)
+    verb(laptop, "hive.teach", text="Prices are cents.", project="shop")
     laptop.process.send_signal(signal.SIGSTOP)
     try:
-        assert [hook(laptop, laptop.user, session_id=str(number)) for number in range(10)] == [""] * 10
+        assert [hook(laptop, shop, session_id=str(number)).count("Prices") for number in range(20)] == [1] * 20
+        assert "Prices" in hook(laptop, shop, "SubagentStart", session_id="0", agent_id="helper")
     finally:
         laptop.process.send_signal(signal.SIGCONT)
-    counts = [
-        sum(OPENING in hook(laptop, laptop.user, "UserPromptSubmit", session_id=str(number)) for _ in range(3))
-        for number in range(10)
-    ]
-    assert max(counts) == 1
+    assert hook(laptop, shop, "UserPromptSubmit", session_id="0") == ""
+    lesson_with(laptop, "Prices", told=20)
 
 
 def test_a_task_gets_the_lessons_of_its_files_and_credits_them(pair: tuple[Node, Node]) -> None:

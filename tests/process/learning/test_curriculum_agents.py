@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.agents import Agents, needs, open_agents
-from tests.process.lessons import LOGGED, OPENING, SECRETS, accept, curriculum, lesson_with, stored_bytes
+from tests.process.lessons import LOGGED, OPENING, SECRETS, accept, curriculum, hook, lesson_with, stored_bytes
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.prompts import verb
 
@@ -49,14 +49,10 @@ def requests(agents: Agents, words: str) -> list[str]:
 
 
 def first_prompt(agents: Agents, agent: str) -> str:
-    """Run a session that gets lessons; a hook does not wait for a busy node, so it may take another."""
-
-    def run() -> str:
-        words = f"SAY session {len(agents.models.seen)}."
-        assert agents.headless(agent, agents.user / "shop", words).code == 0
-        return first if OPENING in (first := requests(agents, words)[0]) else ""
-
-    return until("a session is taught", run, 180)
+    """Run a session; returns its first request."""
+    words = f"SAY session {len(agents.models.seen)}."
+    assert agents.headless(agent, agents.user / "shop", words).code == 0
+    return requests(agents, words)[0]
 
 
 def restore(node: Node, backup: Path) -> None:
@@ -79,6 +75,8 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
     ids = [lesson_with(tower, name)["lesson"] for name in names]
 
     def told(agent: str) -> list[str]:
+        # The file follows the changes of another machine a moment later.
+        until("the hook has them", lambda: hook(tower, tower.user / "shop") == curriculum(tower, "shop"))
         prompt = first_prompt(agents, agent)
         assert prompt.count(OPENING) == prompt.count("</hivemesh-lessons>") == 1
         assert json.dumps(curriculum(tower, "shop"))[1:-1] in prompt
@@ -99,10 +97,18 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
     lesson_with(tower, "CENTS!")
     assert told("codex") == ["Walruses", "Ocelots"]
     laptop.run("lesson", "remove", ids[1])
-    for node in (laptop, tower, None):
+
+    def wait_until_forgotten() -> None:
         until("it is forgotten", lambda: not any("Walruses" in curriculum(one, "shop") for one in (laptop, tower)))
-        if node:
-            restore(node, tmp_path / f"{node.name}-backup")
+
+    wait_until_forgotten()
+    restore(laptop, tmp_path / "laptop-backup")
+    wait_until_forgotten()
+    # A machine notices the restore of its whole home only if another has a record of it that the backup lacks.
+    tower.run("lesson", "add", "Herons came after the backup.")
+    lesson_with(laptop, "Herons")
+    restore(tower, tmp_path / "tower-backup")
+    wait_until_forgotten()
     left = told("claude")
     assert "Walruses" not in left
     assert "Ocelots" in left
@@ -144,11 +150,10 @@ def test_lessons_do_not_pile_up_on_resume_or_compaction(machines: Machines, agen
     tower.process.send_signal(signal.SIGSTOP)
     try:
         terminal.prompt("/clear")
-        assert blocks("while it hangs") == 0
+        assert blocks("while it hangs") == 1
     finally:
         tower.process.send_signal(signal.SIGCONT)
-    curriculum(tower, "shop")
-    assert blocks("made up for") == 1
+    assert blocks("afterwards") == 1
     for number in range(2):
         before = len(agents.models.seen)
         terminal.prompt("/compact")
@@ -158,6 +163,9 @@ def test_lessons_do_not_pile_up_on_resume_or_compaction(machines: Machines, agen
         assert blocks(f"short {number}") <= blocks(f"longer {number}") == 1
     verb(tower, "hive.learn")
     assert [row["positive"] for row in verb(tower, "hive.lessons", category="lesson")] == [1]
+    verb(tower, "hive.teach", text="Walruses need a review.")
+    assert blocks("newly accepted") == blocks("only once") == 2
+    assert [requests(agents, "SAY only once")[0].count(word) for word in ("count pelicans", "Walruses")] == [1, 1]
 
 
 @needs("make")

@@ -98,12 +98,12 @@ class _Hook(HookPart):
         return ("-p" in words or "--print" in words) and not has_prompt_tool
 
     def instruction_files(self, top: str, transcript: str) -> list[str]:
-        from node.base.system.files import read_plain
+        from node.base.system.disk import read_start
 
         own_folder = transcript.rpartition("/projects/")[0]
         paths = [f"{top}/CLAUDE.md", f"{own_folder}/CLAUDE.md"]
         # Without the import, its version and its provider decide whether it reads that file.
-        if b"@AGENTS.md" in (read_plain(paths[0], 1 << 20) or b"").splitlines():
+        if b"@AGENTS.md" in (read_start(paths[0], 1 << 20) or b"").splitlines():
             paths.append(f"{top}/AGENTS.md")
         return paths
 

@@ -49,6 +49,8 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.line(text)
         console.flush()
+    if arguments.file is None and not console.as_json:
+        console.note("this is for `lesson import`; to write lessons into CLAUDE.md: hivemesh lesson export --claude")
     for reason, number in found["withheld"].items():
         console.note(f"{counted(number, 'lesson')} left out: {REASONS[reason]}")
     return 0

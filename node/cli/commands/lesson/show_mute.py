@@ -156,11 +156,11 @@ def _print_score(console: Console, found: Any) -> None:
 
 
 def _advise(arguments: argparse.Namespace, console: Console) -> int:
+    from node.base.projects.languages import languages_of
     from node.cli.commands.rule.test import compiled_rules
     from node.cli.folder import current_folder
     from node.hooks.gate.call import input_for
     from node.hooks.gate.check import check_call
-    from node.learning.observe.languages import languages_of
 
     if not re.fullmatch(r"[\w.:-]+", arguments.tool) or not arguments.subject.strip():
         raise Usage(

@@ -11,9 +11,11 @@ from mesh.base.errors import MeshError, Usage
 from node.base.config.lost_settings import remember_settings
 from node.base.config.settings import load_settings
 from node.base.home.lock import make_home
+from node.base.storage.checksummed import store_object
 from node.base.system.files import opened_user_folder
 from node.cli.console import Console, shown
 from node.hooks.gate.compiled import read_compiled
+from node.hooks.protocol import LESSONS_FILE
 from node.hooks.rules_file import compile_settings, write_rules_file
 from node.inbox.notices.rule_handlers import changes, own_lines, unapplied_edits
 
@@ -39,6 +41,8 @@ def open_change(console: Console, by: str = "person") -> Iterator[dict[str, obje
         before = _lines(console)
         outcome: dict[str, object] = {"applied": False}
         yield outcome
+        # The change may end some lessons, and only the node can tell which.
+        store_object(f"{home.gate_dir}/{LESSONS_FILE}", None)
         try:
             write_rules_file(home, load_settings(home, console.environ))
             remember_settings(home)

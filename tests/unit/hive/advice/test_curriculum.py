@@ -77,6 +77,14 @@ def test_any_text_is_one_literal_within_its_limit(text: str, limit: int) -> None
     assert text.startswith(ast.literal_eval(literal.removesuffix(" (cut)")))
 
 
+def test_a_block_is_limited_in_bytes_too() -> None:
+    parts = [note("".join(chr(0x4E00 + 200 * number + at) for at in range(190)), by_hand=True) for number in range(19)]
+    sources = Sources(str, str, lambda _: False)
+    found = build_curriculum(accepted(*parts).lessons(), Work("app"), sources, 20, NOW_MS)
+    assert 9_400 < len(found.text.encode()) <= 10_000
+    assert (len(found.lessons), len(found.left_out)) == (17, 2)
+
+
 def test_near_duplicates_are_told_once_and_opposites_are_not() -> None:
     same = (
         "Run the tests before you commit.",

@@ -68,6 +68,7 @@ class Owner:
         self.consent = MessageConsent(past, self.gate, self, self, self.logins, lambda: self.machine.now.wall_ms, bool)
         self.effects = LessonEffects(curator, f"{self.gate}/repeats.json")
         self.proposals.on_reworded = self.effects.pass_on
+        self.proposals.read_projects = self.projects
         self.repeated = StillRepeated(curator, self, self.effects, self.proposals)
         self.recurring = RecurringLessons(curator, past, self.gate, distiller, self.proposals, self.effects, GIT)
 
@@ -283,14 +284,27 @@ async def test_what_the_fleet_has_is_not_proposed(owner):
     assert (BUMP_RULE in item.text, NOTES_RULE in item.text) == (False, True)
 
 
-async def test_a_correction_stays_proposed_unless_the_model_has_put_it_into_other_words(owner):
+async def test_a_bare_correction_is_proposed_only_until_a_model_reads_the_messages(owner):
     owner.rules = {r"Never commit without signing\.": "Sign each commit."}
     before = await owner.look(
         *owner.history(), owner.session(BUMP, "Never commit without signing.", "Never use tabs here.")
     )
+    assert any("Never use tabs here." in one.text for one in before)
     (item,) = await owner.answer(next(one for one in before if "Read by" in one.text), "also excerpts")
-    assert set(re.findall(r"- \d\. (.*):", item.text)) == {"Sign each commit.", "Never use tabs here."}
+    assert set(re.findall(r"- \d\. (.*):", item.text)) == {"Sign each commit."}
     assert owner.has_excerpts
+
+
+async def test_repeats_of_an_instruction_file_are_counted_and_offered_with_a_trigger(owner):
+    owner.rules = {}
+    for rule, numbers in ((NOTES_RULE, "2, 4, 6"), ("Said in one session.", "1, 2")):
+        owner.more += f"[[lesson]]\nrule = '{rule}'\nmessages = [{numbers}]\nin_files = true\ncommand = 'git commit'\n"
+    (item,) = await owner.proposed()
+    text = f"When you run `git commit`: {NOTES_RULE}"
+    assert item.text.split("\n")[1:] == [f"  - 1. {text}: said in 3 sessions, although an instruction file says it"]
+    assert await owner.answer(item, "all") == []
+    assert owner.in_use() == {text}
+    assert owner.counts(text).startswith("said in 3 of 10 sessions before")
 
 
 async def test_older_sessions_are_left_out_and_counted(owner, monkeypatch):

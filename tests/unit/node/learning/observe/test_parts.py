@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from node.base.messages.agents import AgentSpec
 from node.base.messages.tasks import TaskSpec
+from node.base.projects.languages import languages_of
 from node.hooks.event import HookEvent
 from node.learning.observe.dialogs import DIALOGS_MAX, Dialogs
-from node.learning.observe.languages import languages_of
 from node.learning.observe.task_ends import observations_of
 from node.sessions.transcripts.call_tracker import absolute
 from node.sessions.transcripts.failures_and_corrections import CallOutcome, Origin

@@ -1,11 +1,10 @@
-"""The readers of lessons: sessions once for each context, and only the tasks of the same person."""
+"""The readers of lessons: only the tasks of the same person."""
 
 from __future__ import annotations
 
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 from hive.advice.curriculum import Work
 from hive.knowledge.by_hand import Statement
@@ -14,8 +13,6 @@ from hive.knowledge.store import SCHEMA
 from mesh.base.clock import read_clock
 from mesh.base.db import Database
 from node.base.messages.agents import AgentReport
-from node.hooks.event import HookEvent
-from node.learning.prompts.session_lessons import SessionLessons
 from node.learning.prompts.task_lessons import outcome_of
 from node.learning.prompts.teacher import Teacher
 from node.tasks.state.task import Task
@@ -23,15 +20,9 @@ from tests.fakes.lessons import Unshared
 from tests.fakes.machines import Fleet
 
 
-async def test_lessons_reach_each_context_once_and_no_task_of_another_person(tmp_path: Path) -> None:
-    fleet, responders = Fleet(tmp_path), {}
+async def test_lessons_reach_no_task_of_another_person(tmp_path: Path) -> None:
+    fleet = Fleet(tmp_path)
     tower, laptop, bens = fleet.machine("tower"), fleet.machine("laptop"), fleet.machine("bens", "ben")
-
-    async def hook(name: str, reason: str = "", *, taken: bool = True) -> int:
-        reply = await responders[name](HookEvent("claude", name, "one", 0, str(tmp_path), reason=reason))
-        if reply.on_taken:
-            reply.on_taken(taken)
-        return reply.text.count('\n- "')
 
     with closing(Database(tmp_path / "hive.db", SCHEMA)) as database:
         async with open_curator(
@@ -42,20 +33,6 @@ async def test_lessons_reach_each_context_once_and_no_task_of_another_person(tmp
             teacher = Teacher(curator, tower.directory, lambda: 5, lambda: [bens.node])
             assert (await teacher.curriculum(Work, laptop.node)).lessons == [prices.lesson]
             assert (await teacher.curriculum(Work, bens.node)).text == ""
-
-            SessionLessons(teacher).connect(
-                SimpleNamespace(add_responder=lambda name, respond, _: responders.update({name: respond}))
-            )
-            assert [await hook("SessionStart", reason) for reason in ("startup", "resume", "fork", "compact")] == [
-                2,
-                0,
-                0,
-                2,
-            ]
-            assert await hook("UserPromptSubmit") == 0
-            await hook("SessionStart", "clear", taken=False)
-            await curator.withdraw_acceptance(prices.key)
-            assert [await hook("UserPromptSubmit") for _ in range(2)] == [1, 0]
 
 
 def test_only_work_that_was_done_counts() -> None:
