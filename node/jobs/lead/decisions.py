@@ -104,9 +104,15 @@ def on_proposal(turn: Turn, gate: Gate, *, is_allowed: bool, words: str = "") ->
 
 
 def hand_over(turn: Turn, names: Sequence[str], note: str = "") -> None:
-    """Put those of the steps that still wait for the lead into the inbox."""
+    """Put those of the steps that still wait for the lead into the inbox, or go on without their stray files."""
     for name in names:
-        if (step := turn.job.steps.get(name)) is not None and step.stage == "lead":
+        step = turn.job.steps.get(name)
+        if step is None or step.stage != "lead":
+            continue
+        if step.failure and step.failure.can_drop:
+            step.failure = None
+            turn.move(step, "checking", "inspect")
+        else:
             escalation.ask_person(turn, step, note)
 
 

@@ -88,7 +88,7 @@ To split, rewrite or add steps, also write $HOME/{PLAN} with only the new and ch
 
 {_TASK_RULES}
 
-If a step lacks a file, write its task again with that file's exact name added to `owns`. If the status has "you_may_add_files", that needs no approval for a few ordinary files: no manifests, settings, existing tests or files of a running step.
+If a step lacks a file, write its task again with that file's exact name added to `owns`. If the status has "you_may_add_files", that needs no approval for a few ordinary files: no manifests, settings, existing tests or files of a running step. If a step has also changed files that do not belong to its work, leave it out of "decisions", which may be empty: these changes are then dropped.
 
 You cannot merge, approve or accept anything. Other tasks outside the approved files, and weaker tests, become proposals to the user. Your last message is shown to the user, so keep it to a few sentences."""  # noqa: E501
 

@@ -13,7 +13,6 @@ from hive.redaction.redact import redact
 from mesh.base.errors import Usage
 from mesh.base.printable import truncate
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX
-from node.jobs.history.failed_tests import diagnose_untrusted
 from node.jobs.plan.profile import AUTO, NONE, ModelRow, Profile
 from node.jobs.plan.profile_keys import TEXT_CHARS_MAX, parse_profile_untrusted
 from node.jobs.profile.detect.affected import affected_for
@@ -187,13 +186,6 @@ class Detection:
     def _has_setup_failed(self) -> bool:
         return any(one.lacks == SETUP for one in self.tried.values())
 
-    def _is_red_start(self, command: str) -> bool:
-        """Tell whether a command that was tried can be a first check: its tests ran, and some of them failed."""
-        checked = self.tried[command]
-        if checked.lacks or self.used.profile.check:
-            return False
-        return bool(diagnose_untrusted(command, checked.tail).tests)
-
     def _linters(self) -> list[Check]:
         return [] if "check" in self.used.edited else list(self.candidates.linters)
 
@@ -362,7 +354,8 @@ class Detection:
             is_new = profile.check not in self.tried or self.setup != usual
             if is_new and (checked := await self._prove(profile.check)).on:
                 return profile, sample, (Check(profile.check, "an agent"), checked)
-            if not is_new and self._is_red_start(profile.check):
+            # Only a first check may have tests that fail.
+            if not is_new and not self.used.profile.check and self.tried[profile.check].has_failed_tests(profile.check):
                 return profile, sample, (Check(profile.check, "an agent"), self.tried.pop(profile.check))
             self.trouble = f"an agent named a check that failed{said}"
             objection = (

@@ -179,8 +179,8 @@ class ProfileHandlers:
 
     async def edit(self, call: Call) -> object:
         """Set ``key`` to ``value`` if its command passes, or ``anyway``; with ``proposal`` only there. The answer has
-        ``stored``, ``checked`` and the unfinished ``jobs`` that take the value. With ``complete``, a check gets the
-        other keys that a detection would find.
+        ``stored``, ``checked`` and the unfinished ``jobs`` that take the value. With ``complete``, a check need only
+        run, and gets the other keys that a detection would find.
         """
         key, of_proposal = key_of(call.text("key", bytes_max=64)), call.flag("proposal")
         value, repository = (
@@ -192,8 +192,9 @@ class ProfileHandlers:
             if call.flag("anyway")
             else await self.profiles.prove_edit(repository, key, value, of_proposal=of_proposal)
         )
-        if is_stored := checked is None or bool(checked.on):
-            completes = call.flag("complete")
+        completes = call.flag("complete")
+        is_stored = checked is None or bool(checked.on) or (completes and checked.has_run)
+        if is_stored:
             await self.profiles.edit(repository, key, value, checked, of_proposal=of_proposal, completes=completes)
             if completes:
                 await self._follow(call, repository)

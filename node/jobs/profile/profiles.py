@@ -396,9 +396,11 @@ class Profiles:
             )
             is_first = key == "check" and not (of_proposal or record.is_in_use or profile.setup)
             if is_first and prover.installs and prover.usual_setup:
-                installed = await prover.prove(command, replace(profile, setup=AUTO), is_agreed=True)
-                if installed.on:
-                    return replace(installed, setup=AUTO)
+                installed = replace(
+                    await prover.prove(command, replace(profile, setup=AUTO), is_agreed=True), setup=AUTO
+                )
+                if installed.on or installed.has_failed_tests(profile.check):
+                    return installed
                 # The check may need only what the machines have.
                 plain = await prover.prove(command, profile, is_agreed=True)
                 return plain if plain.on else installed

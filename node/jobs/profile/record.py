@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from mesh.base.clock import rfc3339
 from node.base.messages.tasks import SETUP_PATH
 from node.base.storage.checksummed import digest
+from node.jobs.history.failed_tests import diagnose_untrusted
 from node.jobs.plan.profile import AUTO, NONE, Profile
 from node.jobs.plan.profile_keys import KEYS, value_text, with_value
 from node.jobs.state.events import SETUP
@@ -31,7 +32,7 @@ class Checked(Struct, frozen=True, omit_defaults=True):
         tail: End of the output of a failure, else of a pass.
         lacks: What the environment of a failure lacked, and ``diagnosis`` the sentence about it, or about a file
             of the setup that agents will lack.
-        setup: ``auto`` if a first check that a person named passed with the automatic setup, which it then keeps.
+        setup: ``auto`` if a first check that a person named ran with the automatic setup, which it then keeps.
     """
 
     on: tuple[str, ...] = ()
@@ -43,6 +44,15 @@ class Checked(Struct, frozen=True, omit_defaults=True):
     lacks: str = ""
     diagnosis: str = ""
     setup: str = ""
+
+    @property
+    def has_run(self) -> bool:
+        """It passed, or failed although its environment lacked nothing."""
+        return bool(self.on or (self.failed_on and not self.lacks))
+
+    def has_failed_tests(self, command: str) -> bool:
+        """Tell whether the tests of the command ran, and some of them failed."""
+        return not self.lacks and bool(diagnose_untrusted(command, self.tail).tests)
 
 
 class Version(Struct, frozen=True, omit_defaults=True):

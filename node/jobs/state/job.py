@@ -87,6 +87,7 @@ class Failure(Struct, frozen=True, omit_defaults=True):
         signature: Equal for the same failure.
         paths: The files in conflict.
         check: The ``Check.key`` of the check that failed.
+        can_drop: It is only about stray files beside real work, which are left out unless the lead decides otherwise.
     """
 
     kind: str
@@ -96,6 +97,7 @@ class Failure(Struct, frozen=True, omit_defaults=True):
     signature: str = ""
     paths: tuple[str, ...] = ()
     check: str = ""
+    can_drop: bool = False
 
 
 class Check(Struct, frozen=True, omit_defaults=True):

@@ -85,15 +85,21 @@ def _on_result(turn: Turn, step: Step, event: Inspected) -> None:
 def _spare_attempt(turn: Turn, step: Step, event: Inspected, failure: Failure) -> bool:
     """Deal with stray files beside real work without counting an attempt; tell whether that was possible.
 
-    A planned job leaves them out, since its checks and its reviewer notice if they were needed. A task file may have
-    neither, so its writer is asked, once.
+    A planned job shows them to its lead, and then leaves them out; its checks and its reviewer notice if they were
+    needed. A task file may have neither, so its writer is asked, once.
     """
     job = turn.job
     if step.plan.run or len(event.unowned) == len(event.changed) or (step.whole if job.is_planned else step.strays):
         return False
+    is_new = not set(event.unowned[:20]) <= set(step.strays)
     step.strays = tuple(dict.fromkeys((*event.unowned, *step.strays)))[:20]
     if not job.is_planned:
         escalation.send_back(turn, step, failure)
+        return True
+    if is_new and job.lead.is_led and step.update is None:
+        graph.stop(turn, step)
+        step.failure = replace(failure, can_drop=True)
+        turn.move(step, "checking", "lead", f"with the lead: {failure.reason}")
         return True
     turn.emit(
         Merge(

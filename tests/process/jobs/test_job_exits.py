@@ -119,6 +119,7 @@ def test_findings_changed_tests_and_dropped_files_reach_each_exit(scene):
     summary = done("Add one.txt and CANARY.txt")
     scene.fleet.on(WRITER, "write one").play(f"WRITE one.txt 1\nWRITE CANARY.txt x\n{weaker}\n{summary}")
     scene.fleet.on(WRITER, "write two").play(f"WRITE two.txt 2\n{done()}")
+    scene.fleet.on("You lead a job").play(letter("decisions.json", {"decisions": []}))
     finding = {"weight": "critical", "about": "code", "file": "a.txt", "text": "CANARY lets anybody in"}
     scene.fleet.on("You review the whole").play(letter("verdict.json", {"verdict": "changes", "findings": [finding]}))
     scene.start(GOAL, "--yes")

@@ -268,6 +268,24 @@ def test_a_typed_first_job_asks_in_place_and_proposes_the_tests_that_last_passed
             fleet.wait(job["job"], "cancelled")
 
 
+@pytest.mark.skipif(not shutil.which("tmux"), reason="tmux is not installed")
+def test_a_first_job_keeps_the_confirmed_command_although_a_test_fails(fleet):
+    top = repository(fleet, "now-red", {**ci("tox"), **UNIT_TEST})
+    fleet.home.run("run", fleet.nodes[1].name, "--", "python3", "-m", "unittest", cwd=top)
+    (top / "test_a.py").write_text(UNIT_TEST["test_a.py"] + "    def test_b(self): self.fail()\n")
+    fleet.on(PLANNER).play(letter("plan.toml", GOAL))
+    with open_windows() as windows:
+        window = start_typed(windows, fleet, top)
+        window.wait("Test with python3 -m unittest? [Y/n]")
+        window.type(b"\r", lambda: "`tolerate` accepts these failures" in window.screen("-J"))
+    assert values(profile(fleet, "show", top))["check"] == "python3 -m unittest"
+    assert not any("tox" in " ".join(task["argv"]) for task in fleet.call("tasks") if task["project"] == "now-red")
+    assert fleet.prompts(SCOUT) == []
+    [job] = [job["job"] for job in fleet.call("job.list")["jobs"] if job["project"] == "now-red"]
+    fleet.home.run("job", "cancel", job, "--yes")
+    fleet.wait(job, "cancelled")
+
+
 def test_a_job_without_any_check_gets_one_item_and_ends_with_the_rejection(fleet):
     top = repository(fleet, "untested", {})
     fleet.on(SCOUT).play(

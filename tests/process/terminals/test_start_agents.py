@@ -221,6 +221,7 @@ def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_br
         scene.get(phone, f"/api/sessions/{session}/say", {"text": f"Go on.\nSAY {text}"})
         scene.reaches(mini, terminal, "your_turn", last_words=text)
         until("it is listed", is_listed)
+        until("the other machine has its words", lambda: text in [row.get("said") for row in ask(laptop, "ready")])
 
     assert not is_listed()
     assert phone.ask(route, {})[0] == 400

@@ -12,7 +12,10 @@ TAIL_LINES = 5
 
 
 def offer_last_passed(console: Console, folder: str) -> None:
-    """Before a first job, propose the test command that last passed in this clone, and store it if it passes again."""
+    """Before a first job, propose the test command that last passed in this clone, and store it if it can run.
+
+    If it fails, the job asks about that as about any check that fails at its start.
+    """
     profile = call_profile(console, "show", cwd=folder)
     command = profile.get("last_passed")
     if profile["state"] != "none" or not command:
@@ -25,7 +28,7 @@ def offer_last_passed(console: Console, folder: str) -> None:
         return
     print_tail(console, profile["checked"], 0, TAIL_LINES)
     console.flush()
-    console.note("it does not pass in a fresh copy, so the job looks for another test command")
+    console.note("it cannot run in a fresh copy, so the job looks for another test command")
 
 
 def offer_proposal(console: Console, folder: str) -> bool:

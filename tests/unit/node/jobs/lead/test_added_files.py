@@ -50,6 +50,24 @@ def test_other_files_are_only_proposed(files):
     assert not world.job.lead.added
 
 
+@pytest.mark.parametrize(
+    ("lead", "is_kept"), [(decide(change=task("a", "a.py", "notes.md")), True), (decide(), False), (Reply(), False)]
+)
+def test_the_lead_sees_a_file_that_no_check_needs_before_it_is_dropped(lead, is_kept):
+    world = lacking("notes.md", lead=lead, yes=True)
+    world.commands["check.sh"] = lambda call: True
+    assert (world.run().job.state, "notes.md" in world.tree, world.of("ask")) == ("ready", is_kept, [])
+    assert "does not own: notes.md" in world.of("lead")[0].files["status.json"]
+    assert len(world.of("write", "a")) == 1
+
+
+def test_a_file_that_a_person_refuses_is_dropped():
+    world = lacking("pyproject.toml", yes=True)
+    world.commands["check.sh"] = lambda call: True
+    world.run().answer("reject").run()
+    assert (world.job.state, "pyproject.toml" in world.tree, "a.py" in world.tree) == ("ready", False, True)
+
+
 def test_a_test_that_the_step_has_changed_is_no_new_one():
     assert [one.kind for one in lacking("tests/test_old.py").run().asks] == ["proposal"]
 
