@@ -7,7 +7,7 @@ from dataclasses import replace
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.git.snapshot import Snapshot
-from node.base.git.unpack import list_tree
+from node.base.git.stored_files import list_stored
 from node.base.git.untracked import FindReceived, check_new_untracked, looks_secret
 from node.base.messages.extra_files import shown_path
 from node.tasks.requester.clone_answer import load_answer
@@ -68,5 +68,5 @@ async def _has_secrets_of_siblings(context: TaskContext, task: Task) -> bool:
     extra, mirror = task.spec.extra_files, context.extra_mirror_of(task)
     if extra is None or mirror is None or not any(name.startswith("../") for name in extra.names):
         return False
-    stored = await list_tree(context.isolated_git, mirror.folder, extra.commit, ["."])
-    return any(path.startswith("../") and looks_secret(path) for path in map(shown_path, stored))
+    stored = await list_stored(context.isolated_git, mirror.folder, extra.commit)
+    return any(path.startswith("../") and looks_secret(path) for path in map(shown_path, stored.entries))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import tempfile
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import PATHSPECS_MAX
+from node.base.git.stored_files import StoredFiles, list_stored, write_stored
 from node.base.git.unpack import list_tree
 from node.base.messages.extra_files import EMPTY_MARK, TIMES, shown_path, some_paths
 from node.tasks.requester.clone_answer import CloneAnswer, load_answer
@@ -75,7 +76,7 @@ async def _beside_tree(
     # The worker may still have that commit, and would not ask for it.
     if not mirror.has_tree(extra.commit):
         raise _refusal("the ignored files of the task are no longer stored here", reason="no_tree")
-    stored = await list_tree(context.isolated_git, mirror.folder, extra.commit, ["."])
+    stored, pieces = await list_stored(context.isolated_git, mirror.folder, extra.commit)
     entries = {shown_path(path): entry for path, entry in stored.items() if not is_below(path, TIMES)}
     member = context.directory.member(worker)
     declined = await run_sync(lambda: [path for path in entries if not covers(answer, task, member, path)])
@@ -89,7 +90,7 @@ async def _beside_tree(
     tracked = tracked_lister(context, repository)
     withheld = await run_sync(find_withheld, repository.top, parts, set(answer.withheld) - names, tracked)
     with tempfile.TemporaryDirectory(prefix="with-", dir=context.folder_of(task.key)) as scratch:
-        places = await _find_places(context, repository.top, mirror.folder, entries, Path(scratch))
+        places = await _find_places(context, repository.top, mirror.folder, StoredFiles(entries, pieces), Path(scratch))
         files = await run_sync(lambda: {place: os.lstat(repository.top / place) for place in places})
         found = await run_sync(withheld.search, files, files)
     allowed = set() if task.spec.agent or task.agent_depth else answer.allowed_marks
@@ -103,7 +104,7 @@ async def _beside_tree(
 
 
 async def _find_places(
-    context: TaskContext, top: Path, mirror: Path, entries: Mapping[str, str], scratch: Path
+    context: TaskContext, top: Path, mirror: Path, stored: StoredFiles, scratch: Path
 ) -> dict[str, str]:
     """Return the path of each stored file by its place from ``top``. Those that have changed there are checked out."""
 
@@ -111,16 +112,12 @@ async def _find_places(
         with suppress(OSError):
             state = os.lstat(place := f"{top}/{path}")
             if state.st_size <= FOLDER_BYTES_MAX and not os.path.islink(place):
-                return entries[path].endswith(f" {read_once(read_blob_id, place, state)}")
+                return stored.entries[path].endswith(f" {read_once(read_blob_id, place, state)}")
         return False
 
-    same = await run_sync(set, filter(is_same, entries))
-    changed = [path for path in entries if path not in same]
-    (files := scratch / "files").mkdir()
+    same = await run_sync(set, filter(is_same, stored.entries))
+    changed = {path: entry for path, entry in stored.entries.items() if path not in same}
     if changed:
-        env = {"GIT_DIR": str(mirror), "GIT_WORK_TREE": str(files), "GIT_INDEX_FILE": str(scratch / "index")}
-        feed = os.fsencode("".join(f"{entries[path]}\t{path}\0" for path in changed))
-        await context.isolated_git.run(["update-index", "-z", "--index-info"], cwd=files, env=env, feed=feed)
-        await context.isolated_git.run(["checkout-index", "-a"], cwd=files, env=env)
-    above = await run_sync(os.path.relpath, files, top)
+        await write_stored(context.isolated_git, mirror, StoredFiles(changed, stored.pieces), scratch)
+    above = await run_sync(os.path.relpath, scratch, top)
     return {path: path for path in same} | {f"{above}/{path}": path for path in changed}

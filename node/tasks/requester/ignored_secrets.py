@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import re
+from functools import cache, partial
 
 from mesh.base.known_secrets import REGISTRY_SETTINGS, TEMPLATE_ENDINGS, is_home_secret, is_secret_name
 from mesh.base.secret_scan.find import Confidence, find_secrets
 from mesh.base.text import as_utf8
 from node.base.git.untracked import is_script_of_secrets, looks_secret
+from node.base.pieces import PieceSearch
 from node.tasks.state.ignored_files import private_names
 
 DATABASE_MARKS = frozenset(("PG_VERSION", "ibdata1", "WiredTiger", "appendonly.aof"))
@@ -33,7 +35,7 @@ _CORE_DUMP = re.compile(rb"(?s)\x7fELF.{12}\x04\0|\xcf\xfa\xed\xfe.{8}\x04\0\0\0
 """The type in the header of ELF and Mach-O, a minidump, and the heap of a JVM."""
 _BASE64, _AROUND_CHARS = re.compile(r"[A-Za-z0-9+/]+"), 100
 """In the middle of an embedded image or program, something looks like a token by chance."""
-_PIECE_BYTES, _OVERLAP_BYTES = 1_000_000, 16_000
+_OVERLAP_BYTES = 16_000
 
 
 def has_private_name(path: str, *, is_folder: bool) -> bool:
@@ -65,16 +67,20 @@ def has_private_content(name: str, content: bytes, *, is_built: bool) -> bool:
     content = as_utf8(content)
     if b"\0" in content[:4096]:
         return False
-    only_tokens = is_built or name.endswith(TEMPLATE_ENDINGS)
+    least = Confidence.CERTAIN if is_built or name.endswith(TEMPLATE_ENDINGS) else Confidence.LIKELY
+    search = _search_for(least, len(content) <= SETTINGS_BYTES_MAX)
     # The second search is spared nearly all files, and so is the slow removal.
-    return _has_secret(content, only_tokens) and _has_secret(_OWN_NAME.sub(b"", content), only_tokens)
+    return any(search.results(content)) and any(search.results(_OWN_NAME.sub(b"", content)))
 
 
-def _has_secret(content: bytes, only_tokens: bool) -> bool:
-    least = Confidence.CERTAIN if only_tokens else Confidence.LIKELY
-    for at in range(0, len(content), _PIECE_BYTES):
-        text = content[at : at + _PIECE_BYTES + _OVERLAP_BYTES].decode("ascii", "replace")
-        for _, (start, end), _ in find_secrets(text, least, is_settings=len(content) <= SETTINGS_BYTES_MAX):
-            if start < _AROUND_CHARS or not _BASE64.fullmatch(text, start - _AROUND_CHARS, end + _AROUND_CHARS):
-                return True
+@cache
+def _search_for(least: Confidence, is_settings: bool) -> PieceSearch[bool]:
+    return PieceSearch(partial(_has_secret, least, is_settings), _OVERLAP_BYTES)
+
+
+def _has_secret(least: Confidence, is_settings: bool, content: bytes) -> bool:
+    text = content.decode("ascii", "replace")
+    for _, (start, end), _ in find_secrets(text, least, is_settings=is_settings):
+        if start < _AROUND_CHARS or not _BASE64.fullmatch(text, start - _AROUND_CHARS, end + _AROUND_CHARS):
+            return True
     return False

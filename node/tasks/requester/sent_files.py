@@ -14,7 +14,7 @@ import trio
 from mesh.base.names import NodeId
 from node.base.git.bare import object_id
 from node.base.git.command import GitFailed
-from node.base.git.unpack import list_tree
+from node.base.git.stored_files import list_stored
 from node.base.messages.extra_files import stored_path
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -63,7 +63,7 @@ class SentFiles:
             if not await trio.Path(repo).is_dir():
                 continue
             try:
-                listed = await list_tree(
+                listed, _ = await list_stored(
                     self.context.isolated_git, repo, commit, paths if len(paths) <= _PATHS_MAX else ["."]
                 )
             except GitFailed:

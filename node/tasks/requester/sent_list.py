@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from node.base import replies
 from node.base.git.command import GitFailed
-from node.base.git.unpack import list_tree
+from node.base.git.stored_files import list_stored
 from node.base.messages.extra_files import EMPTY_MARK, INSIDE, shown_path
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -24,10 +24,10 @@ async def list_sent(context: TaskContext, task: Task, *, is_folded: bool) -> lis
     if mirror is None or extra is None or not mirror.has_tree(extra.commit):
         return None
     try:
-        stored = await list_tree(context.isolated_git, mirror.folder, extra.commit, [INSIDE])
+        stored = await list_stored(context.isolated_git, mirror.folder, extra.commit, [INSIDE])
     except GitFailed:
         return None
-    paths = [shown_path(path).removesuffix(EMPTY_MARK) for path in stored]
+    paths = [shown_path(path).removesuffix(EMPTY_MARK) for path in stored.entries]
     if is_folded:
         return fold_paths(paths)
     return [{"path": path, "files": 1} for path in paths]

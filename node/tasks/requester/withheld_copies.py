@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import lru_cache, partial
 from typing import NamedTuple
 
+from node.base.pieces import PieceSearch
 from node.base.system.files import read_plain
 from node.tasks.requester.archive_members import unpack_untrusted
 from node.tasks.requester.ignored_secrets import has_private_name
@@ -153,18 +154,21 @@ class WithheldFiles:
 
 @lru_cache(4)
 def _scanner(values: frozenset[bytes]) -> Callable[[str, int, Hashable], _Scan | None]:
-    """Return the search for some values, which reads each version of a file once."""
-    return lru_cache(VERDICTS_MAX)(partial(_scan, ValueIndex(values)))
+    """Return the search for some values, which reads each version of a file, and each piece, once."""
+    search = PieceSearch(ValueIndex(values).find, max(map(len, values), default=0))
+    return lru_cache(VERDICTS_MAX)(partial(_scan, search))
 
 
-def _scan(index: ValueIndex, place: str, size_bytes: int, version: Hashable) -> _Scan | None:
+def _scan(search: PieceSearch[set[bytes] | None], place: str, size_bytes: int, version: Hashable) -> _Scan | None:
     content = read_plain(place, size_bytes)
     files = None if content is None else unpack_untrusted(os.path.basename(place), content)
     if files is None:
         return None
-    values = index.find(b"\0".join([content for _, content in files]))
-    if values is None:
-        return None
+    values: set[bytes] = set()
+    for found in search.results(b"\0".join([content for _, content in files])):
+        if found is None:
+            return None
+        values |= found
     members = frozenset(_describe(*member) for member in files[1:] if member[1] and not member[0].endswith(".class"))
     return _Scan(frozenset(values), members) if values or members else _NOTHING
 

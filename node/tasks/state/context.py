@@ -25,6 +25,7 @@ from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirror, Mirrors
+from node.base.git.stored_files import StoredFiles
 from node.base.messages.tasks import TaskSpec, packed_commit
 from node.base.operations.checks import Check
 from node.base.system.free_space import FreeBytes
@@ -211,7 +212,7 @@ class TaskContext:
     ignored_hashes: dict[tuple[int, ...], bytes] = field(default_factory=dict)
     platforms: dict[NodeId, str] = field(default_factory=dict)
     source_times: dict[object, tuple[set[str], dict[str, str]]] = field(default_factory=dict)
-    extra_commits: dict[object, tuple[dict[str, str], bytes]] = field(default_factory=dict)
+    extra_commits: dict[object, tuple[StoredFiles, bytes]] = field(default_factory=dict)
     builds: KnownBuilds = field(default_factory=KnownBuilds)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)

@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from node.base.git.stored_files import blob_hash
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_file
 from node.tasks.state.left_output import folders_of
@@ -96,6 +97,5 @@ def put_changed(workspace: Path, path: str, at: int) -> None:
 def blob_id_of(at: int, name: str) -> str:
     """Return git's id of a file in an open folder; empty if it cannot be read."""
     with suppress(OSError), open(open_file(at, name), "rb") as file:
-        start = b"blob %d\0" % os.fstat(file.fileno()).st_size
-        return hashlib.file_digest(file, lambda: hashlib.sha1(start, usedforsecurity=False)).hexdigest()
+        return hashlib.file_digest(file, lambda: blob_hash(os.fstat(file.fileno()).st_size)).hexdigest()
     return ""

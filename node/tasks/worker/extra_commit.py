@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from pathlib import Path
 
 from node.base.git.snapshot import LISTED_BYTES_MAX
-from node.base.git.unpack import list_tree
+from node.base.git.stored_files import StoredFiles, list_stored
 from node.base.messages.extra_files import TIMES, ExtraFiles
 from node.tasks.state.context import TaskContext
 from node.tasks.worker.siblings import EXTRA
 
 
-async def read_extra_commit(context: TaskContext, folder: Path, extra: ExtraFiles) -> tuple[Mapping[str, str], bytes]:
-    """Return git's mode and id of each file, by its path in the commit, and the lines of TIMES.
+async def read_extra_commit(context: TaskContext, folder: Path, extra: ExtraFiles) -> tuple[StoredFiles, bytes]:
+    """Return the files, by their paths in the commit, and the lines of TIMES.
 
     Raises:
         GitFailed: The repository in the task's folder cannot be read.
@@ -22,7 +21,8 @@ async def read_extra_commit(context: TaskContext, folder: Path, extra: ExtraFile
     if key in context.extra_commits:
         return context.extra_commits[key]
     git, repo = context.isolated_git, folder / EXTRA / "repo"
-    files = await list_tree(git, repo, extra.commit, ["."])
+    stored = await list_stored(git, repo, extra.commit)
+    files = stored.entries
     pieces = [files.pop(path) for path in list(files) if extra.has_times and path.startswith(f"{TIMES}/")]
     times = b""
     if pieces:
@@ -30,5 +30,5 @@ async def read_extra_commit(context: TaskContext, folder: Path, extra: ExtraFile
         times = await git.run(["cat-file", "--batch="], git_dir=repo, feed=feed, stdout_bytes_max=LISTED_BYTES_MAX)
         times = times.replace(b"\0\n\n", b"\0").strip(b"\n")  # Git puts each file between two line ends.
     context.extra_commits.clear()
-    context.extra_commits[key] = files, times
-    return files, times
+    context.extra_commits[key] = stored, times
+    return stored, times

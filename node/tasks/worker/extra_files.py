@@ -26,7 +26,8 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed, last_line, split_paths
-from node.base.git.unpack import FILE_MODE, FOLDER_MODE, TAKE_CONFIG, list_tree
+from node.base.git.stored_files import StoredFiles, write_stored
+from node.base.git.unpack import FILE_MODE, FOLDER_MODE, list_tree
 from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import (
     BESIDE,
@@ -96,14 +97,14 @@ async def place_extra_files(context: TaskContext, task: Task, after_ns: int = 0)
         return patterns
     try:
         stored, times = await read_extra_commit(context, folder, extra)
-        entries = _checked_entries(extra, stored)
+        entries = _checked_entries(extra, stored.entries)
         in_place = _as_placed(await run_sync(read_in_place, folder / WORKSPACE))
         arriving = {path: entry for path, entry in entries.items() if path not in in_place}
         for path in await _clear_the_way(context, task, arriving):
             del entries[path], arriving[path]
         changed = await run_sync(_still_changed, folder, extra, entries)
         unchanged = {path: entry for path, entry in arriving.items() if path not in changed}
-        written = await _fill_store(context, folder, unchanged)
+        written = await _fill_store(context, folder, unchanged, stored.pieces)
         times_ns = {}
         if times:
             times_ns = await _plan_times(
@@ -160,7 +161,7 @@ async def lasting_versions(context: TaskContext, task: Task) -> dict[str, str]:
     if extra is None or not (extra.commit and extra.lasting):
         return {}
     try:
-        stored, _ = await read_extra_commit(context, context.folder_of(task.key), extra)
+        (stored, _), _ = await read_extra_commit(context, context.folder_of(task.key), extra)
     except GitFailed:  # Placing the files fails too, and says why.
         return {}
     return {shown_path(path): stored[path] for path in _lasting(extra, stored)}
@@ -393,7 +394,7 @@ def _add_note(folder: Path, note: str) -> None:
     (folder / EXTRA / _NOTE).write_text(f"{_read(folder, _NOTE)}{note}. ", encoding="utf-8")
 
 
-async def _fill_store(context: TaskContext, folder: Path, entries: Entries) -> list[str]:
+async def _fill_store(context: TaskContext, folder: Path, entries: Entries, pieces: dict[str, list[str]]) -> list[str]:
     """Make the store hold exactly some files, and return those that it lacked.
 
     Under their names there, no attribute makes git convert them.
@@ -408,12 +409,9 @@ async def _fill_store(context: TaskContext, folder: Path, entries: Entries) -> l
     stored = set(await run_sync(os.listdir, store))
     await remove_parts(store, stored.difference(wanted))
     lacking = sorted(wanted.keys() - stored)
-    if missing := "".join(f"{entries[wanted[name]]}\t{name}\n" for name in lacking):
-        git, env = context.isolated_git, {"GIT_DIR": str(repo), "GIT_WORK_TREE": str(store)}
-        (repo / "index").unlink(missing_ok=True)
+    if missing := {name: entries[wanted[name]] for name in lacking}:
         try:
-            await git.run(["update-index", "--index-info"], cwd=store, env=env, feed=missing.encode())
-            await git.run(["checkout-index", "-a"], cwd=store, env=env, config=TAKE_CONFIG)
+            await write_stored(context.isolated_git, repo, StoredFiles(missing, pieces), store)
         except BaseException:
             store.rename(repo / context.entropy(8).hex())  # A later task must not get a half-written file.
             raise
