@@ -28,6 +28,11 @@ def cut(file: IO[bytes]) -> Iterator[bytes]:
         yield bytes(chunk.data)
 
 
+def piece_id(piece: bytes) -> bytes:
+    """Return the id by which two machines compare a piece."""
+    return hashlib.sha256(piece).digest()[:16]
+
+
 class PieceSearch(Generic[_Result]):
     """A search that reads only the pieces that are new to it.
 
@@ -51,7 +56,7 @@ class PieceSearch(Generic[_Result]):
 
         for chunk in FastCDC(SEARCHED_BYTES).cut_buf(content):
             window = content[chunk.offset : chunk.offset + chunk.length + self._overlap_bytes]
-            key = hashlib.sha256(window).digest()
+            key = piece_id(window)
             with self._lock:
                 result = self._results[key] if key in self._results else self._search(window)
                 put_newest(self._results, key, result, RESULTS_MAX)

@@ -32,7 +32,7 @@ from node.tasks.apply.apply import on_disk
 from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
 from node.tasks.apply.ignored_at_home import ignored_among, move_away
 from node.tasks.apply.plan import check_plan, name_some
-from node.tasks.apply.receive_files import Received, confirm_written
+from node.tasks.requester.receive_files import Received, confirm_written
 from node.tasks.requester.resume import newest_task
 from node.tasks.service import Tasks
 from node.tasks.state.set_aside import copy_json

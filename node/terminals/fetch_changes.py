@@ -56,7 +56,7 @@ async def fetch_changes(terminals: Terminals, results: Results, task: Task) -> N
         except OSError as error:
             raise OurFault(f"the terminal's changes cannot be stored: {error.strerror}") from error
         if head.fault:
-            raise OurFault(note_of(head, ()))
+            raise OurFault(note_of(head))
         if task.result is None or version_of(head) != task.terminal.fetched:
             await _import(context, await _give_up_result(context, results, task), version_of(head))
         file.unlink(missing_ok=True)

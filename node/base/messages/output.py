@@ -18,6 +18,11 @@ FILES_MAX = 100_000
 """Files that one ``apply --artifact`` fetches; more are refused."""
 CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a file in one message."""
+IDS_MAX = 2_000
+"""Ids of pieces in one message."""
+PIECES_MAX = 100_000
+"""Pieces of its own file that a requester names; the others are sent again."""
+_PieceId = Annotated[bytes, Size(16, 16)]
 
 _Number = Annotated[int, Range(0, (1 << 63) - 1)]
 _Time = Annotated[int, Range(0, 1 << 47)]
@@ -102,7 +107,8 @@ class WantFiles:
     """Request for the files in a task's workspace that match patterns, which begin at the top of the tree.
 
     With ``while_running``, the task need not have ended, and a file may be sent half written. With ``are_written``,
-    nothing is sent: the requester confirms that it has written all of these files to its disk.
+    nothing is sent: the requester confirms that it has written all of these files to its disk. With ``of_result``, the files
+    are the copies of those that ``run --artifact`` asked for.
     """
 
     task: Annotated[bytes, Size(16, 16)]
@@ -110,6 +116,7 @@ class WantFiles:
     patterns: Annotated[tuple[Annotated[bytes, Size(1, PATH_BYTES_MAX)], ...], Count(ARTIFACTS_MAX)]
     while_running: bool = added_later(False)
     are_written: bool = added_later(False)
+    of_result: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +142,20 @@ class FileChunk:
 
 
 @dataclass(frozen=True, slots=True)
+class HavePieces:
+    """Reply to the start of a large file: ids of pieces that need not be sent. An empty one ends the list."""
+
+    ids: Annotated[tuple[_PieceId, ...], Count(IDS_MAX)] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class KnownPiece:
+    """Stands for the next bytes of a file, which the requester has."""
+
+    id: _PieceId
+
+
+@dataclass(frozen=True, slots=True)
 class FilesEnd:
     """Last reply, with the number of matches that cannot be sent, such as links. With a fault, no file counts."""
 
@@ -157,4 +178,14 @@ class DeletionNotice:
 
 
 NOTHING_LEFT = LeftOutput(LeftPaths(), LeftPaths(), ())
-OUTPUT_MESSAGES = Registry({420: WantFiles, 421: FileStart, 422: FileChunk, 423: FilesEnd, 424: DeletionNotice})
+OUTPUT_MESSAGES = Registry(
+    {
+        420: WantFiles,
+        421: FileStart,
+        422: FileChunk,
+        423: FilesEnd,
+        424: DeletionNotice,
+        427: HavePieces,
+        428: KnownPiece,
+    }
+)

@@ -110,7 +110,7 @@ PURPOSE_RECORD = Purpose(260, "conversations and skills", READ, role="member", a
 PURPOSE_MEMORY = Purpose(261, "notes on projects", READ, role="member", at_once=16, serve_s=60)
 PURPOSE_PUBLISH = Purpose(262, "published index", own_only=False, serve_s=1_800)
 PURPOSE_SEARCH = Purpose(265, "search in conversations", READ, at_once=8, serve_s=15)
-PURPOSE_OUTPUT = Purpose(420, "files of a workspace", at_once=8)
+PURPOSE_OUTPUT = Purpose(420, "files of a workspace", own_only=False, at_once=8)
 PURPOSE_DELETED = Purpose(424, "deleted output", role="worker", at_once=8, serve_s=60)
 PURPOSE_PACKAGES = Purpose(425, "packages of a task", own_only=False, at_once=TASKS_AT_ONCE, serve_s=30)
 PURPOSE_PHONE_PORT = Purpose(480, "port for phones", role="member")

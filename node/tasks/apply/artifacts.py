@@ -20,8 +20,8 @@ from mesh.base.errors import Refused, Unreachable, Usage
 from node.base.system.disk import read_start
 from node.tasks.apply.applied_files import find_unchanged, record_applied
 from node.tasks.apply.plan import name_some, runs_later
-from node.tasks.apply.receive_files import Received, receive_files
 from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
+from node.tasks.requester.receive_files import Received, receive_files
 from node.tasks.requester.validate import checked_patterns
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.builds import is_configured_build

@@ -14,9 +14,12 @@ import itertools
 import os
 import re
 import shlex
+from collections.abc import Iterator
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
+
+from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.git.bare import add_alternate, cut_history, make_bare
@@ -27,8 +30,11 @@ from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_se
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
+from node.tasks.requester.receive_files import receive_artifacts
 from node.tasks.requester.received_objects import check_origin
 from node.tasks.requester.renamed import folder_mark
+from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS
+from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
 from node.tasks.state.result import (
@@ -56,12 +62,33 @@ not change.
 _COUNTED = re.compile(r"(\d+) (file|insertion|deletion)")
 
 
+def _walk(folder: Path) -> Iterator[str]:
+    return (os.path.relpath(os.path.join(place, name), folder) for place, _, names in os.walk(folder) for name in names)
+
+
 def list_files(folder: Path) -> list[str]:
     """List the files below a directory by relative path, sorted; at most LISTED_MAX."""
-    found = (
-        os.path.relpath(os.path.join(place, name), folder) for place, _, names in os.walk(folder) for name in names
-    )
-    return sorted(itertools.islice(found, LISTED_MAX))
+    return sorted(itertools.islice(_walk(folder), LISTED_MAX))
+
+
+def _with_artifacts(folder: Path, task: Task, imported: ImportedResult, report: str) -> ImportedResult:
+    """Count the artifacts that have arrived, and name the patterns without any, unless some are missing."""
+    assert imported.result is not None
+    spec, paths = task.spec, list(_walk(folder / ARTIFACTS))
+    notes = [imported.note] if imported.note else []
+    subject = "no file that this task wrote" if spec.access.as_me else "no file"
+    is_complete = NAMED_LEFT_OUT not in report and (folder / ARTIFACTS).exists()
+    for typed, pattern in zip(spec.artifacts, from_top(spec.artifacts, spec.folder), strict=True):
+        if is_complete and not any(map(matcher([pattern]), paths)):
+            notes.append(f"{subject} matches the artifact {typed!r}")
+    return ImportedResult(dataclasses.replace(imported.result, artifacts=len(paths)), "; ".join(notes))
+
+
+async def import_with_artifacts(context: TaskContext, task: Task, report: str) -> ImportedResult:
+    """Fetch an ended task's artifacts, then import its result; raises as :func:`receive_artifacts`."""
+    fault = await receive_artifacts(context, task)
+    imported = await import_result(context, task, report)
+    return ImportedResult(imported.result, "; ".join(filter(None, (imported.note, fault))), is_taken=not fault)
 
 
 async def import_result(context: TaskContext, task: Task, report: str = "") -> ImportedResult:
@@ -87,10 +114,17 @@ async def import_result(context: TaskContext, task: Task, report: str = "") -> I
         return ImportedResult(None, "the downloaded result is no longer in the task's directory")
     try:
         head = read_result_head_untrusted(os.pread(result, HEAD_BYTES_MAX, 0), id_chars=len(task.spec.tree or 40 * "0"))
-        note = note_of(head, task.spec.artifacts, named=NAMED_LEFT_OUT in report, only_new=task.spec.access.as_me)
-        if head.fault or not (head.tip or head.unmerged or head.artifacts):
-            return ImportedResult(None if head.fault else TaskResult(), note)
-        return await _Import(context, task, head, note).take(result)
+        note = note_of(head, named=NAMED_LEFT_OUT in report)
+        if head.fault:
+            return ImportedResult(None, note)
+        imported = ImportedResult(TaskResult(), note)
+        if head.tip or head.unmerged or head.artifacts:
+            imported = await _Import(context, task, head, note).take(result)
+        elif task.spec.artifacts:
+            await remove_parts(context.folder_of(task.key), ("result",), task.inode)
+        if not task.spec.artifacts:
+            return imported
+        return await run_sync(_with_artifacts, context.folder_of(task.key), task, imported, report)
     except (MeshError, OSError) as fault:
         reason = fault.message if isinstance(fault, MeshError) else f"{fault.strerror}"
         return ImportedResult(None, f"{WAITS} {context.folder_of(task.key)}: {reason}")
@@ -137,10 +171,10 @@ class _Import:
             self._is_measured = found.commits == 1 and not (received.unmerged or received.artifacts)
             await self._check_origin(received, os.fstat(result).st_size - received.size)
             head = self._head
-            artifacts = await self._check_out_artifacts() if head.artifacts else 0
+            if head.artifacts:
+                await self._check_out_artifacts()
         except GitFailed as failed:
             raise BadResult(f"the result is invalid: {last_line(failed.text)}") from failed
-        found = dataclasses.replace(found, artifacts=artifacts)
         if head.tip or head.unmerged:
             try:
                 found = await self._store(found)
@@ -225,7 +259,7 @@ class _Import:
     async def _prepare(self) -> None:
         """Create ``back`` anew, with access to the objects that a thin pack builds on."""
         sent, back = self._task.spec.tree or "", self._back
-        await remove_parts(self._folder, ("back", "artifacts"), self._task.inode)
+        await remove_parts(self._folder, ("back",), self._task.inode)
         # Through the snapshot git also reads the objects that the snapshot borrows from the user's repository and
         # submodules.
         make_bare(back, sha256=len(sent) == 64, alternates=[self._folder / "sent" / "objects"] if sent else [])
@@ -279,13 +313,8 @@ class _Import:
             raise BadResult("the result is not based on the tree that was sent")
         return len(commits), commits[0][1] if commits else ""
 
-    async def _check_out_artifacts(self) -> int:
-        """Check out the artifacts as plain files in the task's directory. Links are left out, so that none is ever
-        followed.
-
-        Returns:
-            Number of files.
-        """
+    async def _check_out_artifacts(self) -> None:
+        """Check out the artifacts of a result that has them as a tree. Links are left out, so that none is followed."""
         totals = await count_tree(self._git, self._back, self._head.artifacts, kind=b"tree")
         if self._free_bytes(self._folder) < totals.file_bytes + DISK_FREE_BYTES_MIN:
             raise Refused(
@@ -293,8 +322,8 @@ class _Import:
                 reason="disk_full",
             )
         refuse_clashes(totals, case_sensitive=is_case_sensitive(self._folder))
-        fresh = self._folder / "artifacts.new"
-        await remove_parts(self._folder, (fresh.name,), self._task.inode)
+        fresh = self._folder / NEW_ARTIFACTS
+        await remove_parts(self._folder, (NEW_ARTIFACTS, ARTIFACTS), self._task.inode)
         fresh.mkdir(mode=0o700)
         env = {"GIT_DIR": str(self._back), "GIT_INDEX_FILE": str(self._back / "artifacts"), "GIT_WORK_TREE": str(fresh)}
         await self._run("read-tree", self._head.artifacts, **env)
@@ -305,5 +334,4 @@ class _Import:
             paths = b"\0".join(links) + b"\0"
             await self._git.run(["update-index", "-z", "--force-remove", "--stdin"], cwd=fresh, env=env, feed=paths)
         await self._git.run(["checkout-index", "-q", "-a"], cwd=fresh, env=env, config=TAKE_CONFIG)
-        fresh.rename(self._folder / "artifacts")
-        return len(entries) - len(links)
+        fresh.rename(self._folder / ARTIFACTS)

@@ -50,7 +50,7 @@ from node.base.system.files import opened_folder
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.declined_files import check_files
-from node.tasks.requester.import_result import import_result
+from node.tasks.requester.import_result import import_with_artifacts
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
@@ -669,7 +669,7 @@ class TaskTracker:
                         await trio.to_thread.run_sync(log.sync)
                         imported = await self._import(task, message, download)
                     if (await self._apply_report(task.key, message, imported)).task.final:
-                        if imported is not None:
+                        if imported is not None and imported.is_taken:
                             await channel.send(TASK_MESSAGES.encode(ResultTaken()))
                         return
 
@@ -684,4 +684,4 @@ class TaskTracker:
         if download.end != report.result_bytes:
             raise PeerFault("the other machine reported the end of the task before it had sent the whole result")
         await download.sync()
-        return await import_result(self._context, task, report.detail)
+        return await import_with_artifacts(self._context, task, report.detail)

@@ -9,7 +9,6 @@ from typing import Annotated
 from mesh.base.codec import Range, Size, added_later
 from mesh.base.errors import PeerFault
 from node.base import replies
-from node.base.messages.transfer import ARTIFACTS_MAX
 
 COUNT_MAX = (1 << 53) - 1
 """Largest integer that every JSON parser reads exactly."""
@@ -65,10 +64,12 @@ class ImportedResult:
     Attributes:
         result: Summary, or None if there is no usable result.
         note: Note for the user, or empty.
+        is_taken: All of it is stored here, so the worker's copy is not the only one.
     """
 
     result: TaskResult | None
     note: str = ""
+    is_taken: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,10 +79,9 @@ class ResultHeader:
     Attributes:
         tip: Commit with the changes; empty if nothing changed.
         unmerged: Commit whose parents are commits that the task left on other branches; empty if there are none.
-        artifacts: Tree with the artifacts; empty if there are none.
+        artifacts: Tree with the artifacts; only a result that was stored before they travelled as files has one.
         fault: Code of the error that prevented a result, or empty.
         left: Codes for content that was left out: unreadable ``files``, or ``repositories`` inside the tree.
-        unmatched: Numbers, from 1, of the artifact patterns that match no file.
         size: Length of this header in bytes; the pack follows, if there is one.
     """
 
@@ -90,7 +90,6 @@ class ResultHeader:
     artifacts: str
     fault: str
     left: frozenset[str]
-    unmatched: tuple[int, ...]
     size: int
 
 
@@ -123,7 +122,6 @@ def read_result_head_untrusted(data: bytes, *, id_chars: int) -> ResultHeader:
     ):
         raise BadResult("the header of the result is invalid")
     values = dict(words)
-    places = tuple(int(value) for name, value in words if name == "unmatched")
     left = frozenset(value for name, value in words if name == "left")
     return ResultHeader(
         values.get("tip", ""),
@@ -131,7 +129,6 @@ def read_result_head_untrusted(data: bytes, *, id_chars: int) -> ResultHeader:
         values.get("artifacts", ""),
         values.get("fault", ""),
         left,
-        places,
         end + 2,
     )
 
@@ -159,29 +156,15 @@ _VALIDATORS: dict[str, Callable[[str, int], bool]] = {
     "artifacts": _is_id,
     "fault": lambda value, _: value in _FAULTS,
     "left": lambda value, _: value in _LEFT,
-    "unmatched": lambda value, _: len(value) <= 3 and value.isdecimal() and 0 < int(value) <= ARTIFACTS_MAX,
+    "unmatched": lambda value, _: value.isdecimal(),
 }
 
 
-def note_of(head: ResultHeader, artifacts: tuple[str, ...], *, named: bool = False, only_new: bool = False) -> str:
-    """Build the note for the user about an incomplete or missing result.
-
-    Args:
-        head: Header of the result.
-        artifacts: Requested artifact patterns.
-        named: The worker's report names what was left out.
-        only_new: Only files that the task wrote count as artifacts.
-    """
+def note_of(head: ResultHeader, *, named: bool = False) -> str:
+    """Build the note about an incomplete or missing result; with ``named``, the worker's report names what it lacks."""
     if head.fault:
         return f"the changes could not be collected: {_FAULTS[head.fault]}"
-    notes = [] if named else [_LEFT[word] for word in sorted(head.left)]
-    subject = "no file that this task wrote" if only_new else "no file"
-    notes += [
-        f"{subject} matches the artifact {artifacts[place - 1]!r}"
-        for place in head.unmatched
-        if place <= len(artifacts)
-    ]
-    return "; ".join(notes)
+    return "" if named else "; ".join(_LEFT[word] for word in sorted(head.left))
 
 
 def ref_of(text_id: str, attempt: int) -> str:

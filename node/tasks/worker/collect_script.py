@@ -13,8 +13,6 @@ The script prints a header (see ``result``) and a thin pack:
   afterwards.
 - Files that git cannot convert or that are too large are left out, and named in the file LEFT_OUT.
 - Files that hold the agent's login are left out and named too. If a commit holds it, there is no result.
-- Files requested with ``--artifact`` are sent as a second tree, byte for byte. With ``--as-me``, older files
-  are still in the tree, and stay out.
 - With ``--keep-dirty`` the task's HEAD and index differ from the sent commit, so the tree is compared with the index of
   the checkout, which ``git_state`` has kept. A HEAD that has not moved counts as the sent commit.
 """
@@ -28,7 +26,6 @@ from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.state.result import COLLECTOR_EMAIL
-from node.tasks.worker.workspace_parts import READY
 
 COLLECT_S_MAX = 300.0
 """Longest time to collect a result; after it the collection is stopped and the run has no result."""
@@ -71,9 +68,8 @@ END
 """
 SCRIPT = r"""
 umask 077
-repo=$1 tree=$2 sent=$3 start=$4 blocks=$5 since=$6 logins=$7
-shift 7
-tip= strays= artifacts= left= found=
+repo=$1 tree=$2 sent=$3 blocks=$4 logins=$5
+tip= strays= left= found=
 began=$sent branch= view=$repo
 [ ! -f "$repo/BEGAN" ] || IFS=: read -r began branch <"$repo/BEGAN"
 [ ! -d "$repo/sent" ] || view=$repo/sent
@@ -128,26 +124,16 @@ holds_login() {
     [ $? -ne 1 ]
 }
 
-# Take the files that hold it out of the index again. Each line on stdin has a file's id, a blank, and the entry that replaces it.
+# Take the files that hold it out of the index again. Each candidate has a file's id, a blank, and the entry that replaces it.
 leave_out_logins() {
-    cat >"$scratch/candidates" || fail room
+    git diff-index --cached --no-renames --no-abbrev "$base" |
+        LC_ALL=C sed 's/^:\([0-7]*\) [0-7]* \([0-9a-f]*\) \([0-9a-f]*\) [A-Z]/\3 \1 \2/' >"$scratch/candidates" || fail changes
     cut -d ' ' -f 1 "$scratch/candidates" | holds_login || return 0
     while read -r id entry; do
         ! echo "$id" | holds_login || printf '%s\n' "$entry"
     done <"$scratch/candidates" >"$scratch/secret"
     cut -f 2- "$scratch/secret" >>"$scratch/left" || fail room
     git update-index --index-info <"$scratch/secret" || fail changes
-}
-
-leave_out_changed_logins() {
-    git diff-index --cached --no-renames --no-abbrev "$base" |
-        LC_ALL=C sed 's/^:\([0-7]*\) [0-7]* \([0-9a-f]*\) \([0-9a-f]*\) [A-Z]/\3 \1 \2/' >"$scratch/changed" || fail changes
-    leave_out_logins <"$scratch/changed"
-}
-
-leave_out_artifact_logins() {
-    git ls-files -s | LC_ALL=C sed 's/^[0-7]* \([0-9a-f]*\) 0/\1 0 \1/' >"$scratch/changed" || fail artifacts
-    leave_out_logins <"$scratch/changed"
 }
 
 is_where_it_began() {
@@ -251,7 +237,7 @@ collect_changes() {
     [ "$view" = "$repo" ] || { add_forced; restore_sent_changes; }
     base=$head
     [ "$head" = "$sent" ] || git merge-base --is-ancestor "$sent" "$head" || base=$sent
-    [ ! -s "$logins" ] || leave_out_changed_logins
+    [ ! -s "$logins" ] || leave_out_logins
     make_tip
 }
 
@@ -289,84 +275,40 @@ collect_other_branches() {
 
 commit() { git commit-tree "$files" "$@" -m 'what the run left uncommitted'; }
 
-# Add the files that match a pattern; with $since, only those that were written after that file. Exits as "git add".
-add_artifact() {
-    if [ ! -f "$since" ]; then
-        git -C "$start" add -f --ignore-errors -- ":(glob)$1"
-        code=$?
-        # Git exits with 128 both if nothing matches and if the disk is full.
-        [ "$code" -ne 128 ] || [ -z "$(git -C "$start" ls-files -o -- ":(glob)$1")" ] || code=2
-        return "$code"
-    fi
-    (cd "$start" && git ls-files -z -o -c -- ":(glob)$1" | xargs -0 -n 200 sh -c '
-        for one do set -- "$@" "./$one"; shift; done
-        [ $# -eq 0 ] || find "$@" -prune ! -type d -cnewer "$0" -print0' "$since") >"$scratch/new"
-    [ -s "$scratch/new" ] || return 128
-    git -C "$start" update-index --add -z --stdin <"$scratch/new" || return 2
-}
-
-collect_artifacts() {
-    [ -z "$sent" ] || export GIT_OBJECT_DIRECTORY="$repo/objects"
-    export GIT_DIR="$scratch/own" GIT_INDEX_FILE="$scratch/artifacts"
-    form=sha1
-    [ "${#sent}" -ne 64 ] || form=sha256
-    git init -q --object-format="$form" && mkdir -p "$scratch/own/info" || fail artifacts
-    # Turn off all conversions that attributes in the tree may ask for.
-    echo '* -text -eol -ident -filter -working-tree-encoding' >"$scratch/own/info/attributes"
-    number=0
-    for one do
-        number=$((number + 1))
-        add_artifact "$one" 2>/dev/null && continue
-        case $? in
-        1) left="${left}left files\n" ;;
-        128) left="${left}unmatched $number\n" ;;
-        *) eval "$clean"; printf 'artifact %s\n' "$one" >>"$scratch/left" || fail room ;;
-        esac
-    done
-    [ ! -s "$logins" ] || leave_out_artifact_logins
-    [ ! -f "$scratch/artifacts" ] || artifacts=$(git write-tree) || fail artifacts
-}
-
-command -v git >/dev/null || fail no_git
-[ -z "$sent" ] || [ $# -gt 0 ] || ! is_unchanged || { printf 'hivemesh-result 1\n\n'; exit 0; }
+[ -z "$sent" ] || command -v git >/dev/null || fail no_git
+[ -n "$sent" ] && ! is_unchanged || { printf 'hivemesh-result 1\n\n'; exit 0; }
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/gather.XXXXXXXX") && cd "$tree" || fail room
 # This fails if the task's own limit is lower already.
 ulimit -f "$blocks" 2>/dev/null
 export GIT_WORK_TREE="$tree"
-[ -z "$sent" ] || { collect_changes; collect_other_branches; }
-[ $# -eq 0 ] || collect_artifacts "$@"
+collect_changes
+collect_other_branches
 
 pack() {
-    [ -z "$tip$strays$artifacts" ] ||
-        printf '%s\n' $tip $strays $artifacts ${sent:+"^$sent"} | git pack-objects --revs --thin --stdout --delta-base-offset -q >"$scratch/pack" 2>/dev/null
+    [ -z "$tip$strays" ] ||
+        printf '%s\n' $tip $strays "^$sent" | git pack-objects --revs --thin --stdout --delta-base-offset -q >"$scratch/pack" 2>/dev/null
 }
 
-# If the result is too large, leave out the artifacts, then uncommitted files by size, so that at least the commits come back.
+# If the result is too large, leave out uncommitted files by size, so that at least the commits come back.
 set -- 100000000 1000000 0
 until pack; do
-    [ -n "$sent" ] && [ $# -gt 0 ] || fail size
+    [ $# -gt 0 ] || fail size
     rm -f "$scratch/pack"
-    if [ -n "$artifacts" ]; then
-        artifacts=
-        echo 'all artifacts' >>"$scratch/left" || fail room
-    else
-        leave_out "$1"
-        shift
-    fi
+    leave_out "$1"
+    shift
 done
-if [ -s "$logins" ] && [ -n "$tip$strays$artifacts" ]; then
-    git rev-list --objects $tip $strays $artifacts ${sent:+"^$sent"} -- >"$scratch/objects" || fail changes
+if [ -s "$logins" ] && [ -n "$tip$strays" ]; then
+    git rev-list --objects $tip $strays "^$sent" -- >"$scratch/objects" || fail changes
     ! LC_ALL=C cut -d ' ' -f 1 "$scratch/objects" | holds_login || fail login
 fi
 [ ! -s "$scratch/left" ] || left="${left}left files\n"
-[ -z "$left" ] || [ -z "$sent" ] || cat "$scratch/left" "$scratch/repositories" 2>/dev/null | head -c 4096 >"$repo/LEFT_OUT"
+[ -z "$left" ] || cat "$scratch/left" "$scratch/repositories" 2>/dev/null | head -c 4096 >"$repo/LEFT_OUT"
 printf 'hivemesh-result 1\n'
 [ -z "$tip" ] || printf 'tip %s\n' "$tip"
 [ -z "$strays" ] || printf 'strays %s\n' "$strays"
-[ -z "$artifacts" ] || printf 'artifacts %s\n' "$artifacts"
 [ -z "$tip" ] || mv -f "$scratch/index" "$repo/RESULT_INDEX" 2>/dev/null
 printf "$left\n"
-[ -z "$tip$strays$artifacts" ] || cat "$scratch/pack"
+[ -z "$tip$strays" ] || cat "$scratch/pack"
 """  # noqa: E501
 
 
@@ -387,13 +329,12 @@ def ignored_in(status: bytes) -> set[str] | None:
     return ignored
 
 
-def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...]:
+def collect_command(spec: TaskSpec, folder: str) -> tuple[bytes, ...]:
     """Return the command that collects the result of a run.
 
     Args:
         spec: Spec of the task; :func:`has_result` must be true for it.
         folder: The task's folder, absolute; the command worked in its ``repo`` and ``tree``.
-        start: Folder in which the command started, absolute; artifact patterns are relative to it.
 
     Returns:
         The arguments, to be run in ``tree`` with :data:`AUTHOR` in the environment.
@@ -407,10 +348,7 @@ def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...
         f"{folder}/repo",
         f"{folder}/tree",
         spec.tree or "",
-        start,
         str(blocks),
-        f"{folder}/{READY}" if spec.access.as_me else "",
         f"{folder}/{LOGIN_FORMS}",
-        *spec.artifacts,
     ]
     return tuple(word.encode("utf-8", "surrogateescape") for word in words)

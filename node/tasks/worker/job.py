@@ -108,7 +108,7 @@ def build_job_spec(
         context.environment, task=task.text_id, home=str(folder / "home"), temporary=temporary, user=context.user
     )
     project = load_environment(folder)
-    after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
+    after = build_collect_step(context, task, env) if has_result(task.spec) else None
     variables = {**_own_variables(context, task), **take_sent_variables(context, task)}
     tree, home = (Path(_stable_tree(task)), INSIDE_HOME) if context.has_mounts else (folder / "tree", env["HOME"])
     first = project_path(task, folder, str(tree), home, project)
@@ -340,14 +340,13 @@ def take_sent_variables(context: TaskContext, task: Task) -> Mapping[str, bytes]
     return values
 
 
-def build_collect_step(context: TaskContext, task: Task, env: dict[str, str], start: str) -> JobStep:
+def build_collect_step(context: TaskContext, task: Task, env: dict[str, str]) -> JobStep:
     """Build the step that collects a task's result, in the same sandbox as its command and without network.
 
     Args:
         context: Shared dependencies of the task code.
         task: The task.
         env: Environment of its command.
-        start: Folder in which the command starts.
 
     Raises:
         Refused: The task must run in a sandbox and this machine has none.
@@ -356,7 +355,7 @@ def build_collect_step(context: TaskContext, task: Task, env: dict[str, str], st
     env = {**context.isolated_git.environment(SETTINGS), **AUTHOR, **env}
     binds = (*task_binds(str(folder)), Bind(str(folder / LOGIN_FORMS), optional=True))
     sandbox = build_sandbox_launch(context, task, SandboxSpec(binds, env, str(folder / "tree")))
-    words = collect_command(task.spec, str(folder), start)
+    words = collect_command(task.spec, str(folder))
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from node.base.system.files import opened_folder, opened_inner
 from node.base.system.open_at import read_file
+from node.tasks.state.artifact_folder import ARTIFACTS
 from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
@@ -37,13 +38,13 @@ def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
 
 
 def stored_result(folder: Path, inode: int = 0) -> ResultHeader | None:
-    """Return the header of a task's result, if that has files."""
+    """Return the header of a task's result, if that has files or artifacts."""
     with suppress(OSError), opened_folder(folder, inode) as at:
         data = read_file(at, "result", HEAD_BYTES_MAX)
         for id_chars in (40, 64):
             with suppress(BadResult):
                 head = read_result_head_untrusted(data, id_chars=id_chars)
-                return head if head.tip or head.unmerged or head.artifacts else None
+                return head if head.tip or head.unmerged or head.artifacts or has_files(folder, ARTIFACTS) else None
     return None
 
 
@@ -66,7 +67,7 @@ def parts_with_work(folder: Path) -> list[str]:
     names = [
         *("tree", "repo") * has_files(folder, "tree"),
         *(BUNDLE, PATCH, "sent") * os.path.lexists(folder / BUNDLE),
-        "artifacts",
+        ARTIFACTS,
         IGNORED_FILES,
         OTHER_FILES,
     ]

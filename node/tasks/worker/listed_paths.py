@@ -87,12 +87,13 @@ def files_with(top: Path, sizes: Mapping[str, int], forms: list[bytes]) -> list[
             if left_bytes < 0:
                 break
             with suppress(OSError), inner_place(start, os.fsencode(path)) as (at, name):
-                if _holds(open_file(at, os.fsdecode(name)), forms):
+                if holds_text(open_file(at, os.fsdecode(name)), forms):
                     found.append(path)
     return found
 
 
-def _holds(handle: int, forms: list[bytes]) -> bool:
+def holds_text(handle: int, forms: list[bytes]) -> bool:
+    """Search an open file for some texts, and close it."""
     overlap = max(map(len, forms))
     with open(handle, "rb") as file:
         data = b""

@@ -60,6 +60,7 @@ from node.tasks.step.step_socket import ReportCheck, run_step_socket
 from node.tasks.step.tool_call_budget import watch_step
 from node.tasks.worker.access import grant_access
 from node.tasks.worker.collect_script import COLLECT_S_MAX
+from node.tasks.worker.copy_artifacts import copy_artifacts
 from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.git_state import restore_git_state
 from node.tasks.worker.job import build_job_spec
@@ -517,7 +518,7 @@ class TaskRunner:
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN and not exit_.in_setup
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")
             move_back(self._context, task.key)
-            note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
+            note = await self._keep_work(task, collected=bool(collected_bytes)) if is_collectable else ""
             keeps_tree = self.workspaces.keeps_tree(task, exit_)
             if of_extra_files := await withdraw_extra_files(self._context, task, keeps_tree=keeps_tree):
                 hint, _, remarks = notes.partition(NOTE)
@@ -557,6 +558,14 @@ class TaskRunner:
         ):
             lost = dataclasses.replace(lost, detail=f"{lost.detail}; {note.rstrip('. ')}")
         await self._settle(task.key, lost)
+
+    async def _keep_work(self, task: Task, *, collected: bool) -> str:
+        """Copy the artifacts, and keep the tree if something will not come back; returns a note."""
+        left_out: list[str] = []
+        note = ""
+        if collected and task.spec.artifacts:
+            left_out, note = await trio.to_thread.run_sync(copy_artifacts, self._context, task)
+        return keep_uncollected(self._context, task, collected=collected, left_out=left_out) + note
 
     async def _environment_notes(self, task: Task, exit_: ExitStatus, of_workspace: str) -> str:
         """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is

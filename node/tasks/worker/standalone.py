@@ -109,6 +109,8 @@ async def bundle_result(git: Git, folder: Path, mirrors_dir: Path, base: str | N
     refs = {f"refs/heads/{name}": commit for name, commit in (("result", head.tip), ("left", head.unmerged)) if commit}
     if head.artifacts and not (refs and (folder / "artifacts").exists()):
         refs["refs/tags/artifacts"] = head.artifacts
+    if not refs:
+        return
     with opened_folder(folder) as top, os.fdopen(open_file(top, "result"), "rb") as result:
         for lender in await run_sync(_lenders, folder, mirrors_dir):
             with tempfile.TemporaryDirectory(prefix="bundle-", dir=folder) as scratch:

@@ -57,13 +57,14 @@ _LIST_S = 60.0  # A task's .gitignore may be a pipe.
 _log = logging.getLogger(__name__)
 
 
-def keep_uncollected(context: TaskContext, task: Task, *, collected: bool) -> str:
+def keep_uncollected(context: TaskContext, task: Task, *, collected: bool, left_out: Collection[str] = ()) -> str:
     """Keep the work of a task if its result is missing or incomplete.
 
     Args:
         context: Shared dependencies of the task code.
         task: A task whose command ran, before its directories are deleted.
         collected: Whether there is a result file.
+        left_out: The artifacts that could not be copied.
 
     Returns:
         A note for the user, or an empty string if everything was collected.
@@ -71,7 +72,7 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool) -> st
     with context.opened(task) as at:
         if at < 0:
             return ""
-        names = _left_out(at)
+        names = [*_left_out(at), *left_out]
         if (
             collected
             and not names

@@ -83,7 +83,7 @@ def _job(context: TaskContext, task: Task) -> JobSpec:
     )
     # With a fixed date the same files give the same commit.
     dates = dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"{task.created_ms // 1000} +0000")
-    step = build_collect_step(context, task, env | dates, str(folder / "tree"))
+    step = build_collect_step(context, task, env | dates)
     memory_bytes_max = (
         context.settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
     )

@@ -238,7 +238,7 @@ def take_result_head(data: bytes) -> None:
     """Whatever a result says of itself, ids are ids, and only what it may say is told to a person."""
     head = read_result_head_untrusted(data, id_chars=40)
     assert all(not one or (len(one) == 40 and int(one, 16) >= 0) for one in (head.tip, head.artifacts))
-    assert note_of(head, ("a", "b")).isprintable()
+    assert note_of(head).isprintable()
 
 
 def take_head(data: bytes) -> None:

@@ -1,17 +1,21 @@
-"""Sends files from a task's workspace to its requester, for ``apply --artifact``."""
+"""Sends a task's artifacts, or files from its workspace, to its requester."""
 
 from __future__ import annotations
 
 import os
 import stat
 import time
+from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
+from itertools import islice
 from pathlib import Path
+from typing import IO
 
 from trio.to_thread import run_sync
 
-from mesh.base.errors import Refused
+from mesh.base.errors import PeerFault, Refused
 from mesh.base.known_secrets import is_secret_name
 from mesh.base.names import TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
@@ -22,15 +26,20 @@ from node.base.messages.output import (
     FILES_MAX,
     OUTPUT_MESSAGES,
     PATH_BYTES_MAX,
+    PIECES_MAX,
     DeletedOutput,
     FileChunk,
     FilesEnd,
     FileStart,
+    HavePieces,
+    KnownPiece,
     WantFiles,
 )
 from node.base.peers.channels import Conversation, expected
+from node.base.pieces import LARGE_FILE_BYTES, cut, piece_id
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_file
+from node.tasks.state.artifact_folder import ARTIFACTS
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words
 from node.tasks.state.task import WORKED, Key, Task
@@ -39,7 +48,7 @@ from node.tasks.worker.place import is_persons_command
 from node.tasks.worker.uncollected import is_kept, tracked_files
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.lifecycle import Workspaces
-from node.tasks.worker.workspace.output import find_matches
+from node.tasks.worker.workspace.output import find_matches, list_files
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
 from node.tasks.worker.workspace.unfetched import note_fetched
@@ -47,7 +56,8 @@ from node.tasks.worker.workspace_parts import CHANGED, IGNORED_FILES, WORKSPACE
 from node.undo.output_copies import read_manifest
 from node.undo.store import list_copies, read_copy
 
-_READ_BYTES = 16 * CHUNK_BYTES_MAX
+_BATCH = 32
+"""Messages for which a thread reads at a time."""
 _TICK_MS = 10
 """The times of files lag the clock by up to this."""
 
@@ -80,6 +90,10 @@ class FileSender:
         """Send the files, and return the last reply."""
         context = self.context
         task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
+        if task is not None and request.of_result:
+            return await self._send_artifacts(conversation, task)
+        if not context.is_mine(conversation.channel.peer):
+            raise Refused("files of a workspace are only for machines of the same owner", reason="no_result")
         name = workspace_name(context.folder_of(task.key)) if task else ""
         is_running = task and request.while_running and task.state == "running" and is_persons_command(context, task)
         if task is None or not (is_running or (task.final and (name or task.spec.agent or task.left))):
@@ -113,6 +127,14 @@ class FileSender:
                 else:
                     left_out += 1
             return FilesEnd(left_out, deleted=deleted)
+
+    async def _send_artifacts(self, conversation: Conversation, task: Task) -> FilesEnd:
+        folder = self.context.folder_of(task.key) / ARTIFACTS
+        if found := await run_sync(list_files, folder, lambda path, name: False):
+            with opened_folder(folder) as top:
+                for path, listed in sorted(found.items()):
+                    await _send_file(conversation, top, os.fsencode(path), listed, task, False)
+        return FilesEnd(0)
 
     def _shared_in_copies(self, task: Task, name: str) -> set[int]:
         """Return the inodes in the copies of a task's files whose other links, if any, were made by the store."""
@@ -194,9 +216,33 @@ async def _send_file(
             raise changed
         is_program = bool(listed.st_mode & stat.S_IXUSR)
         await conversation.send(FileStart(path, listed.st_size, is_program, is_newer, _age_if_older_ms(listed, task)))
-        left_bytes = listed.st_size
-        while left_bytes and (data := await run_sync(file.read, min(left_bytes, _READ_BYTES))):
-            await conversation.send_bytes(FileChunk, data, CHUNK_BYTES_MAX)
-            left_bytes -= len(data)
-        if left_bytes or (task.final and os.fstat(file.fileno()).st_mtime_ns != listed.st_mtime_ns):
+        known = await _receive_known(conversation) if listed.st_size >= LARGE_FILE_BYTES else set()
+        messages = _read_messages(file, listed.st_size, known, changed)
+        while batch := await run_sync(list, islice(messages, _BATCH)):
+            await conversation.send(*batch)
+        if task.final and os.fstat(file.fileno()).st_mtime_ns != listed.st_mtime_ns:
             raise changed
+
+
+async def _receive_known(conversation: Conversation) -> set[bytes]:
+    known: list[bytes] = []
+    while ids := (await conversation.expect(HavePieces)).ids:
+        known += ids
+        if len(known) > PIECES_MAX:
+            raise PeerFault("the requester named too many pieces")
+    return set(known)
+
+
+def _read_messages(
+    file: IO[bytes], left_bytes: int, known: set[bytes], changed: Refused
+) -> Iterator[FileChunk | KnownPiece]:
+    pieces = cut(file) if known else iter(partial(file.read, CHUNK_BYTES_MAX), b"")
+    while left_bytes:
+        piece = next(pieces, b"")[:left_bytes]
+        if not piece:
+            raise changed
+        left_bytes -= len(piece)
+        if known and (id_ := piece_id(piece)) in known:
+            yield KnownPiece(id_)
+        else:
+            yield from (FileChunk(piece[at : at + CHUNK_BYTES_MAX]) for at in range(0, len(piece), CHUNK_BYTES_MAX))

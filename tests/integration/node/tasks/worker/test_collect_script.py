@@ -54,19 +54,19 @@ def left(tmp_path: Path) -> Left:
     return Left(tmp_path, sent)
 
 
-def collect(left: Left, *artifacts: str, tree: bool = True, start: str = "", blocks: int | None = None) -> ResultHeader:
+def collect(left: Left, *, blocks: int | None = None) -> ResultHeader:
     """Gather, and take the pack into the repository the tree came from."""
-    spec = TaskSpec(1, (b"x",), "", None, left.sent if tree else None, 60, artifacts=artifacts)
+    spec = TaskSpec(1, (b"x",), "", None, left.sent, 60)
     assert has_result(spec)
-    words = list(collect_command(spec, str(left.folder), str(left.tree / start)))
+    words = list(collect_command(spec, str(left.folder)))
     if blocks is not None:
-        words[8] = b"%d" % blocks
+        words[7] = b"%d" % blocks
     env = GIT.environment(SETTINGS) | AUTHOR | {"TMPDIR": str(left.folder)}
     done = subprocess.run(words, cwd=left.tree, env=env, capture_output=True, check=False)
     assert done.returncode == 0, done.stderr.decode()
     head = read_result_head_untrusted(done.stdout[:HEAD_BYTES_MAX], id_chars=40)
     pack = done.stdout[head.size :]
-    assert bool(pack) == bool(head.tip or head.unmerged or head.artifacts)
+    assert bool(pack) == bool(head.tip or head.unmerged)
     if pack:
         subprocess.run(
             ["git", "index-pack", "--stdin", "--fix-thin", "--strict"],
@@ -99,17 +99,16 @@ def received(left: Left) -> bytes:
     return subprocess.run(command, cwd=left.folder / "shop", capture_output=True, check=True).stdout
 
 
-def test_files_and_artifacts_with_the_login_are_left_out_and_named(left: Left):
+def test_files_with_the_login_are_left_out_and_named(left: Left):
     give_login(left)
     (left.tree / "a.txt").write_bytes(b"token: " + LOGIN)
     (left.tree / "b.txt").unlink()
     (left.tree / "tab\tand é").write_bytes(b"\0\xff" + base64.b64encode(b"x" + LOGIN))
-    write(left.tree, {"work.txt": "ollama\n", "out/good": "x", "out/env": LOGIN.decode()})
-    head = collect(left, "out/*")
+    write(left.tree, {"work.txt": "ollama\n"})
+    head = collect(left)
     assert git(left.folder / "shop", "diff", "--name-status", left.sent, head.tip) == "D\tb.txt\nA\twork.txt"
-    assert files(left, head.artifacts) == ["out/good"]
     assert LOGIN not in received(left)
-    assert (left.folder / "repo/LEFT_OUT").read_text().splitlines() == ["a.txt", r'"tab\tand \303\251"', "out/env"]
+    assert (left.folder / "repo/LEFT_OUT").read_text().splitlines() == ["a.txt", r'"tab\tand \303\251"']
 
 
 @pytest.mark.parametrize(
@@ -133,7 +132,7 @@ def test_no_changes_give_no_result(left: Left):
     (left.tree / "out").mkdir()
     (left.tree / "out" / "ignored").write_text("x")
     (left.tree / "a.txt").touch()
-    assert collect(left) == ResultHeader("", "", "", "", frozenset(), (), 19)
+    assert collect(left) == ResultHeader("", "", "", "", frozenset(), 19)
 
 
 def test_a_change_in_the_same_second_as_the_checkout_is_collected(left: Left):
@@ -251,7 +250,7 @@ def test_nested_repositories_are_left_out_and_reported(left: Left):
     write(left.tree, {"new.txt": "n\n"})
     head = collect(left)
     assert files(left, head.tip) == [".gitignore", "a.txt", "b.txt", "new.txt"]
-    assert note_of(head, ()) == "repositories inside the tree were left out of the result"
+    assert note_of(head) == "repositories inside the tree were left out of the result"
     assert left_out(left) == ["vendor/lib"]
     (left.tree / "new.txt").unlink()
     assert collect(left).tip == ""
@@ -289,7 +288,7 @@ def test_a_file_over_the_size_limit_is_left_out_and_named(left: Left):
     assert git(left.folder / "shop", "show", f"{head.tip}:b.txt") == "changed"
     assert (head.fault, sorted(left_out(left))) == ("", [":(top)x", "also large", "large"])
     assert (
-        note_of(head, ()) == "files that cannot be read, hold the agent's login or belong to another repository "
+        note_of(head) == "files that cannot be read, hold the agent's login or belong to another repository "
         "were left out of the result"
     )
     assert not list((left.folder / "repo").glob("objects/*/tmp_*"))
@@ -305,9 +304,6 @@ def test_a_file_for_which_the_disk_has_no_room_is_left_out_and_named(tmp_path: P
     head = collect(left)
     assert files(left, head.tip) == [".gitignore", "a.txt", "b.txt", "new.txt"]
     assert (head.left, left_out(left)) == ({"files"}, ["large"])
-    (left.tree / "large").rename(left.tree / "large.log")
-    head = collect(left, "large.log")
-    assert (head.unmatched, head.left, left_out(left)) == ((), {"files"}, ["artifact large.log"])
 
 
 def test_a_result_that_is_too_large_as_a_whole_brings_at_least_the_commits(left: Left):
@@ -317,9 +313,9 @@ def test_a_result_that_is_too_large_as_a_whole_brings_at_least_the_commits(left:
     for name in ("1", "2", "3", " 4 "):
         (left.tree / name).write_bytes(os.urandom(9_000))
     (left.tree / "b.txt").unlink()
-    head = collect(left, "[12]", blocks=30)
-    assert (parents(left, head.tip), files(left, head.tip), head.artifacts) == ([work], [".gitignore", "a.txt"], "")
-    assert sorted(left_out(left)) == [" 4 ", "1", "2", "3", "all artifacts"]
+    head = collect(left, blocks=30)
+    assert (parents(left, head.tip), files(left, head.tip)) == ([work], [".gitignore", "a.txt"])
+    assert sorted(left_out(left)) == [" 4 ", "1", "2", "3"]
 
 
 @pytest.mark.parametrize("attributes", ["*.rc working-tree-encoding=UTF-16LE\n", "*.rc filter=gone\n"])
@@ -356,47 +352,10 @@ def test_unreadable_files_and_directories_are_named(left: Left, monkeypatch: pyt
     assert "new.txt" in files(left, head.tip)
 
 
-def test_artifacts_are_collected_byte_for_byte_even_if_ignored_or_converted(left: Left):
-    write(
-        left.tree,
-        {
-            ".gitattributes": "* text=auto eol=lf\n*.bin filter=x\n",
-            "out/deep/b.bin": "3",
-            "sub/c.log": "4",
-            "sub/d.txt": "5",
-        },
-    )
-    (left.tree / "out" / "a.bin").write_bytes(b"1\r\n2\r\n")
-    (left.tree / "out" / "link.bin").symlink_to("/etc/passwd")
-    os.mkfifo(left.tree / "out" / "pipe.bin")
-    git(left.tree, "config", "filter.x.clean", "false")
-    git(left.tree, "config", "filter.x.required", "true")
-    head = collect(left, "out/*.bin", "none/*", "**/b.bin")
-    assert files(left, head.artifacts) == ["out/a.bin", "out/deep/b.bin", "out/link.bin"]
-    shown = subprocess.run(
-        ["git", "show", f"{head.artifacts}:out/a.bin"], cwd=left.folder / "shop", capture_output=True, check=True
-    ).stdout
-    assert shown == b"1\r\n2\r\n"
-    assert git(left.folder / "shop", "show", f"{head.artifacts}:out/link.bin") == "/etc/passwd", (
-        "the link, and never what it leads to"
-    )
-    assert head.unmatched == (2,)
-    assert note_of(head, ("a", "none/*")) == "no file matches the artifact 'none/*'"
-    assert files(left, collect(left, "*.log", start="sub").artifacts) == ["sub/c.log"]
-
-
-def test_artifacts_are_collected_without_a_tree_too(left: Left):
-    (left.folder / "repo").rename(left.folder / "gone")
-    (left.tree / ".git").unlink()
-    head = collect(left, "*.txt", tree=False)
-    assert (head.tip, files(left, head.artifacts)) == ("", ["a.txt", "b.txt"])
-
-
 def test_a_deleted_repository_is_reported(left: Left):
     (left.folder / "repo").rename(left.folder / "gone")
     assert (
-        note_of(collect(left), ())
-        == "the changes could not be collected: git could not read the work tree after the task"
+        note_of(collect(left)) == "the changes could not be collected: git could not read the work tree after the task"
     )
 
 

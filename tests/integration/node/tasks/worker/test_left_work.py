@@ -180,9 +180,7 @@ async def test_artifacts_that_nobody_has_fetched_are_set_aside(tmp_path: Path, h
         await context.store.put(dataclasses.replace(task(1, "done", 1), key=key, result_bytes=1))
         await sweep_old(context)
         undo(context.undo_dir)
-        git(tmp_path, "init", "-q", "other")
-        git(tmp_path / "other", "fetch", "-q", str(folder / BUNDLE), "tag", "artifacts")
-        assert git(tmp_path / "other", "show", "artifacts:out/a") == "1"
+        assert (folder / "artifacts/out/a").read_text() == "1\n"
 
 
 @pytest.mark.parametrize("is_saved", [False, True])

@@ -8,7 +8,7 @@ import pytest
 
 from mesh.base.errors import PeerFault, Refused
 from node.tasks.apply.artifacts import plan_artifacts
-from node.tasks.apply.receive_files import check_path
+from node.tasks.requester.receive_files import check_path
 from node.tasks.state.artifact_patterns import matcher
 
 

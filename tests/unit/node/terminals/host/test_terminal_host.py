@@ -83,7 +83,7 @@ def test_a_sandbox_claims_no_session_from_elsewhere_and_only_so_many():
 
 
 def test_commits_on_other_branches_count_as_changes():
-    nothing = ResultHeader("", "", "", "", frozenset(), (), 0)
+    nothing = ResultHeader("", "", "", "", frozenset(), 0)
     assert version_of(nothing) == ""
     assert (
         len(

@@ -1,33 +1,49 @@
-"""Receives files from a task's workspace into a private folder. All that the worker says is untrusted."""
+"""Receives a task's artifacts, or files from its workspace, into a private folder.
+
+Of a large file, only the pieces come that its version in the work tree lacks. All that the worker says is untrusted.
+"""
 
 from __future__ import annotations
 
+import errno
 import math
 import os
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
+from typing import IO
 
 import trio
 
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.ports import KEPT_S_MAX
-from mesh.base.printable import one_line
+from mesh.base.printable import escaped_exactly, one_line
 from node.base.git.tree_check import is_git_name
 from node.base.messages.output import (
     FILES_MAX,
+    IDS_MAX,
     OUTPUT_MESSAGES,
+    PIECES_MAX,
     DeletedOutput,
     FileChunk,
     FilesEnd,
     FileStart,
+    HavePieces,
+    KnownPiece,
     WantFiles,
 )
+from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.base.peers.asking import ask, open_request
 from node.base.peers.channels import Conversation, expected
 from node.base.peers.purposes import PURPOSE_OUTPUT
+from node.base.pieces import LARGE_FILE_BYTES, cut, piece_id
+from node.base.system.files import inner_place, opened_user_folder
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.open_at import open_file
+from node.base.system.remove import remove_parts
+from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, finish_artifacts
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -36,6 +52,7 @@ MESSAGE_S = KEPT_S_MAX + 120.0
 """Longest wait for the worker's next message, which may follow a gap."""
 CONFIRM_S = 5.0
 """Longest time for which a confirmation delays ``apply``."""
+_ARRIVING = "artifacts.arriving"
 
 
 @dataclass(slots=True)
@@ -66,18 +83,61 @@ def check_path(path: bytes, matches: Callable[[str], bool]) -> None:
         raise PeerFault("the worker sent a file that was not asked for; nothing was changed")
 
 
-async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str], folder: Path) -> Received:
+async def receive_artifacts(context: TaskContext, task: Task) -> str:
+    """Fetch the files of an ended task's ``--artifact`` into its directory, unless that was done; returns a note.
+
+    Raises:
+        Unreachable, OSError: The link broke, or the disk is full. The next call goes on.
+    """
+    folder, note = context.folder_of(task.key), ""
+    if not task.spec.artifacts or (folder / ARTIFACTS).exists():
+        return note
+    try:
+        await remove_parts(folder, (NEW_ARTIFACTS,), task.inode)
+        (folder / _ARRIVING).mkdir(mode=0o700, exist_ok=True)
+        received = await receive_files(context, task, ["."], folder / _ARRIVING, of_result=True)
+        await trio.to_thread.run_sync(_name_files, folder, received)
+    except (Refused, PeerFault) as fault:
+        if fault.reason == "disk_full":
+            raise OSError(errno.ENOSPC, fault.message) from fault
+        note = f"the artifacts did not arrive: {fault.message}"
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        note = f"the artifacts cannot be stored here: {error.strerror}"
+    await remove_parts(folder, (_ARRIVING, NEW_ARTIFACTS), task.inode)
+    return note
+
+
+def _name_files(folder: Path, received: Received) -> None:
+    (folder / NEW_ARTIFACTS).mkdir(mode=0o700)
+    for path, copy in received.files.items():
+        place = folder / NEW_ARTIFACTS / os.fsdecode(path)
+        place.parent.mkdir(parents=True, exist_ok=True)
+        if place.exists():
+            raise Refused("two of them have the same name on this disk", reason="conflict")
+        copy.rename(place)
+    finish_artifacts(folder, map(os.fsdecode, received.files))
+
+
+async def receive_files(
+    context: TaskContext, task: Task, patterns: Sequence[str], folder: Path, *, of_result: bool = False
+) -> Received:
     """Fetch the files that match patterns from the top of the tree.
 
     Raises:
         Unreachable, PeerFault, OSError: The worker or the disk failed.
-        Refused: The worker is too old or cannot send them, or the disk is too full.
+        Refused: The worker cannot send them, or the disk is too full.
     """
     worker = context.directory.member(task.worker)
     if worker is None:
         raise Unreachable("the machine that ran the task has left the fleet")
     request = WantFiles(
-        task.key.task, task.key.attempt, tuple(map(os.fsencode, patterns)), while_running=not task.final
+        task.key.task,
+        task.key.attempt,
+        tuple(map(os.fsencode, patterns)),
+        while_running=not task.final,
+        of_result=of_result,
     )
     received, matches, total_bytes = Received(patterns=request.patterns), matcher(patterns), 0
     async with open_request(
@@ -90,6 +150,8 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
             if start.path in received.files or len(received.files) >= FILES_MAX:
                 raise PeerFault("the worker sent too many files; nothing was changed")
             total_bytes += start.size_bytes
+            if of_result and total_bytes > RESULT_BYTES_MAX:
+                raise PeerFault("the worker sent more artifacts than allowed")
             # Each file is written twice: here, and in the work tree.
             if context.free_bytes(folder) < start.size_bytes + total_bytes + DISK_FREE_BYTES_MIN:
                 hint = "free twice their size, or name fewer files"
@@ -97,7 +159,12 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
             copy = received.files[start.path] = folder / str(len(received.files))
             if start.age_ms:
                 received.older[start.path] = context.now_ms() - start.age_ms
-            await _receive_file(conversation, worker.name, start, copy)
+            with ExitStack() as stack:
+                base = None
+                if start.size_bytes >= LARGE_FILE_BYTES:
+                    # Another person's machine must not learn what the work tree has.
+                    base = _open_base(stack, copy, task.origin if worker.mine else b"", start.path)
+                await _receive_file(conversation, worker.name, start, copy, base)
             if start.is_newer:
                 received.newer.append(start.path)
     received.left_out = message.left_out
@@ -117,15 +184,46 @@ async def confirm_written(context: TaskContext, task: Task, received: Received) 
         await ask(context.channels, task.worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, FilesEnd)
 
 
-async def _receive_file(conversation: Conversation, worker: str, start: FileStart, copy: Path) -> None:
+def _open_base(stack: ExitStack, copy: Path, top: bytes, path: bytes) -> IO[bytes] | None:
+    """Open what a broken transfer has left of a file, or else its version in a work tree."""
+    with suppress(OSError):
+        return stack.enter_context(copy.open("rb"))
+    with suppress(OSError), opened_user_folder(os.fsdecode(top)) as start, inner_place(start, path) as (at, name):
+        return stack.enter_context(open(open_file(at, os.fsdecode(name)), "rb"))
+    return None
+
+
+def _list_pieces(file: IO[bytes]) -> dict[bytes, tuple[int, int]]:
+    """Return the size and offset of a file's pieces, by their ids."""
+    places, offset = {}, 0
+    for piece in islice(cut(file), PIECES_MAX):
+        places[piece_id(piece)] = len(piece), offset
+        offset += len(piece)
+    return places
+
+
+async def _receive_file(
+    conversation: Conversation, worker: str, start: FileStart, copy: Path, base: IO[bytes] | None
+) -> None:
+    places = await trio.to_thread.run_sync(_list_pieces, base) if base else {}
+    if start.size_bytes >= LARGE_FILE_BYTES:
+        ids = tuple(places)
+        await conversation.send(*(HavePieces(ids[at : at + IDS_MAX]) for at in range(0, len(ids), IDS_MAX)))
+        await conversation.send(HavePieces())
     left_bytes = start.size_bytes
-    async with await trio.open_file(copy, "xb") as file:
-        os.fchmod(file.fileno(), 0o700 if start.is_executable else 0o600)
+    copy.unlink(missing_ok=True)
+    with open(os.open(copy, os.O_WRONLY | os.O_CREAT, 0o700 if start.is_executable else 0o600), "wb") as file:
         while left_bytes:
-            data = expected(FileChunk, await _next(conversation, worker)).data
+            message = await _next(conversation, worker)
+            if base and isinstance(message, KnownPiece) and message.id in places:
+                data = os.pread(base.fileno(), *places[message.id])
+                if piece_id(data) != message.id:
+                    raise Unreachable(f"your {escaped_exactly(os.fsdecode(start.path))} changed while it was fetched")
+            else:
+                data = expected(FileChunk, message).data
             if (left_bytes := left_bytes - len(data)) < 0:
                 raise PeerFault("the worker sent more than it announced; nothing was changed")
-            await file.write(data)
+            file.write(data)
 
 
 async def _next(conversation: Conversation, worker: str) -> object:
