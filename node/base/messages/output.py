@@ -107,8 +107,8 @@ class WantFiles:
     """Request for the files in a task's workspace that match patterns, which begin at the top of the tree.
 
     With ``while_running``, the task need not have ended, and a file may be sent half written. With ``are_written``,
-    nothing is sent: the requester confirms that it has written all of these files to its disk. With ``of_result``, the files
-    are the copies of those that ``run --artifact`` asked for.
+    nothing is sent: the requester confirms that it has written all of these files to its disk. With ``of_result``, the
+    files are the copies of those that ``run --artifact`` asked for.
     """
 
     task: Annotated[bytes, Size(16, 16)]

@@ -202,6 +202,11 @@ def _list_pieces(file: IO[bytes]) -> dict[bytes, tuple[int, int]]:
     return places
 
 
+def _create(copy: Path, mode: int) -> IO[bytes]:
+    copy.unlink(missing_ok=True)  # The old one may be open as the base.
+    return open(os.open(copy, os.O_WRONLY | os.O_CREAT, mode), "wb")
+
+
 async def _receive_file(
     conversation: Conversation, worker: str, start: FileStart, copy: Path, base: IO[bytes] | None
 ) -> None:
@@ -211,8 +216,7 @@ async def _receive_file(
         await conversation.send(*(HavePieces(ids[at : at + IDS_MAX]) for at in range(0, len(ids), IDS_MAX)))
         await conversation.send(HavePieces())
     left_bytes = start.size_bytes
-    copy.unlink(missing_ok=True)
-    with open(os.open(copy, os.O_WRONLY | os.O_CREAT, 0o700 if start.is_executable else 0o600), "wb") as file:
+    with _create(copy, 0o700 if start.is_executable else 0o600) as file:
         while left_bytes:
             message = await _next(conversation, worker)
             if base and isinstance(message, KnownPiece) and message.id in places:

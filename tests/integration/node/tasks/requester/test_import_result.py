@@ -256,7 +256,7 @@ async def test_artifacts_are_stored_as_plain_files_in_the_task_directory(tmp_pat
         )
         assert over.result is not None
         assert (over.result.artifacts, over.result.tip) == (2, "")
-        assert over.detail == "no file matches the artifact 'x*'; symbolic links among the artifacts were left out"
+        assert over.detail == "symbolic links among the artifacts were left out. no file matches the artifact 'x*'"
         shown = p.asks.json(over)
         assert result_json(over.result, ["out/a b", "out/deep/c"]) == shown["result"]
         folder = Path(str(shown["artifacts_in"]))

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.pieces import PieceSearch
 from node.tasks.requester import archive_members, secret_values, tracked_files, whole_folder, withheld_copies
 from node.tasks.requester.archive_members import unpack_untrusted
 from node.tasks.requester.sent_list import fold_paths
@@ -95,6 +96,16 @@ def test_a_file_is_judged_again_when_a_withheld_one_changes_and_else_is_not_read
     for module in (whole_folder, withheld_copies, tracked_files, secret_values):
         monkeypatch.delattr(module, "read_plain")
     assert set(choose(tmp_path).files) == {"dist/a.zip"}
+
+
+def test_a_large_file_is_searched_across_its_pieces_and_again_for_a_new_value(tmp_path: Path):
+    rows = random.Random(1).randbytes(1 << 20).hex().encode()
+    boundary = next(PieceSearch(len, 0).results(rows))
+    value = rows[boundary - 10 : boundary + 10]
+    project(tmp_path, {}, {".env": b"A=another-long-value", "rows": rows})
+    assert set(choose(tmp_path).files) == {"rows"}
+    put(tmp_path, {".env": b"A=" + value})
+    assert choose(tmp_path).left_out["rows"] == VALUE
 
 
 def test_a_copy_from_a_large_withheld_folder_stays_and_past_the_limit_everything_does(
