@@ -1,6 +1,6 @@
-"""Typed runs after Enter at each question, beside those of version 0.8.0, and beside ``rsync -a`` and ssh.
+"""Typed runs after Enter at each question, beside those of version 0.9.0, and beside ``rsync -a`` and ssh.
 
-``python -m tests.bench.bench_folder [PART ...]`` takes under five minutes on idle cores. The subjects take turns in
+``python -m tests.bench.bench_folder [PART ...]`` takes about ten minutes on idle cores. The subjects take turns in
 one interactive shell. Processor time counts all processes of both ends. Needs Linux, sshd and rsync, and root for the
 part ``line``.
 """
@@ -13,6 +13,7 @@ import pty
 import random
 import re
 import shlex
+import shutil
 import statistics
 import subprocess
 import sys
@@ -32,14 +33,16 @@ from tests.fakes.trees import write
 from tests.lan.lab import missing
 from tests.process.nodes import ROOT
 
-RELEASE = ROOT / "tests/released/f605a7eb/hivemesh-0.8.0-py3-none-any.whl"
+RELEASE = ROOT / "tests/released/60164962/hivemesh-0.9.0-py3-none-any.whl"
 SOURCES = 200
 EDITED = "src/part0/module0.txt"
 FIRST_ROUNDS, ROUNDS = 2, 5
 """The first rounds send everything, and are not counted."""
-PAUSE_S = 0.3
+GIT = ["git", "-c", "user.name=t", "-c", "user.email=t@example.invalid"]
+PAUSE_S, LARGE_PAUSE_S = 0.3, 1.5
 """Time in which the worker puts its workspace back."""
 QUICK_RUNS, LARGE_BYTES, NEW_BYTES = 20, 50_000_000, 24_000_000
+ARTIFACT_BYTES = 200_000_000
 
 
 class Spent(NamedTuple):
@@ -95,15 +98,14 @@ def in_turn(terminal: int, tree: Path, commands: list[list[str]], rounds: int = 
 def project(folder: Path, ignored_files: int) -> Path:
     tree = repository(folder, SOURCES, 2)
     write(tree, {".gitignore": "data\n"})
-    git = ["git", "-c", "user.name=t", "-c", "user.email=t@example.invalid"]
-    subprocess.run([*git, "add", ".gitignore"], cwd=tree, check=True)
-    subprocess.run([*git, "commit", "-qm", "ignore"], cwd=tree, check=True)
+    subprocess.run([*GIT, "add", ".gitignore"], cwd=tree, check=True)
+    subprocess.run([*GIT, "commit", "-qm", "ignore"], cwd=tree, check=True)
     write(tree, {f"data/{n // 50}/{n}.csv": f"{n},1\n" * 200 for n in range(ignored_files)})
     return tree
 
 
 def measure_files(terminal: int, ours: Machines, released: Machines) -> None:
-    print("`true` after one edit; seconds of this version, 0.8.0, and rsync with ssh")
+    print("`true` after one edit; seconds of this version, 0.9.0, and rsync with ssh")
     spent = {}
     for count in (0, 1, 5_000, 19_000):
         tree = project(ours.folder / f"ignored-{count}", count)
@@ -120,6 +122,54 @@ def measure_files(terminal: int, ours: Machines, released: Machines) -> None:
                 now_s, then_s = now_s - rsync_s, then_s - rsync_s
                 line += "more than rsync with ssh"
             print(f"{line} {now_s:.3f} and {then_s:.3f}, ratio {now_s / (then_s or 1e-9):.2f}", flush=True)
+
+
+def table(seed: int) -> bytes:
+    """Return 50 MB of rows that shrink to about half."""
+    return random.Random(seed).randbytes(LARGE_BYTES * 20 // 41).hex("\n", 20).encode() + b"\n"
+
+
+def measure_large(terminal: int, ours: Machines, released: Machines) -> None:
+    print("a change in 50 MB of text; processor seconds of this version, 0.9.0, and rsync with ssh")
+    for kind, path in (("ignored", "data/rows.csv"), ("tracked", "rows.csv")):
+        tree, content = project(ours.folder / f"large-{kind}", 1), table(1)
+        (tree / path).write_bytes(content)
+        if kind == "tracked":
+            subprocess.run(["git", "add", path], cwd=tree, check=True)
+            subprocess.run([*GIT, "commit", "-qm", "rows"], cwd=tree, check=True)
+        commands = [[*machines.run, "--", "test", "-e", path] for machines in (ours, released)]
+        commands.append(by_hand(ours.shared_ssh, ours.folder / f"there-{kind}", None))
+        for command in commands:
+            typed(terminal, tree, command, LARGE_PAUSE_S)
+        for what, at in (("a line more", len(content)), ("an insertion", len(content) // 3)) * 2:
+            content = content[:at] + b"a new line\n" + content[at:]
+            (tree / path).write_bytes(content)
+            now_s, then_s, rsync_s = (typed(terminal, tree, one, LARGE_PAUSE_S).processor_s for one in commands)
+            print(f"  {kind}, {what}: {now_s:.2f}, {then_s:.2f}, {rsync_s:.2f}; ratio {now_s / then_s:.2f}", flush=True)
+
+
+def measure_artifact(terminal: int, machines: Machines) -> None:
+    print("200 MB that the command writes come back; processor seconds of `run --artifact --apply`, and of rsync")
+    tree, there = project(machines.folder / "artifact", 1), machines.folder / "there-artifact"
+    make = f"mkdir -p data && head -c {ARTIFACT_BYTES} /dev/urandom >data/out"
+    *client, host, _ = machines.shared_ssh
+    steps = [
+        by_hand(machines.shared_ssh, there, None),
+        [*client, host, f"cd {there} && {make}"],
+        ["rsync", "-a", "-e", shlex.join(client), f"{host}:{there}/data/out", "data/out"],
+    ]
+    commands = [
+        [*machines.run, "--artifact", "data/out", "--apply", "--", "sh", "-c", make],
+        ["sh", "-c", " && ".join(map(shlex.join, steps))],
+    ]
+    # The time for making the bytes counts for neither.
+    making_s = typed(terminal, tree, ["sh", "-c", make]).processor_s
+    for _ in range(2):
+        spent = []
+        for command in commands:
+            (tree / "data/out").unlink()
+            spent.append(typed(terminal, tree, command, LARGE_PAUSE_S).processor_s - making_s)
+        print(f"  {spent[0]:.2f}, {spent[1]:.2f}; ratio {spent[0] / spent[1]:.2f}", flush=True)
 
 
 def size_bytes(folder: Path) -> int:
@@ -171,6 +221,21 @@ def measure_line() -> None:
         (tree / "new").write_bytes(os.urandom(NEW_BYTES))
         subprocess.run(["git", "add", "new"], cwd=tree, check=True)  # Or Enter would leave it out.
         show("a new file of 24 MB", typed(terminal, tree, ours), typed(terminal, tree, theirs))
+        large = tree / "data/rows.csv"
+        # Both get each version once without a limit, since only what follows is measured.
+        ends.lab.change_line(bits_per_s=1e9, delay_s=0.0005)
+        for seed in (1, 2):
+            large.write_bytes(table(seed))
+            typed(terminal, tree, ours)
+        typed(terminal, tree, theirs)
+        ends.lab.change_line(bits_per_s=20e6, delay_s=0.050)
+        for what, change in (
+            ("a switch back to another 50 MB", lambda: large.write_bytes(table(1))),
+            ("a copy of them", lambda: shutil.copy(large, tree / "data/copy.csv")),
+            ("a new name for them", lambda: large.rename(tree / "data/renamed.csv")),
+        ):
+            change()
+            show(what, typed(terminal, tree, ours), typed(terminal, tree, theirs))
 
 
 def program(checkout: Path) -> list[str]:
@@ -179,14 +244,19 @@ def program(checkout: Path) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("parts", nargs="*", metavar="PART", help="files, disk, line")
-    parts = parser.parse_args().parts or ["files", "disk", "line"]
+    parser.add_argument("parts", nargs="*", metavar="PART", help="files, large, artifact, disk, line")
+    parts = parser.parse_args().parts or ["files", "large", "artifact", "disk", "line"]
     with open_shell(os.environ) as terminal, open_machines(program(ROOT)) as ours:
-        if "files" in parts:
+        if {"files", "large"}.intersection(parts):
             with tempfile.TemporaryDirectory() as unpacked, zipfile.ZipFile(RELEASE) as wheel:
                 wheel.extractall(unpacked)
                 with open_machines(program(Path(unpacked, "hivemesh/packages"))) as released:
-                    measure_files(terminal, ours, released)
+                    if "files" in parts:
+                        measure_files(terminal, ours, released)
+                    if "large" in parts:
+                        measure_large(terminal, ours, released)
+        if "artifact" in parts:
+            measure_artifact(terminal, ours)
         if "disk" in parts:
             measure_disk(terminal, ours)
     if "line" in parts:

@@ -118,9 +118,11 @@ async def import_result(context: TaskContext, task: Task, report: str = "") -> I
         if head.fault:
             return ImportedResult(None, note)
         imported = ImportedResult(TaskResult(), note)
+        importer = _Import(context, task, head, note)
         if head.tip or head.unmerged or head.artifacts:
-            imported = await _Import(context, task, head, note).take(result)
+            imported = await importer.take(result)
         elif task.spec.artifacts:
+            await importer.prepare()  # ``apply`` reads the sent tree there.
             await remove_parts(context.folder_of(task.key), ("result",), task.inode)
         if not task.spec.artifacts:
             return imported
@@ -161,7 +163,7 @@ class _Import:
         Raises:
             Refused, PeerFault: The result is invalid, or the user's repository is missing.
         """
-        await self._prepare()
+        await self.prepare()
         try:
             async with aclosing(read_chunks(result, self._head.size)) as chunks:
                 await run_both(self._check_repository, partial(index_pack, self._git, self._back, chunks))
@@ -256,7 +258,7 @@ class _Import:
         )
         return made.decode().strip()
 
-    async def _prepare(self) -> None:
+    async def prepare(self) -> None:
         """Create ``back`` anew, with access to the objects that a thin pack builds on."""
         sent, back = self._task.spec.tree or "", self._back
         await remove_parts(self._folder, ("back",), self._task.inode)

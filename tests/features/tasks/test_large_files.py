@@ -12,8 +12,10 @@ from mesh.base.errors import Unreachable
 from node.base.messages.output import FileChunk
 from node.base.pieces import LARGE_FILE_BYTES
 from node.tasks.requester import receive_files
+from node.tasks.worker.workspace_parts import WORKSPACE
+from tests.features.tasks.test_chosen_files import decline
 from tests.features.tasks.test_whole_folder import Person, machines, person
-from tests.process.nodes import Node, git
+from tests.process.nodes import Node, git, until
 
 __all__ = ["machines", "person"]
 DIGEST = "python3 -c \"import hashlib; print(hashlib.sha1(open('%s', 'rb').read()).hexdigest())\""
@@ -62,7 +64,8 @@ def test_a_copy_is_not_stored_again_and_a_no_deletes_the_pieces(person: Person):
     (top / "rows.copy").chmod(0o755)
     check(person, top, "rows.copy", "test -x rows.copy -a ! -x rows.csv")
     assert stored_bytes(person.mini) - before < 20_000
-    person.laptop.run(*["NO"], cwd=top)
+    until("the workspace is put back", lambda: not list(person.mini.home.glob(f"tasks/*/{WORKSPACE}")))
+    decline(person, top, "rows.csv", "rows.copy", "")
     assert [stored_bytes(node) for node in (person.laptop, person.mini)] == without
 
 
