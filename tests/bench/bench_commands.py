@@ -64,9 +64,9 @@ def node(home: Path, *words: str, program: list[str] | None = None) -> Iterator[
         process.stdout.close()
 
 
-def ask(home: Path, *words: str) -> object:
+def ask(home: Path, *words: str, program: list[str] | None = None) -> object:
     done = subprocess.run(
-        [*binary(), "--home", str(home), "--json", *words], capture_output=True, text=True, check=True
+        [*(program or binary()), "--home", str(home), "--json", *words], capture_output=True, text=True, check=True
     )
     return json.loads(done.stdout.splitlines()[-1])
 
@@ -142,7 +142,7 @@ class Machines:
 
 
 @contextlib.contextmanager
-def open_machines(program: list[str] | None = None) -> Iterator[Machines]:
+def open_machines(program: list[str] | None = None, invite: str = "invite --trust") -> Iterator[Machines]:
     program = program or binary()
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
         folder = Path(text)
@@ -150,8 +150,8 @@ def open_machines(program: list[str] | None = None) -> Iterator[Machines]:
         with node(one, program=program), node(other, "--runs", "mine", program=program), ssh(folder) as clients:
             if clients is None or shutil.which("rsync") is None:
                 raise SystemExit("this benchmark needs sshd and rsync")
-            ask(other, "join", str(ask(one, "invite", "--trust")["link"]))  # type: ignore[index]
-            while not (peers := ask(one, "machine", "list")) or not peers[0]["link"]:  # type: ignore[index]
+            ask(other, "join", str(ask(one, *invite.split(), program=program)["link"]), program=program)  # type: ignore[index]
+            while not (peers := ask(one, "machine", "list", program=program)) or not peers[0]["link"]:  # type: ignore[index]
                 time.sleep(0.05)
             yield Machines(folder, [*program, "--home", str(one), "run", str(peers[0]["node"])], *clients)  # type: ignore[index]
 

@@ -250,7 +250,7 @@ def main() -> None:
         if {"files", "large"}.intersection(parts):
             with tempfile.TemporaryDirectory() as unpacked, zipfile.ZipFile(RELEASE) as wheel:
                 wheel.extractall(unpacked)
-                with open_machines(program(Path(unpacked, "hivemesh/packages"))) as released:
+                with open_machines(program(Path(unpacked, "hivemesh/packages")), "invite") as released:
                     if "files" in parts:
                         measure_files(terminal, ours, released)
                     if "large" in parts:
