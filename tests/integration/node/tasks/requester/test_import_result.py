@@ -19,6 +19,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.import_result import import_result
+from node.tasks.requester.receive_files import receive_artifacts
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.result import result_json
@@ -234,14 +235,39 @@ async def test_a_file_restored_to_an_earlier_version_is_returned(tmp_path: Path)
         )
 
 
-async def test_a_small_result_with_huge_content_does_not_fill_the_disk(tmp_path: Path):
-    """A megabyte of compressed data can be a gigabyte of files."""
+async def test_artifacts_wait_for_room_and_do_not_fill_the_disk(tmp_path: Path):
     async with pair(tmp_path) as p:
-        p.laptop.free_bytes = DISK_FREE_BYTES_MIN + 1_000_000
         over = await p.run("head -c 2000000 /dev/zero > zeros", artifacts=("zeros",), tree=False)
-        assert over.result is None
-        assert "disk is too full" in over.detail
-        assert not list(p.laptop.folder.glob("tasks/*/artifacts*"))
+        folder = p.asks.context.folder_of(over.key) / "artifacts"
+        shutil.rmtree(folder)
+        p.laptop.free_bytes = DISK_FREE_BYTES_MIN + 1_000_000
+        with pytest.raises(OSError, match="too full"):
+            await receive_artifacts(p.asks.context, over)
+        assert not folder.exists()
+        p.laptop.free_bytes = DISK_FREE_BYTES_MIN + 5_000_000
+        assert await receive_artifacts(p.asks.context, over) == ""
+        assert (folder / "zeros").read_bytes() == bytes(2_000_000)
+
+
+async def test_an_artifact_with_the_login_stays_and_is_named_and_dependencies_come(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        script = "mkdir -p out/node_modules; echo 1 >out/node_modules/a; echo a-login-0123456789 | tee ../login out/env"
+        over = await p.run(script, artifacts=("out",), tree=False)
+        assert p.asks.json(over)["result"]["artifacts"] == ["out/node_modules/a"]
+        assert "out/env; its files and commits stay on the machine that ran it" in over.detail
+
+
+async def test_a_stored_result_with_a_tree_of_artifacts_is_imported(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        over = await p.run("true", artifacts=("a.txt", "none"), tree=False)
+        tree = git(p.shop, "rev-parse", "HEAD^{tree}").encode()
+        packing = ["git", "pack-objects", "--revs", "--stdout", "-q"]
+        packed = await trio.run_process(packing, stdin=tree + b"\n", cwd=p.shop, capture_stdout=True)
+        folder = p.asks.context.folder_of(over.key)
+        (folder / "result").write_bytes(b"hivemesh-result 1\nartifacts %s\nunmatched 2\n\n%s" % (tree, packed.stdout))
+        imported = await import_result(p.asks.context, over)
+        assert imported.note == "no file matches the artifact 'none'"
+        assert (folder / "artifacts/a.txt").read_bytes() == (p.shop / "a.txt").read_bytes()
 
 
 async def test_artifacts_are_stored_as_plain_files_in_the_task_directory(tmp_path: Path):
