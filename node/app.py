@@ -101,7 +101,7 @@ from node.terminals.screen.feature import SCREEN
 from node.terminals.start.feature import START
 from node.web.feature import MACHINE_VIEWS, READY, WEB, WORK_VIEWS, remove_api_files
 from node.web.metrics.feature import METRICS
-from node.web.phone_access.feature import PHONE_FORWARDER, PHONE_SETUP, PHONES
+from node.web.phone_access.feature import FLEET_PHONES, PHONE_FORWARDER, PHONE_SETUP, PHONES
 from node.web.push.feature import WEB_PUSH
 
 _CORE_WORK: tuple[Feature[Any], ...] = (
@@ -131,7 +131,7 @@ _ON_WORK: tuple[Feature[Any], ...] = (
 )  # fmt: skip
 _ON_MACHINES: tuple[Feature[Any], ...] = (
     PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS, PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP, POOL,
-    METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, PHONE_SETUP, PHONE_FORWARDER,
+    METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, FLEET_PHONES, PHONE_SETUP, PHONE_FORWARDER,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip
 FEATURES = (*_CORE_WORK, *_ON_WORK, *_CORE_MACHINES, *_ON_MACHINES)

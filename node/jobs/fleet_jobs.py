@@ -14,7 +14,6 @@ from weakref import WeakValueDictionary
 import msgspec
 import trio
 
-from mesh.base.codec import Malformed
 from mesh.base.errors import NOT_FOUND, MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import base32
@@ -22,21 +21,29 @@ from mesh.base.ports import Channel, Member
 from node.base import replies
 from node.base.features import Node
 from node.base.messages.jobs import GIVE
-from node.base.operations.call import Call, error_line
+from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
 from node.base.peers.approvals import WORDS_DROPPED, approval_refusal, job_effect, push_effect
 from node.base.peers.asking import ask_all
+from node.base.peers.purposes import PURPOSE_JOBS
+from node.base.peers.remote_calls import (
+    REACH_S,
+    NoJobs,
+    OnEvent,
+    call_machine,
+    cancel_at_end,
+    send_document,
+    serve_call,
+)
 from node.base.peers.rights import SPEAK, may, naming_command
 from node.base.projects.identity import valid_marks
-from node.base.supervisor import explain
 from node.inbox.check_answer import possible_answerers
 from node.inbox.sources.who_may_answer import decision_refusal
-from node.jobs.branch.base import Base, as_text, updated_base
+from node.jobs.branch.base import Base, updated_base
 from node.jobs.branch.branch import JobBranch, discarded_copy
 from node.jobs.rights import may_give_commands
 from node.jobs.service.job_transfer import FETCH, UPDATE, Handover
 from node.jobs.service.jobs import Jobs
-from node.jobs.service.remote import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
 from node.jobs.service.store import Json, Origin
 from node.jobs.state.events import STOPPING, Order
 from node.jobs.state.job import Job
@@ -128,7 +135,7 @@ class FleetJobs:
 
         async def ask_one(member: Member) -> list[replies.Job]:
             try:
-                found = (await call_machine(self._node.channels, member, operation, args)).get("jobs")
+                found = (await call_machine(self._node.channels, member, PURPOSE_JOBS, operation, args)).get("jobs")
                 listed, rows = msgspec.convert(found, list[Listed]), msgspec.convert(found, list[Any])
             except NoJobs:
                 return []
@@ -199,7 +206,7 @@ class FleetJobs:
                 f"{home.name}, the machine of this job, is away; the job's tasks keep running, and nothing new starts",
                 hint="see hivemesh machine list",
             )
-        return await call_machine(self._node.channels, home, operation, args, on_event)
+        return await call_machine(self._node.channels, home, PURPOSE_JOBS, operation, args, on_event)
 
     # For accept and apply --------------------------------------------------------------------------------------
 
@@ -270,25 +277,9 @@ class FleetJobs:
 
     async def serve(self, operation: str, channel: Channel) -> None:
         """Run an operation of another machine, until it ends or its caller leaves."""
-        args = None
-        with trio.move_on_after(REACH_S):
-            args = (await receive_document(channel)).args
-        try:
-            if args is None:
-                raise Malformed("the arguments are missing")
-            if (
-                reply := await self._run(
-                    operation, {name: value for name, value in args.items() if name != "cwd"}, channel
-                )
-            ) is not None:
-                await send_document(channel, reply)
-            return
-        except* Exception as group:
-            error = explain(operation, group)
-        error.message, error.hint = as_text(error.message), as_text(error.hint)
-        await send_document(channel, error_line(error))
+        await serve_call(channel, operation, partial(self._run, operation, channel))
 
-    async def _run(self, operation: str, args: Json, channel: Channel) -> Mapping[str, Any] | None:
+    async def _run(self, operation: str, channel: Channel, args: Json) -> Json | None:
         sender = self._admitted(operation, channel)
         call = Call(operation, args, on_event=lambda event: send_document(channel, {"event": event}))
         if operation == "job.order" and args.get("plan") is not None and not may_give_commands(self._node, sender):
@@ -327,7 +318,7 @@ class FleetJobs:
         result: Json | None = None
         async with trio.open_nursery() as nursery:
             if operation == "job.follow":
-                nursery.start_soon(_end_with, channel, nursery.cancel_scope)
+                nursery.start_soon(cancel_at_end, channel, nursery.cancel_scope)
             result = {"result": await self.local_handlers[operation](call)}
             nursery.cancel_scope.cancel()
         if drops_words and result is not None:
@@ -399,14 +390,6 @@ def _only_stops(call: Call) -> bool:
     if call.operation == "job.watch":
         return call.flag("off")
     return call.operation in ("job.cancel", "job.discard")
-
-
-async def _end_with(channel: Channel, scope: trio.CancelScope) -> None:
-    try:
-        await channel.receive()
-    except MeshError as error:
-        _log.debug("a follower has left: %s", error.message)
-    scope.cancel()
 
 
 def identity_in(row: replies.Job) -> str:

@@ -23,6 +23,7 @@ from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.questions import answers_of
 from node.base.operations.server import OperationHandler
 from node.base.peers.machine_names import find_machine
+from node.base.peers.remote_calls import DOCUMENT_BYTES_MAX
 from node.jobs.branch.branch import JobBranch, discarded_copy
 from node.jobs.delivery.handlers import PullRequests
 from node.jobs.fleet_jobs import FleetJobs, identity_in
@@ -32,7 +33,6 @@ from node.jobs.plan.checks import check_graph
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice
-from node.jobs.service.remote import DOCUMENT_BYTES_MAX
 from node.jobs.service.start import PARALLEL_MAX, StartRequest
 from node.jobs.service.store import Json
 from node.jobs.state.events import Order

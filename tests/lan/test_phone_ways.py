@@ -70,6 +70,8 @@ def fingerprint(phone: Visitor) -> str:
 
 def pair(laptop: Host, page: Page, authority_log: Path) -> str:
     with Terminal(laptop.words("dashboard", "phone"), laptop.environ, columns=80) as terminal:
+        terminal.until("stays on?", 60)
+        terminal.say("\n")
         terminal.until("Pair a phone this way?", 60)
         assert "Whoever controls vps" in terminal.text
         assert "GET /dir" not in authority_log.read_text()

@@ -352,6 +352,7 @@ PARTS = (
             "phone/",
             DataFile("phone/relay.json", "checksum", RENEW, "the relay of your phones, which must be paired again"),
             DataFile("phone/lan.json", "checksum", RENEW, "the network of your phones, which must be paired again"),
+            DataFile("phone/machines.json", "checksum", RENEW, "which other machines have phones from this one"),
             DataFile("phone/orders.json", "checksum", RENEW, "the pause before the next order of a certificate"),
             DataFile("phone/*.pem", "", REWRITE),
             DataFile("forwarded-ports.json", "checksum", RENEW, "which machine's phones use which port of this relay"),

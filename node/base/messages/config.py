@@ -1,4 +1,4 @@
-"""Messages between machines of one owner for ``config --machine``."""
+"""Messages between machines of one owner for ``config --machine``, and for phones that are paired from afar."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.codec import Registry, Size
+from node.base.messages.jobs import JobCall
 
+PHONE_OPERATIONS = ("phone", "phone.way", "phone.list", "phone.set", "phone.revoke", "phone.push")
+"""The operations that a ``JobCall`` may name on this channel."""
 _Text = Annotated[str, Size(0, 32_768)]
 
 
@@ -31,4 +34,4 @@ class ConfigOutcome:
     reason: _Text = ""
 
 
-CONFIG_MESSAGES = Registry({510: ConfigOrder, 511: ConfigOutcome})
+CONFIG_MESSAGES = Registry({260: JobCall, 510: ConfigOrder, 511: ConfigOutcome})

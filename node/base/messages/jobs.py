@@ -37,4 +37,4 @@ class JobEnd:
 
 
 JOB_MESSAGES = Registry({260: JobCall, 261: JobPart, 262: JobEnd})
-"""Messages on channels with purpose 252 only."""
+"""Messages of :mod:`node.base.peers.remote_calls`."""

@@ -117,7 +117,7 @@ PURPOSE_PHONE_PORT = Purpose(480, "port for phones", role="member")
 PURPOSE_PHONE_PIPE = Purpose(482, "connection of a phone", role="relay", at_once=96)
 PURPOSE_SPACE = Purpose(500, "stored data", READ, at_once=4, serve_s=600)
 PURPOSE_SESSION_ENDED = Purpose(507, "end of a workspace", RUN, at_once=16, serve_s=60)
-PURPOSE_CONFIG = Purpose(510, "settings", SPEAK, serve_s=60)
+PURPOSE_CONFIG = Purpose(510, "settings", SPEAK, serve_s=600)
 PURPOSE_START = Purpose(530, "start of a session", SPEAK, at_once=8, serve_s=360)
 PURPOSE_UNCLAIMED = Purpose(680, "unclaimed work", READ, at_once=4, serve_s=10)
 

@@ -36,6 +36,8 @@ from node.base.messages.agents import AgentSpec
 from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobEnd
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import KIND_AGENT, KIND_RUN, TaskSpec
+from node.base.peers.purposes import PURPOSE_JOBS
+from node.base.peers.remote_calls import NoJobs, open_call, receive_parts, receive_reply, send_document, send_parts
 from node.base.system.remove import remove_folder
 from node.jobs.branch.base import Base, updated_base
 from node.jobs.branch.branch import JobBranch
@@ -44,7 +46,6 @@ from node.jobs.branch.refs import JobRefs
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.render import to_toml
 from node.jobs.service.jobs import Jobs
-from node.jobs.service.remote import NoJobs, open_call, receive_parts, receive_reply, send_document, send_parts
 from node.jobs.service.start import PARALLEL_MAX, Brief, StartRequest
 from node.jobs.service.store import Change, Json, Origin
 from node.jobs.state.events import Order
@@ -124,7 +125,9 @@ class Handover:
         brief, is_sent = request.brief(), False
         transfer = JobTransfer(id_, brief, msgspec.structs.replace(base, top="", objects=""))
         try:
-            async with open_call(self._context.channels, member, GIVE, msgspec.to_builtins(transfer)) as channel:
+            async with open_call(
+                self._context.channels, member, PURPOSE_JOBS, GIVE, msgspec.to_builtins(transfer)
+            ) as channel:
                 known = (await receive_reply(channel, member.name)).get("known")
                 await self._keep(
                     self.jobs.new_job(id_, brief, base), Origin(base, given_to=base32(member.node)), member
@@ -174,7 +177,7 @@ class Handover:
         base = origin.base
         refs = JobRefs(self._context, Path(base.top), id_)
         await refs.lend()
-        async with open_call(self._context.channels, member, FETCH, {"job": id_}) as channel:
+        async with open_call(self._context.channels, member, PURPOSE_JOBS, FETCH, {"job": id_}) as channel:
             try:
                 job = msgspec.convert(await receive_reply(channel, member.name), Job)
             except msgspec.MsgspecError:
@@ -195,7 +198,7 @@ class Handover:
         await refs.change([f"update {refs.prefix}sent/{update.head}-{update.base} {update.base}"])
         await refs.lend()
         args = {"job": id_, "update": msgspec.to_builtins(update)}
-        async with open_call(self._context.channels, member, UPDATE, args) as channel:
+        async with open_call(self._context.channels, member, PURPOSE_JOBS, UPDATE, args) as channel:
             await receive_reply(channel, member.name)
             await self._send_pack(channel, base, update.commit, [update.line])
             return cast("replies.Job", await receive_reply(channel, member.name))

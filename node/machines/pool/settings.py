@@ -1,24 +1,32 @@
-"""Both ends of ``config --machine``. The machine whose setting is meant makes every check."""
+"""Both ends of ``config --machine``, and the serving end of ``phone --machine``. That end makes every check."""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
+import trio
+
 from mesh.base.errors import MeshError, Refused
-from mesh.base.ports import Incoming
+from mesh.base.ports import Channel, Incoming
 from node.base import replies
 from node.base.config.people import with_ids
 from node.base.config.policy_rules import read_line
 from node.base.config.settings_form import value_text
 from node.base.features import Node
-from node.base.messages.config import CONFIG_MESSAGES, ConfigOrder, ConfigOutcome
+from node.base.messages.config import CONFIG_MESSAGES, PHONE_OPERATIONS, ConfigOrder, ConfigOutcome
+from node.base.messages.jobs import JobCall
 from node.base.operations.call import Call
 from node.base.peers.asking import ask, ask_all
+from node.base.peers.channels import expected
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_CONFIG
+from node.base.peers.remote_calls import Json, cancel_at_end, send_document, serve_call
 from node.base.peers.rights import opens_terminals_unasked
 from node.base.peers.serving import request_of
 
+ANSWER_S = 60.0
+"""Time that a machine has for an order."""
 _NEEDS_SHELL = "this needs the right to open a shell unasked; see there: hivemesh machine trust"
 
 
@@ -40,7 +48,7 @@ class RemoteSettings:
         answers = await ask_all(
             dict.fromkeys(member for member in chosen if member is not me),
             lambda one: ask(self.node.channels, one.node, PURPOSE_CONFIG, CONFIG_MESSAGES, order, ConfigOutcome),
-            wait_s=PURPOSE_CONFIG.serve_s,
+            wait_s=ANSWER_S,
         )
         if me in chosen:
             answers.got.insert(0, (me, await self._carry_out(order)))
@@ -53,12 +61,41 @@ class RemoteSettings:
 
     async def serve(self, incoming: Incoming) -> None:
         """Answer another of the owner's machines."""
-        order = request_of(incoming, CONFIG_MESSAGES, ConfigOrder)
-        if opens_terminals_unasked(self.node.replica.me, self.node.live.rights().for_machine(incoming.channel.peer)):
-            outcome = await self._carry_out(order)
+        order = request_of(incoming, CONFIG_MESSAGES, object)
+        if isinstance(order, JobCall):
+            await serve_call(incoming.channel, order.verb, partial(self._manage_phones, order.verb, incoming.channel))
+            return
+        if self._has_shell(incoming.channel):
+            outcome = await self._carry_out(expected(ConfigOrder, order))
         else:
             outcome = ConfigOutcome(_NEEDS_SHELL, Refused.kind)
         await incoming.channel.send(CONFIG_MESSAGES.encode(outcome))
+
+    def _has_shell(self, channel: Channel) -> bool:
+        return opens_terminals_unasked(self.node.replica.me, self.node.live.rights().for_machine(channel.peer))
+
+    async def _manage_phones(self, operation: str, channel: Channel, args: Json) -> Json | None:
+        """Run an operation for phones for as long as its caller stays, so that Ctrl-C ends a code."""
+        if operation not in PHONE_OPERATIONS:
+            raise Refused("this is no operation for phones")
+        if not self._has_shell(channel):
+            # Else a machine that has lost the right could never list its own phones again.
+            if operation == "phone.list" and not await self._call(operation, only_here=True):
+                return {"result": {"reply": []}}
+            raise Refused(
+                "only a machine that may open a shell there unasked can manage its phones",
+                reason="rights",
+                hint="run this there: hivemesh dashboard phone; or see there: hivemesh machine trust",
+            )
+        call = Call(
+            operation, args | {"only_here": True}, on_event=lambda event: send_document(channel, {"event": event})
+        )
+        result = None
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cancel_at_end, channel, nursery.cancel_scope)
+            result = {"result": {"reply": await self.node.handlers[operation](call)}}
+            nursery.cancel_scope.cancel()
+        return result
 
     async def _carry_out(self, order: ConfigOrder) -> ConfigOutcome:
         try:

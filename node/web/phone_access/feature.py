@@ -57,13 +57,20 @@ PHONES: Feature[_Handlers] = Feature(
     _open,
     operations=(
         Operation("phone", "phones.pair", agents="refused"),
-        Operation("phone.list", "phones.list_devices", agents="refused"),
-        Operation("phone.set", "phones.set_rights", agents="refused"),
-        Operation("phone.revoke", "phones.revoke", agents="refused"),
         Operation("phone.push", "push", agents="refused", command="dashboard phone --push"),
         Operation("share.watch", "links.share", agents="refused", command="share add --watch"),
     ),
     wraps=(replies.SHARE_LIST, replies.UNSHARE),
+)
+FLEET_PHONES: Feature[Any] = Feature(
+    "access for phones",
+    "node.web.phone_access.other_machines:FleetPhones",
+    operations=(
+        Operation(replies.PHONE_REMOTE, "forward", agents="refused", command="dashboard phone"),
+        Operation("phone.list", "list_devices", agents="refused"),
+        Operation("phone.set", "set_rights", agents="refused"),
+        Operation("phone.revoke", "revoke", agents="refused"),
+    ),
 )
 PHONE_SETUP: Feature[Any] = Feature(
     "access for phones",

@@ -82,7 +82,8 @@ def _no_full_control() -> Refused:
     return Refused(message, reason="rights", hint="use --choose, or pair it at home or in a VPN")
 
 
-def _is_named(text: str, *ids: str) -> bool:
+def is_named(text: str, *ids: str) -> bool:
+    """Tell whether a text is the start of one of some ids."""
     return len(text) >= PREFIX_CHARS_MIN and any(id_.startswith(text) for id_ in ids)
 
 
@@ -322,7 +323,7 @@ class PhoneHandlers:
         device = remote.paired(code)
         return {"device": device and self._row(device), "push": self.has_push()}
 
-    async def list_devices(self, call: Call) -> object:
+    async def list_devices(self, call: Call) -> list[dict[str, Any]]:
         """List the devices."""
         await self.remote.warn(call)
         return [self._row(token) for token in self.remote.tokens.listed("device")]
@@ -341,7 +342,7 @@ class PhoneHandlers:
             changed = await self.remote.tokens.set_consents(device, wanted)
         return self._row(changed)
 
-    async def revoke(self, call: Call) -> object:
+    async def revoke(self, call: Call) -> list[dict[str, Any]]:
         """Revoke the device with a name or an id; without one, all, and the open code."""
         named = call.optional_text("device")
         if named is None:
@@ -349,11 +350,11 @@ class PhoneHandlers:
         devices = self.remote.tokens.listed("device") if named is None else self._named(named)
         rows = list(map(self._row, devices))
         await self.remote.revoke(devices)
-        return {"revoked": rows}
+        return rows
 
     def _named(self, named: str) -> list[Token]:
         devices = self.remote.tokens.listed("device")
-        found = [one for one in devices if one.name == named] or [one for one in devices if _is_named(named, one.id)]
+        found = [one for one in devices if one.name == named] or [one for one in devices if is_named(named, one.id)]
         if not found:
             raise Usage(
                 f"no device has the name or id {named[:NAME_CHARS_MAX]!r}",
@@ -442,8 +443,7 @@ class LinkHandlers:
             for token in self.remote.tokens.listed("watch")
             if call.args.get("person") is None
             and (
-                named in (token.name, Watched.of(token).project)
-                or _is_named(named, token.id, Watched.of(token).session)
+                named in (token.name, Watched.of(token).project) or is_named(named, token.id, Watched.of(token).session)
             )
         ]
         rows = list(map(self._row, links))

@@ -57,6 +57,16 @@ class Setup:
             ``way``; ``text``, the paragraphs to agree to; ``args`` for the operation ``phone``; and their ``option``.
         """
         self.remote.refuse_on_relay()
+        offer = await self._choose(call)
+        is_from_afar = call.optional_text("machine") is not None
+        if is_from_afar:
+            offer["text"] = [self._gains(), *offer["text"]]
+        if is_from_afar or offer["way"] != "direct":
+            offer["text"] += self._missing_rights()
+        offer["text"] += offer.pop("losses", [])
+        return offer
+
+    async def _choose(self, call: Call) -> dict[str, Any]:
         if (relay := self._named_relay(call)) is not None:
             return await self._offer_relay(relay, call)
         if (interface := call.optional_text("lan")) is not None:
@@ -91,17 +101,26 @@ class Setup:
         await self.ports.probe(relay)
         return {
             "way": VIA_RELAY,
-            "text": way.describe(relay.name)
-            + self._missing_rights()
-            + self._losses(VIA_RELAY, way, self.tunnel.saved.state),
+            "text": way.describe(relay.name),
+            "losses": self._losses(VIA_RELAY, way, self.tunnel.saved.state),
             "args": {"via": way.relay, "host": way.host},
             "option": f"--via {shlex.quote(relay.name)}",
         }
 
     def _offer_lan(self, interface: str, notes: list[str]) -> dict[str, Any]:
         way = choose_lan(read_networks(), interface, self.lan.saved.state)
-        text = way.describe() + notes + self._missing_rights() + self._losses(ON_LAN, way, self.lan.saved.state)
-        return {"way": ON_LAN, "text": text, "args": {"lan": way.interface}, "option": "--lan"}
+        text, losses = way.describe() + notes, self._losses(ON_LAN, way, self.lan.saved.state)
+        return {"way": ON_LAN, "text": text, "losses": losses, "args": {"lan": way.interface}, "option": "--lan"}
+
+    def _gains(self) -> str:
+        """Say whose rights a phone gets that another machine pairs here."""
+        me, access = self.node.replica.me, self.node.get(TERMINALS).fleet_access()
+        others = [one for one in self.node.replica.members() if one.is_in_fleet and one.node in access]
+        names = [me.name, *(one.label for one in others if me.node in access[one.node].answer_from)]
+        return (
+            f"The phone connects to {me.name}, also while your other machines sleep. It acts with the rights of "
+            f"{me.name}: it reads all that {me.name} may read, and answers the agents on {', '.join(names)}."
+        )
 
     def _missing_rights(self) -> list[str]:
         """Name the machines that take no answers from this one, while the person can still walk over to them."""

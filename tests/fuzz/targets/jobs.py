@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from node.base.messages.jobs import JOB_MESSAGES, JobCall, JobEnd, JobPart
+from node.base.peers.remote_calls import parse_document_untrusted
 from node.jobs.branch.base import Base
 from node.jobs.delivery.find_forge import ForgeSettings, parse_remote_untrusted
 from node.jobs.delivery.replies import Remark, parse_reply_untrusted
@@ -12,7 +13,6 @@ from node.jobs.delivery.texts import visible_untrusted
 from node.jobs.plan.failure_list import read_failures_untrusted
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service.job_transfer import JobTransfer, parse_job_transfer_untrusted
-from node.jobs.service.remote import parse_document_untrusted
 from node.jobs.service.start import Brief
 from tests.fuzz.target import Target
 
@@ -44,7 +44,7 @@ JOB_TARGETS: dict[str, Target] = {
         lambda data: read_failures_untrusted(data.decode(errors="replace")),
         (b"FAILED a.py::test[b] - no\n1 failed in 0.1s\nhivemesh: the only command that failed is 1: pytest\n",),
     ),
-    "node.jobs.service.remote.parse_document_untrusted": Target(
+    "node.base.peers.remote_calls.parse_document_untrusted": Target(
         parse_document_untrusted, (b'{"result":{"jobs":[]}}', b'{"error":{"message":"no","exit":5}}')
     ),
     "node.jobs.service.job_transfer.parse_job_transfer_untrusted": Target(

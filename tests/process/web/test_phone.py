@@ -250,6 +250,8 @@ def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) ->
     command = ("dashboard", "phone", "--name", "pixel")
     assert "already called" in world.laptop.fault(*command, "--yes", code=2)["message"]
     with Terminal(world.laptop.words(*command), world.laptop.environ, columns=80) as terminal:
+        terminal.until("stays on?")
+        terminal.say("\n")
         terminal.until("Replace it?")
         terminal.say("y\n")
         terminal.until("Pair a phone this way?")
@@ -273,6 +275,8 @@ def test_a_typed_yes_gives_full_control_unless_options_name_the_rights(
     world: World, options: tuple[str, ...], answer: str, rights: set[str] | None
 ) -> None:
     with Terminal(world.laptop.words("dashboard", "phone", *options), world.laptop.environ, columns=80) as terminal:
+        terminal.until("stays on?")
+        terminal.say("\n")
         terminal.until("Pair a phone this way?")
         assert ("full control" in terminal.text) == (not options)
         terminal.say(f"{answer}\n")
@@ -289,6 +293,8 @@ def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -
     world.phone(name="tablet")
     for is_used in (False, True):
         with Terminal(world.laptop.words("dashboard", "phone"), world.laptop.environ, columns=80) as terminal:
+            terminal.until("stays on?")
+            terminal.say("\n")
             terminal.until("Pair a phone this way?")
             terminal.say("y\n")
             terminal.until("Ctrl-C")

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
+from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused, Usage
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, print_table
@@ -63,6 +65,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
     for right, words in _CONSENTS.items():
         parser.add_argument(_option(right), action="store_true", help=f"let the new device {words}")
+    parser.add_argument("--machine", help="pair with this other machine, or set up its --push")
     parser.add_argument(
         "--via", metavar="RELAY", help="connect through your relay; accepts the certificate authority's terms"
     )
@@ -116,20 +119,60 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("--webhook and --content need --push URL")
     asked = {"name": arguments.name, **dict.fromkeys(consents, True)}
     may_ask = console.asks_person()
+    machine = arguments.machine
+    if may_ask and machine is None:
+        machine = _ask_machine(console)
     if may_ask and arguments.name is not None:
-        asked["replace"] = _agree_to_replace(console, arguments.name)
-    if way or may_ask:
-        asked |= _agree(console, way, may_ask=may_ask, given=consents)
-    return _pair(console, asked, waits=console.on_terminal and not (arguments.no_wait or console.as_json))
+        asked["replace"] = _agree_to_replace(console, machine, arguments.name)
+    if way or may_ask or machine:
+        asked |= _agree(console, machine, way, may_ask=may_ask, given=consents)
+    return _pair(console, machine, asked, waits=console.on_terminal and not (arguments.no_wait or console.as_json))
 
 
-def _agree_to_replace(console: Console, name: str) -> bool:
+def _call_on(
+    console: Console,
+    machine: str | None,
+    operation: str,
+    args: Mapping[str, Any],
+    on_event: Callable[[Mapping[str, Any]], None] | None = None,
+) -> Any:
+    """Call an operation of another machine, or of this one for None."""
+    if machine is None:
+        return call(console.home, operation, args, timeout_s=None, on_event=on_event)
+    order = {**args, "machine": machine, "operation": operation}
+    return call(console.home, replies.PHONE_REMOTE, order, timeout_s=None, on_event=on_event)["reply"]
+
+
+def _ask_machine(console: Console) -> str | None:
+    """Ask which machine stays on, if there are several; None is this one.
+
+    Raises:
+        Refused: The user typed Ctrl-D.
+    """
+    peers = call(console.home, replies.PEERS)
+    others = [peer for peer in peers if peer["mine"] and peer["state"] == "live" and "member" in peer["roles"]]
+    if not others:
+        return None
+    labels = {str(number): peer.get("label", peer["name"]) for number, peer in enumerate(others, 1)}
+    console.warn("The phone works only while the machine that it is paired with is awake.")
+    for number, label in labels.items():
+        console.warn(shown(f"  {number} {label}"))
+    while line := console.read_answer("Which machine stays on? Its number, or Enter for this machine:"):
+        typed = line.strip()
+        if not typed:
+            return None
+        if labels.get(typed, typed) in labels.values():
+            return labels.get(typed, typed)
+    raise Refused("no phone was paired", reason="declined")
+
+
+def _agree_to_replace(console: Console, machine: str | None, name: str) -> bool:
     """Ask whether to replace the phone of a name; False if there is none.
 
     Raises:
         Refused: The user answered no.
     """
-    devices: Any = call(console.home, "phone.list")
+    devices = _call_on(console, machine, "phone.list", {"only_here": True})
     old = next((device for device in devices if device["name"] == name), None)
     if old is None:
         return False
@@ -143,7 +186,8 @@ def _agree_to_replace(console: Console, name: str) -> bool:
 def pair_for_screen(console: Console) -> str:
     """Pair a phone for the TUI, which was left for it; returns a sentence about the outcome."""
     try:
-        failed = _pair(console, _agree(console, {}, may_ask=True, given=()), waits=True)
+        machine = _ask_machine(console)
+        failed = _pair(console, machine, _agree(console, machine, {}, may_ask=True, given=()), waits=True)
     except KeyboardInterrupt:
         failed = True
     except MeshError as error:
@@ -155,11 +199,13 @@ def pair_for_screen(console: Console) -> str:
     return "No phone was paired." if failed else console.advice("Paired. See: hivemesh dashboard phone list")
 
 
-def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, given: Collection[str]) -> dict[str, Any]:
+def _agree(
+    console: Console, machine: str | None, way: Mapping[str, str], *, may_ask: bool, given: Collection[str]
+) -> dict[str, Any]:
     """Describe a way, by default the best, and ask for consents that were not given; returns the arguments for
     ``phone``.
     """
-    offer: Any = call(console.home, "phone.way", way, timeout_s=None)
+    offer = _call_on(console, machine, "phone.way", way)
     for paragraph in offer["text"]:
         console.warn(shown(paragraph))
         console.warn("")
@@ -201,13 +247,13 @@ def _ask_numbers(console: Console, left_out: Collection[str]) -> list[str]:
     raise Refused("no phone was paired", reason="declined")
 
 
-def _pair(console: Console, asked: Mapping[str, Any], *, waits: bool) -> int:
+def _pair(console: Console, machine: str | None, asked: Mapping[str, Any], *, waits: bool) -> int:
     def on_event(event: Mapping[str, Any]) -> None:
         if event["kind"] == "code":
             _print_code(event, console, waits=True)
         console.show_event(event)
 
-    found: Any = call(console.home, "phone", {**asked, "wait": waits}, timeout_s=None, on_event=on_event)
+    found = _call_on(console, machine, "phone", {**asked, "wait": waits}, on_event)
     if console.as_json:
         console.json(found)
     elif not waits:
@@ -216,11 +262,11 @@ def _pair(console: Console, asked: Mapping[str, Any], *, waits: bool) -> int:
         console.warn("the code was not used in time; check that the phone reaches this address, and repeat the command")
         return 1
     else:
-        _print_paired(device, console, has_push=found["push"])
+        _print_paired(device, console, machine, has_push=found["push"])
     return 0
 
 
-def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool) -> None:
+def _print_paired(device: Mapping[str, Any], console: Console, machine: str | None, *, has_push: bool) -> None:
     console.text(shown(f"paired {device['name']} from {device['address']}; it {_may(device)}"))
     console.flush()
     console.note(f"if that was not you, or the phone is lost: hivemesh dashboard phone revoke {device['id']}")
@@ -230,7 +276,10 @@ def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool
         console.note("to be told when something waits, choose Add to Home Screen in the phone's browser")
         console.note("then open HiveMesh from the home screen, and choose Inbox and Notifications")
     elif not has_push:
-        console.note("to be told when something waits: hivemesh dashboard phone --push https://ntfy.sh/SECRET_TOPIC")
+        command = (
+            "hivemesh dashboard phone" if machine is None else f"hivemesh dashboard phone --machine {quote(machine)}"
+        )
+        console.note(shown(f"to be told when something waits: {command} --push https://ntfy.sh/SECRET_TOPIC"))
 
 
 def _may(device: Mapping[str, Any]) -> str:
@@ -254,8 +303,9 @@ def _print_code(found: Mapping[str, Any], console: Console, *, waits: bool) -> N
     elif found.get("say"):
         console.note("whoever scans it can write to your agents as you")
     fingerprint = found.get("fingerprint")
-    code = draw_link(found["url"], coloured=console.coloured, smallest=True) or []
-    rows = [found["url"], *code] if fingerprint and console.on_terminal else [*code, found["url"]]
+    url = shown(found["url"])
+    code = draw_link(url, coloured=console.coloured, smallest=True) or []
+    rows = [url, *code] if fingerprint and console.on_terminal else [*code, url]
     for row in rows:
         console.line(row)
     console.flush()
@@ -278,7 +328,7 @@ def _push(arguments: argparse.Namespace, console: Console) -> int:
         "webhook": arguments.webhook,
         "content": arguments.content,
     }
-    return console.show(call(console.home, "phone.push", asked, on_event=console.show_event), _print_push)
+    return console.show(_call_on(console, arguments.machine, "phone.push", asked, console.show_event), _print_push)
 
 
 def _print_push(console: Console, found: Any) -> None:
@@ -292,7 +342,7 @@ def _print_push(console: Console, found: Any) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "phone.list", on_event=console.show_event), _print_devices)
+    return console.show(_call_on(console, None, "phone.list", {}, console.show_event), _print_devices)
 
 
 def _print_devices(console: Console, found: Any) -> None:
@@ -309,7 +359,11 @@ def _print_devices(console: Console, found: Any) -> None:
         )
         for one in found
     ]
-    print_table(console, _HEADS, rows, empty="no device is paired; to pair one: hivemesh dashboard phone")
+    heads: tuple[Column, ...] = _HEADS
+    if any("machine" in one for one in found):
+        heads += (Column("MACHINE"),)
+        rows = [(*row, one.get("machine", "here")) for row, one in zip(rows, found, strict=True)]
+    print_table(console, heads, rows, empty="no device is paired; to pair one: hivemesh dashboard phone")
 
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:
@@ -318,14 +372,14 @@ def _set(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(
             f"phone set needs one of {', '.join(map(_option, _CONSENTS))}", hint="hivemesh dashboard phone set --help"
         )
-    found: Any = call(console.home, "phone.set", {"device": arguments.device, **wanted})
+    found = _call_on(console, None, "phone.set", {"device": arguments.device, **wanted})
     return console.show(found, lambda *_: console.text(shown(f"{found['name']}: it {_may(found)}")))
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
     if (arguments.device is None) != arguments.all:
         raise Usage("phone revoke needs either a device or --all", hint="list them: hivemesh dashboard phone list")
-    found: Any = call(console.home, "phone.revoke", {"device": arguments.device})
+    found = _call_on(console, None, "phone.revoke", {"device": arguments.device})
     return console.show(found, _print_revoked)
 
 
@@ -334,7 +388,8 @@ def _print_revoked(console: Console, reply: Any) -> None:
     if not phones:
         console.text("no device was paired")
         return
-    console.text(shown(f"revoked {', '.join(phone['name'] for phone in phones)}"))
+    names = [f"{phone['name']} on {phone['machine']}" if "machine" in phone else phone["name"] for phone in phones]
+    console.text(shown(f"revoked {', '.join(names)}"))
     console.flush()
     if any(phone.get("start") for phone in phones):
         console.note("any agents that a phone started keep running; to see them: hivemesh terminal list")

@@ -48,7 +48,7 @@ function question(offer, making) {
 }
 
 function code(made, phones) {
-  const paired = phones.find((one) => one.name === made.name && !pairing.earlier.includes(one.id));
+  const paired = phones.find((one) => one.name === made.name && !one.machine && !pairing.earlier.includes(one.id));
   if (paired) return [h("p", { role: "status" }, `Paired ${paired.name} from ${paired.address}.`), h("div.tools", closer("Done"))];
   if (Date.now() > Date.parse(made.expires_at)) return [h("p", "The code was not used in time."), h("div.tools", closer("Close"))];
   return [
@@ -73,7 +73,7 @@ function row(phone) {
   const revoking = action(`phone revoke ${phone.id}`);
   const revoke = () => revoking.run(() => post(path("phones", phone.id, "revoke")).then(() => ((pairing = null), changes++)));
   return h("div.tools", { key: phone.id },
-    h("b", phone.name), phone.full ? meta(WAYS[phone.way], "full control", phone.spend && "may raise limits") : meta(WAYS[phone.way], phone.choose && "may pick choices", phone.say && "may write", phone.manage && "may cancel and resume", phone.start && "may start agents", phone.edits && "may accept edits", phone.spend && "may raise limits", phone.allow_asked && "may allow what your rules ask about"),
+    h("b", phone.name), phone.machine && meta(`paired with ${phone.machine}`), phone.full ? meta(WAYS[phone.way], "full control", phone.spend && "may raise limits") : meta(WAYS[phone.way], phone.choose && "may pick choices", phone.say && "may write", phone.manage && "may cancel and resume", phone.start && "may start agents", phone.edits && "may accept edits", phone.spend && "may raise limits", phone.allow_asked && "may allow what your rules ask about"),
     button("Revoke", () => confirm(`End the access of ${phone.name}?`) && revoke(), { class: "danger", disabled: revoking.blocked }),
     problem(revoking.error));
 }

@@ -63,6 +63,7 @@ SPEAKS = Guarded("sessions", "tests/process/sessions/test_say_sessions.py")
 BINDS_ROLE = Guarded("sessions, if a rule names the role", "tests/process/coordination/test_roles.py")
 DELETES = Guarded("terminals", "tests/features/machines/test_space.py")
 CONFIGURES = Guarded("terminals", "tests/features/machines/test_pool.py")
+PAIRS_PHONE = Guarded("terminals", "tests/features/web/test_phone_elsewhere.py")
 INSTALLS = Guarded("updates, or a yes there", "tests/released/test_update.py")
 PROMOTES = Guarded("the role admin", "tests/unit/mesh/replica/test_promotion.py")
 HOSTS = Guarded("a yes there, or the role admin on a mere relay", "tests/lan/test_publishing.py")
@@ -142,7 +143,7 @@ CHANNELS: dict[str, dict[str, Effect]] = {
         "space.DeleteFile": DELETES,
     },
     "end of a workspace": {"space.SessionEnded": OWN, "space.DropSent": OWN},
-    "settings": {"config.ConfigOrder": CONFIGURES},
+    "settings": {"config.ConfigOrder": CONFIGURES, "config.JobCall": PAIRS_PHONE},
     "start of a session": {
         "start.AskOffer": READS,
         "start.StartInSandbox": USES_TERMINAL,

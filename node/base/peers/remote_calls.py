@@ -1,12 +1,13 @@
-"""The channel on which one machine calls an operation of another's jobs. A reply has the form of the
-control socket's.
-"""
+"""Channels on which one machine calls an operation of another. A reply has the form of the control socket's."""
 
 from __future__ import annotations
 
+import logging
 import math
+import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
+from typing import Any
 
 import msgspec
 import trio
@@ -17,10 +18,11 @@ from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Member
 from mesh.base.printable import one_line
 from node.base.messages.jobs import JOB_MESSAGES, PART_BYTES, JobCall, JobEnd, JobPart
+from node.base.operations.call import error_line
 from node.base.peers.asking import open_channel
 from node.base.peers.on_demand import link_s
-from node.base.peers.purposes import PURPOSE_JOBS
-from node.jobs.service.store import Json
+from node.base.peers.purposes import Purpose
+from node.base.supervisor import explain
 
 DOCUMENT_BYTES_MAX = 16 << 20
 """Size of the arguments, an event or a reply; a larger one ends the channel."""
@@ -29,7 +31,10 @@ REACH_S = 10.0
 SENTENCE_CHARS = 2_000
 """Characters of another machine's error that are shown."""
 
+Json = dict[str, Any]
 OnEvent = Callable[[Json], Awaitable[None]]
+
+_log = logging.getLogger(__name__)
 
 
 class NoJobs(Usage):
@@ -63,7 +68,7 @@ def parse_document_untrusted(data: bytes) -> Document:
     try:
         return msgspec.json.decode(data[:DOCUMENT_BYTES_MAX], type=Document)
     except (ValueError, RecursionError, msgspec.MsgspecError):
-        raise Malformed("this is no document about a job") from None
+        raise Malformed("this is no document") from None
 
 
 async def send_parts(channel: Channel, data: bytes) -> None:
@@ -93,7 +98,7 @@ async def receive_parts(channel: Channel) -> AsyncGenerator[bytes, None]:
         if not isinstance(message, JobPart):
             break
         yield message.data
-    raise NoJobs("that machine has no jobs") if is_first else Malformed("a document about a job is incomplete")
+    raise NoJobs("that machine has no jobs") if is_first else Malformed("a document is incomplete")
 
 
 async def receive_document(channel: Channel) -> Document:
@@ -102,7 +107,7 @@ async def receive_document(channel: Channel) -> Document:
     async for part in receive_parts(channel):
         data += part
         if len(data) > DOCUMENT_BYTES_MAX:
-            raise Malformed("a document about a job is too large")
+            raise Malformed("a document is too large")
     return parse_document_untrusted(bytes(data))
 
 
@@ -113,7 +118,7 @@ async def receive_reply(channel: Channel, name: str, on_event: OnEvent | None = 
     if document.result is not None:
         return document.result
     if (error := document.error) is None:
-        raise Malformed("this is no reply about a job")
+        raise Malformed("this is no reply")
     message, hint = f"on {name}: {one_line(error.message, SENTENCE_CHARS)}", one_line(error.hint, SENTENCE_CHARS)
     if error.exit == 5:
         raise Refused(message, reason=one_line(error.reason, 32), hint=hint)
@@ -123,7 +128,7 @@ async def receive_reply(channel: Channel, name: str, on_event: OnEvent | None = 
 
 @asynccontextmanager
 async def open_call(
-    channels: Channels, member: Member, operation: str, args: Mapping[str, object]
+    channels: Channels, member: Member, purpose: Purpose, operation: str, args: Mapping[str, object]
 ) -> AsyncIterator[Channel]:
     """Begin an operation on another machine.
 
@@ -132,9 +137,7 @@ async def open_call(
     """
     try:
         with trio.move_on_after(REACH_S + link_s(member)) as scope:
-            async with open_channel(
-                channels, member.node, PURPOSE_JOBS, JOB_MESSAGES.encode(JobCall(operation))
-            ) as channel:
+            async with open_channel(channels, member.node, purpose, JOB_MESSAGES.encode(JobCall(operation))) as channel:
                 scope.deadline = math.inf  # An operation takes as long as it takes.
                 await send_document(channel, {"args": args})
                 yield channel
@@ -144,14 +147,48 @@ async def open_call(
         if isinstance(error, _UnreachableFromThere):
             raise
         raise Unreachable(
-            f"{member.label}, the machine of this job, is unreachable: {error.message}",
+            f"{member.label} is unreachable: {error.message}",
             hint="try again when it is awake; see hivemesh machine list",
         ) from None
 
 
 async def call_machine(
-    channels: Channels, member: Member, operation: str, args: Mapping[str, object], on_event: OnEvent | None = None
+    channels: Channels,
+    member: Member,
+    purpose: Purpose,
+    operation: str,
+    args: Mapping[str, object],
+    on_event: OnEvent | None = None,
 ) -> Json:
     """Run an operation on another machine, and return its result."""
-    async with open_call(channels, member, operation, args) as channel:
+    async with open_call(channels, member, purpose, operation, args) as channel:
         return await receive_reply(channel, member.name, on_event)
+
+
+async def serve_call(channel: Channel, operation: str, run: Callable[[Json], Awaitable[Json | None]]) -> None:
+    """Run an operation of another machine with its arguments, and send the document that it returns, or its error."""
+    args = None
+    with trio.move_on_after(REACH_S):
+        args = (await receive_document(channel)).args
+    try:
+        if args is None:
+            raise Malformed("the arguments are missing")
+        args.pop("cwd", None)
+        if (reply := await run(args)) is not None:
+            await send_document(channel, reply)
+        return
+    except* Exception as group:
+        error = explain(operation, group)
+    # A name from git need not be UTF-8.
+    error.message = os.fsencode(error.message).decode(errors="backslashreplace")
+    error.hint = os.fsencode(error.hint).decode(errors="backslashreplace")
+    await send_document(channel, error_line(error))
+
+
+async def cancel_at_end(channel: Channel, scope: trio.CancelScope) -> None:
+    """Cancel an operation when its caller leaves."""
+    try:
+        await channel.receive()
+    except MeshError as error:
+        _log.debug("a caller has left: %s", error.message)
+    scope.cancel()
