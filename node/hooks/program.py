@@ -215,7 +215,8 @@ class Hook:
             self._watchdog.stop()
             from node.hooks.mod_listener import run_listener
 
-            run_listener(self._home, self._agent, text_of(fields, "failed"))
+            outcome = {name: text_of(fields, name)[:1_000] for name in ("failed", "done", "output")}
+            run_listener(self._home, self._agent, **outcome)
             return
         if self._event not in self._part.events or (fields := self._part.read(self._event, fields)) is None:
             return

@@ -27,9 +27,10 @@ names.
 TRIGGERED = "Triggered"
 """Name of the report by which a hook asks for the lessons that ``text`` lists, at the event that ``reason`` names."""
 LISTEN = "Listen"
-"""Name of the report by which the listener of a mod waits for a prompt, which comes as ``tool_input``. With ``text``,
-it names a message that the mod could not submit.
+"""Name of the report by which the listener of a mod waits for a prompt, which comes as ``tool_input``. With
+``call_id``, it tells the end of that message instead: the reason MOD_FAILED, or a command's output as ``text``.
 """
+MOD_FAILED = "failed"
 MOD_OFF = "off"
 """Verdict that ends such a listener."""
 BEFORE_DENIAL = "BeforeDenial"

@@ -13,7 +13,7 @@ from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.base.agents.prompt_text import COMPACT
 from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
-from node.sessions.say.typed import approval_note
+from node.sessions.say.typed import NOT_FULL, approval_note, command_refusal, meant_command
 from node.web.left_orders import MESSAGE, LeftOrders
 from node.web.route import Request, Route, pass_on
 from node.web.tokens import FULL, ORDINARY_ONLY, START
@@ -40,6 +40,8 @@ def _say_args(request: Request, row: replies.Session, text: str) -> dict[str, ob
     args: dict[str, object] = {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": text}
     if request.args.get("resume") and "manage" in request.rights:
         args["resume"] = True
+    if request.args.get("after_turn"):
+        args["after_turn"] = True
     # Typed words can change the agent's settings or start a shell, so they need the right to type in a terminal.
     may_type = "terminal" in request.rights or text.strip() == COMPACT
     args["typed"] = may_type and not request.args.get("as_text")
@@ -52,7 +54,11 @@ def _say_args(request: Request, row: replies.Session, text: str) -> dict[str, ob
 async def _say(request: Request) -> object:
     request.operations.check("session.say", {}, request.pids)
     row = await _own_session(request)
-    return await request.call("session.say", _say_args(request, row, request.args["text"]))
+    args = _say_args(request, row, request.args["text"])
+    command = meant_command(request.args["text"])
+    if command and not (args["typed"] or "phone" in args or request.args.get("as_text")):
+        raise command_refusal(command, NOT_FULL)
+    return await request.call("session.say", args)
 
 
 async def _before_saying(request: Request) -> object:
@@ -152,8 +158,8 @@ def message_routes(orders: LeftOrders) -> list[Route]:
             "say",
             orders.noting(MESSAGE, _say),
             "Send a message to a session. With `resume` and the right `manage`, also end the pause of a Stop. "
-            "With `as_text`, it is never typed.",
-            {"text": str, "resume": bool, "as_text": bool},
+            "With `as_text`, it is never typed. With `after_turn`, it waits for the end of a running turn.",
+            {"text": str, "resume": bool, "as_text": bool, "after_turn": bool},
             ("text",),
         ),
         Route(

@@ -79,7 +79,7 @@ def test_a_plan_hides_nothing_and_only_its_own_button_sends_it_back(page: Page, 
     assert page.browser.evaluate("document.querySelector('.docked .answers').getBoundingClientRect().top") > spot
     page.click(".docked button", "Change…")
     page.browser.keys("later")
-    page.find(".say", "waits for the turn's end")
+    page.find(".say", "waits for your answer")
     page.browser.keys(ENTER, holding=CONTROL)
     page.find(".say", "Queued")
     page.browser.keys("fewer steps")

@@ -13,6 +13,8 @@ WAKE_PREFIX, WAKE_SUMMARY = "HiveMesh:", "Message through HiveMesh"
 """Texts with which Claude Code passes on the output of the hook that wakes it."""
 DENIED = "A person denied this call in the HiveMesh inbox."
 """Start of the text of a denial, which comes as a prompt where no hook waits for it."""
+HELD = "This call was not run, because the user has just sent a message. Read that first."
+"""Result of a call that the mod has held back."""
 SHOWN_CHARS_MAX = 200
 """Characters of a message's first line that the agent's window shows."""
 _WAKE_START = (

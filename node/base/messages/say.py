@@ -29,6 +29,7 @@ class Say:
         typed: A person wrote it, so it is typed into the session's terminal if the sender may type there.
         phone: DIRECT_PHONE or RELAYED_PHONE, if a phone that may start agents wrote it. ``typed`` is then False.
         full_control: That phone has full control of the agents.
+        after_turn: A person's words wait for the end of a running turn, as all others do.
     """
 
     agent: Annotated[str, Size(1, 16)]
@@ -37,6 +38,7 @@ class Say:
     typed: bool = added_later(False)
     phone: Annotated[str, Size(0, 16)] = added_later("")
     full_control: bool = added_later(False)
+    after_turn: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +69,7 @@ class MessageState:
     Attributes:
         text: Its start, without secrets.
         by: Name of the machine that sent it, or ``rule``.
-        state: ``queued``, ``handed`` (the agent has it, but has begun no turn with it), ``delivered`` or ``dropped``.
+        state: ``queued``, ``handed`` (the agent has it, but its model has not read it), ``delivered`` or ``dropped``.
         reason: Explanation of the state, or empty.
         way: ``typed``, also through a mod, or a word for the reason why it goes as text.
     """

@@ -27,6 +27,8 @@ from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", *names_with("terminal"))
 GOAL_ROWS = 10
+_UNREAD = ("queued", "handed")
+_AFTER_TURN = "after its turn"
 QUEUED_S = 2.0
 """Time between two looks at a message that waits for its session."""
 _WITH_TEXT = ("say", "deny", "rename", "role")
@@ -170,20 +172,26 @@ class Actions(TaskActions, StopActions):
 
         def said(found: Row, _: int) -> None:
             self._tell_of_message(entry, found)
-            if found["state"] == "queued":
+            if found["state"] in _UNREAD:
                 self._app.start(partial(self._follow_message, entry, found["message"], self._app.inputs))
 
         args: Row = {key: entry.session[key] for key in ("node", "agent", "session")}
         args["typed"] = True
         if is_paused(entry.session):
             args["resume"] = True
-        fields = self._refilled(entry.key, [Field("text", "message", needed=True)])
+        fields = [Field("text", "message", needed=True)]
+        if entry.session["status"] != "your_turn":
+            fields.append(Field("when", "when", choices=("now", _AFTER_TURN)))
         about = ""
         if "at_limit" in entry.session["health"]:
             about = "A spending limit is reached. No tool call can run until you allow more in the inbox."
-        form = Form(f"Say to {self._named(entry)}", "send", fields, about)
+
+        def send(values: Row) -> None:
+            chosen = {"text": values["text"], "after_turn": values.get("when") == _AFTER_TURN}
+            self._call("session.say", args | chosen, said, form=(entry.key, values))
+
         await self._app.ask(
-            form, lambda values: self._call("session.say", args | values, said, form=(entry.key, values))
+            Form(f"Say to {self._named(entry)}", "send", self._refilled(entry.key, fields), about), send
         )
 
     def _tell_of_message(self, entry: Entry, found: Row) -> None:
@@ -197,7 +205,7 @@ class Actions(TaskActions, StopActions):
         """Replace the notice of a queued message when that ends; after a key, tell only of a drop."""
         args = {"node": entry.row["node"], "message": message}
         found: list[Row] = [{"state": "queued"}]
-        while found and found[0]["state"] == "queued":
+        while found and found[0]["state"] in _UNREAD:
             await asyncio.sleep(QUEUED_S)
             with suppress(MeshError, OSError):
                 found = (await self._app.client.call("session.say.list", args))["messages"]

@@ -34,7 +34,7 @@ from node.limits.quota.feature import QUOTA
 from node.limits.spend.feature import SPEND
 from node.limits.turns.feature import TURNS
 from node.sessions.callers import sessions_of
-from node.sessions.feature import WATCHER
+from node.sessions.feature import SAY, WATCHER
 from node.tasks.feature import TASKS
 from node.tasks.service import Tasks
 from node.tasks.state.events import Overspent
@@ -156,6 +156,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     node.get(NOTICES).act_by(acts.act)
     node.get(WATCHER).extensions.append(budgets.with_halt)
     restarts.vetoes.append(budgets.veto)
+    node.get(SAY).delivery.veto = budgets.veto
     node.get(QUOTA).listeners.append(wake_if_used)
     node.warnings += [budgets.warnings, budgets.holding]
     node.inbox_warnings.append(budgets.holding)

@@ -28,20 +28,20 @@ class Mods:
 
     Attributes:
         consent: Returns whether the person lets the mod submit replies; None if they have not decided.
-        on_failure: Called with the id of a message that a mod could not submit.
+        on_report: Called when a mod tells the end of a message.
     """
 
     process_of: Callable[[str, str], AgentProcess | None]
     consent: Callable[[], bool | None]
-    on_failure: Callable[[str], None] = lambda message: None
+    on_report: Callable[[HookEvent], None] = lambda event: None
     _listeners: dict[int | None, trio.MemorySendChannel[HookReply]] = field(default_factory=dict)
     _left_s: dict[int | None, float] = field(default_factory=dict)
     _started_s: float = field(default_factory=time.monotonic)
 
     async def listen(self, event: HookEvent) -> HookReply:
         """Keep a listener until there is a prompt for it."""
-        if event.text:
-            self.on_failure(event.text)
+        if event.call_id:
+            self.on_report(event)
             return HookReply()
         if event.process is None or self.consent() is False:
             return HookReply(MOD_OFF)
@@ -74,10 +74,10 @@ class Mods:
         pid = self._pid(key)
         return pid in self._listeners or time.monotonic() < self._left_s.get(pid, self._started_s) + HOOK_START_S
 
-    async def submit(self, key: Key, message: str, text: str) -> bool:
-        """Give a session's mod the text of a message; returns whether its listener has taken it."""
+    async def submit(self, key: Key, order: dict[str, object]) -> bool:
+        """Give a session's mod a message; returns whether its listener has taken it."""
         outcome, taken = trio.open_memory_channel[bool](1)
-        reply = HookReply(tool_input={"message": message, "text": text}, on_taken=outcome.send_nowait)
+        reply = HookReply(tool_input=order, on_taken=outcome.send_nowait)
         with trio.move_on_after(HOOK_START_S) as waiting:
             while self._pid(key) not in self._listeners:  # noqa: ASYNC110
                 await trio.sleep(LOOK_S)

@@ -79,6 +79,8 @@ class Delivery:
         wake_directly: Gives a text to an idle session whose agent has its own way for that; returns whether its turn
             began, or raises ``MeshError``.
         post: Writes a line to the inbox socket of an agent's session; returns whether it did.
+        steer: Adds a text to the running turn of a session whose agent has its own way for that, or raises
+            ``MeshError``.
         on_idle_hook: Called when a background hook begins to wait.
     """
 
@@ -86,6 +88,7 @@ class Delivery:
     has_hooks: Callable[[str], bool]
     wake_directly: Callable[[Key, str], Awaitable[bool]]
     post: Callable[[str, str, bytes], Awaitable[bool]]
+    steer: Callable[[Key, str], Awaitable[None]]
     senders: Ranked[Sender] = field(default_factory=Ranked)
     on_idle_hook: list[Callable[[], None]] = field(default_factory=list)
     _turns: dict[Key, _Turn] = field(default_factory=dict)
@@ -189,22 +192,24 @@ def _is_paused(gate_dir: str, key: Key) -> bool:
     return " ".join(key) in (read_brakes(gate_dir, PAUSES) or {})
 
 
-async def _wake_directly(folders: AgentFolders, live: LiveSettings, watcher: Watcher, key: Key, text: str) -> bool:
+def _locate(folders: AgentFolders, live: LiveSettings, watcher: Watcher, key: Key) -> IdleSession:
     agent, session = key
-    process, part = watcher.process_of(agent, session), sessions_of(agent)
+    process = watcher.process_of(agent, session)
     if process is None:
         raise Refused("the session's process was not found")
     folder = folder_of(agent, process.path or "", folders)
-    return await part.wake(IdleSession(session, folder, live.current.programs[agent], process.served), text)
+    return IdleSession(session, folder, live.current.programs[agent], process.served)
 
 
 def start_delivery(home: Home, live: LiveSettings, watcher: Watcher, hooks: Hooks) -> Delivery:
     """Begin to answer the Stop and Idle hooks."""
+    locate = partial(_locate, live.current.agent_folders, live, watcher)
     delivery = Delivery(
         partial(_is_paused, home.gate_dir),
         lambda agent: agent in installed_agents(home),
-        partial(_wake_directly, live.current.agent_folders, live, watcher),
+        lambda key, text: sessions_of(key[0]).wake(locate(key), text),
         InboxSockets(watcher.process_of).post,
+        lambda key, text: sessions_of(key[0]).steer(locate(key), text),
     )
     hooks.observe(delivery.observe)
     hooks.respond(STOP, delivery.at_stop)

@@ -2,7 +2,8 @@
 
 Both agents can hold a wake-up back, so a message counts as delivered only when its turn begins. A person's
 message is typed where that is possible (:mod:`node.sessions.say.typed`), and only between two turns: during a turn, a
-dialog could open under its Enter. A mod gets it only then too, so that it can be withdrawn, and a pause holds it back.
+dialog could open under its Enter. The mod and Codex's server also take a person's words during a turn, and the model
+reads them before its next tool call. All else waits here, where it can be withdrawn, and a pause holds it back.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import logging
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Protocol
 
@@ -30,7 +31,7 @@ from node.base.recent import put_newest
 from node.base.supervisor import Supervisor, explain, open_supervisor, run_supervised
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks
-from node.hooks.protocol import IDLE, LISTEN, STOP, TEXT_CHARS_MAX, USER_PROMPT
+from node.hooks.protocol import IDLE, LISTEN, MOD_FAILED, STOP, TEXT_CHARS_MAX, USER_PROMPT
 from node.hooks.server import Hooks
 from node.sessions.delivery.mods import Mods
 from node.sessions.delivery.service import HOOK_START_S, RETRY_S, SESSIONS_MAX, Delivery, Key, SenderRank
@@ -40,6 +41,8 @@ from node.sessions.say.typed import (
     AS_TEXT,
     AS_USER,
     BY_MOD,
+    CLEARS,
+    MOD_COMMANDS,
     NO_CONSENT,
     NO_MOD,
     NOT_FULL,
@@ -47,6 +50,8 @@ from node.sessions.say.typed import (
     TYPED,
     Typist,
     command_in,
+    command_refusal,
+    meant_command,
 )
 from node.sessions.status.summary import SessionState
 
@@ -63,6 +68,9 @@ _BUSY = {
     "stuck": "the session seems stuck; it gets the message at the end of its turn",
     "needs_you": "the session is waiting for an answer in the inbox; it gets the message at the end of its turn",
 }
+_STEERED = "the agent reads it before its next tool call"
+_UNCONFIRMED = "the agent has not confirmed it"
+_SUBMITTED = "the agent goes on with it when no menu is open in its window"
 
 _log = logging.getLogger(__name__)
 _NAME = "messages to sessions"
@@ -107,19 +115,19 @@ def _words_to_type(message: Message) -> str:
 
 def _sign(entry: Entry) -> str:
     """Return the text by which a message is known in the prompt that a hook reports."""
+    if entry.way == BY_MOD or entry.steers:
+        return entry.message.text.strip()[: TEXT_CHARS_MAX // 2]
     if entry.way == TYPED:
         return _words_to_type(entry.message).strip()
-    if entry.way == BY_MOD:
-        return entry.message.text.strip()[: TEXT_CHARS_MAX // 2]
     return LABEL
 
 
-@dataclass(slots=True)
-class _Handover:
-    """The last messages that a session got."""
-
-    at_ms: int
-    entries: list[Entry]
+def _order(message: Message) -> dict[str, object]:
+    """Return what a mod is told to do."""
+    if command := meant_command(message.text):
+        arguments = message.text.strip().removeprefix(command).strip()
+        return {"message": message.id, "command": command.removeprefix("/"), "args": arguments}
+    return {"message": message.id, "text": without_command(message.text), "steers": not message.after_turn}
 
 
 @dataclass(slots=True)
@@ -131,6 +139,7 @@ class SayDelivery:
         marks: A session is marked while a message waits, since its Stop hook otherwise does not wait for a busy node.
         mute_lessons: Keeps the prompt that a session is about to get from teaching a lesson.
         ask_consent: Asks the person whether an agent's mod may submit replies. The inbox sets it.
+        veto: Returns the reason why an agent's session must not be replaced by a new one. Budgets set it.
     """
 
     messages: MessageQueue
@@ -142,9 +151,10 @@ class SayDelivery:
     mute_lessons: Callable[[Key], Awaitable[None]]
     mods: Mods
     ask_consent: Callable[[], Awaitable[None]] | None = None
+    veto: Callable[[str, str], str] = lambda agent, session: ""
     _marked: set[Key] = field(default_factory=set)
     _waking: set[Key] = field(default_factory=set)
-    _last: dict[Key, _Handover] = field(default_factory=dict)
+    _delivered_ms: dict[Key, int] = field(default_factory=dict)
     _typist: Typist | None = None
     _turn_began: dict[Key, trio.Event] = field(default_factory=dict)
 
@@ -160,16 +170,17 @@ class SayDelivery:
             return entry.way
         if not (message.typed or message.phone) or message.sender is None:
             return AS_TEXT
-        if self._typist is None:
-            return TYPED
-        way = self._typist.way(message.key, message.sender, message.phone)
-        if way == TYPED:
+        way = TYPED if self._typist is None else self._typist.way(message.key, message.sender, message.phone)
+        if way == TYPED and not (message.phone and meant_command(message.text)):
             return way
         return self._way_by_mod(message) or way
 
     def _way_by_mod(self, message: Message) -> str:
         """Return BY_MOD for a person's message, or the reason against it; empty if no mod could take such a message."""
-        if not sessions_of(message.agent).has_mod or command_in(message.text):
+        command = meant_command(message.text)
+        if command and message.phone:
+            command = message.text.strip()  # Its arguments could name a file.
+        if not sessions_of(message.agent).has_mod or command not in ("", *MOD_COMMANDS):
             return ""
         if message.phone and not message.full_control:
             return NOT_FULL
@@ -178,6 +189,35 @@ class SayDelivery:
         if not self.mods.is_loaded(message.key):
             return NO_MOD
         return BY_MOD
+
+    def _check_command(self, entry: Entry) -> Refused | None:
+        """Return the error for a person's command that must not or cannot be run. As text it would be of no use."""
+        message = entry.message
+        command, way = meant_command(message.text), self.way(entry)
+        if not command or way == AS_TEXT:
+            return None
+        if command in CLEARS:
+            why = "it is paused" if self.delivery.is_paused(message.key) else self.veto(*message.key)
+            if why:
+                return Refused(f"this session cannot be cleared now: {why}", reason="command")
+        if way == BY_MOD or (way == TYPED and not message.phone):
+            return None
+        return command_refusal(command, way)
+
+    def _may_steer(self, entry: Entry) -> bool:
+        """Tell whether a waiting message is a person's that can go into a running turn now."""
+        message = entry.message
+        if message.after_turn or message.sender is None or not (message.typed or message.full_control):
+            return False
+        if self._status(message.key) not in _BUSY or self.delivery.is_paused(message.key):
+            return False
+        waiting = self.messages.waiting(message.key)
+        # It passes the messages that wait for the turn's end, but what follows /clear is not for this conversation.
+        if meant_command(message.text) or any(meant_command(one.message.text) in CLEARS for one in waiting):
+            return False
+        if sessions_of(message.agent).steers:
+            return True
+        return entry.way in ("", BY_MOD) and self._way_by_mod(message) == BY_MOD
 
     def _take_texts(self, key: Key) -> list[Entry]:
         entries = self.messages.take(key, lambda entry: self.way(entry) not in AS_USER)
@@ -197,8 +237,7 @@ class SayDelivery:
 
     def delivered_ms(self, agent: str, session: str) -> int | None:
         """Return the time of the last delivery to a session since the node started."""
-        last = self._last.get((agent, session))
-        return None if last is None else last.at_ms
+        return self._delivered_ms.get((agent, session))
 
     async def queue(
         self,
@@ -211,11 +250,12 @@ class SayDelivery:
         typed: bool = False,
         phone: str = "",
         full_control: bool = False,
+        after_turn: bool = False,
     ) -> Entry:
         """Queue a message of a machine's user or, without a sender, of a rule; returns once it is on disk.
 
         Raises:
-            Refused: The sender lacks the right, the session cannot get messages, or too many wait.
+            Refused: The sender lacks the right, the session cannot get messages or run this command, or too many wait.
             Usage: The text is invalid.
             StorageFull, Damaged, OurFault: It was not queued.
         """
@@ -240,11 +280,13 @@ class SayDelivery:
         name = base32(secrets.token_bytes(5))
         now_ms = self.clock().wall_ms
         message = Message(
-            name, agent, session, state.body.project, text, sender, by, now_ms, typed, phone, full_control
+            name, agent, session, state.body.project, text, sender, by, now_ms, typed, phone, full_control, after_turn
         )
         if state.body.no_hooks and not self.delivery.can_wake(message.key) and self.way(Entry(message)) != TYPED:
             hint = "restart it in its window, and send the message again"
             raise Refused("this session runs without hooks, so no message reaches it", reason="no_hooks", hint=hint)
+        if refused := self._check_command(Entry(message)):
+            raise refused
         entry = await self.messages.add(message)
         is_undecided = self.way(entry) == NO_CONSENT and self.mods.consent() is None
         if is_undecided and self.ask_consent and self.delivery.has_hooks(agent):
@@ -256,9 +298,9 @@ class SayDelivery:
         key, began_s = entry.message.key, trio.current_time()
         with trio.CancelScope() as scope:
             while (under_way := entry.taken or entry.state == "handed") or (
-                entry.state == "queued" and not entry.reason and self._may_wake(key)
+                entry.state == "queued" and not entry.reason and (self._may_wake(key) or self._may_steer(entry))
             ):
-                scope.deadline = began_s + (OUTCOME_S if under_way else HOOK_START_S)
+                scope.deadline = began_s + (OUTCOME_S if under_way and not entry.steers else HOOK_START_S)
                 await self.messages.changed.wait()
         await self.flush()
 
@@ -313,35 +355,47 @@ class SayDelivery:
                 self.messages.settle(entry, "dropped", f"it waited for {KEPT_MS // 3_600_000} hours")
             elif message.sender is not None and self.refusal(message.sender):
                 self.messages.settle(entry, "dropped", f"{message.sender_name} may no longer speak to sessions here")
+            elif refused := self._check_command(entry):
+                self.messages.settle(entry, "dropped", refused.message)
+        for entry in self.messages.handed():
+            if entry.steers and self._status(entry.message.key) == "ended":
+                self.messages.settle(entry, "dropped", "the session ended")
 
     def _finish(self, entries: list[Entry], state: str, reason: str = "") -> None:
         if state != "queued":
-            key = entries[0].message.key
-            put_newest(self._last, key, _Handover(self.clock().wall_ms, entries), SESSIONS_MAX)
+            put_newest(self._delivered_ms, entries[0].message.key, self.clock().wall_ms, SESSIONS_MAX)
         for entry in entries:
             self.messages.settle(entry, state, reason)
 
     def observe(self, event: HookEvent) -> None:
-        """Confirm a wake-up when a turn begins with it."""
+        """Confirm a message when it comes as a prompt, and take back those that an interruption has discarded."""
         key = event.agent, event.session
-        if event.name != USER_PROMPT:
+        if event.subagent or event.name not in (USER_PROMPT, "Interrupt"):
             return
-        if key in self._turn_began and not event.subagent:
+        if event.name == USER_PROMPT and key in self._turn_began:
             self._turn_began[key].set()
-            self.messages.notify()
-        for entry in self._last[key].entries if key in self._last else ():
-            if entry.state == "handed" and _sign(entry) in event.text:
-                self.messages.settle(entry, "delivered")
+        under_way = [entry for entry in self.messages.waiting(key) if entry.steers and entry.way != BY_MOD]
+        for entry in (*self.messages.handed(), *under_way):
+            if entry.message.key != key:
+                continue
+            if event.name == USER_PROMPT and _sign(entry) in event.text:
+                self._finish([entry], "delivered")
+            elif event.name == "Interrupt" and entry.steers and not entry.taken:
+                entry.steers = False
+                self._finish([entry], "queued")
 
-    def take_back(self, message: str) -> None:
-        """Send a message as text that a mod could not submit; once it has left the queue, report it as dropped."""
-        entry = self.messages.find(message)
+    def take_report(self, event: HookEvent) -> None:
+        """End a command that a mod has run; a message that it could not submit goes as text."""
+        entry = self.messages.find(event.call_id)
         if entry is None or entry.way != BY_MOD:
             return
-        entry.way = NO_MOD
-        if entry.state != "queued":
-            self.messages.settle(entry, "dropped", "the agent did not take it")
-        self.messages.notify()
+        if event.reason != MOD_FAILED:
+            self._finish([entry], "delivered", event.text)
+        elif meant_command(entry.message.text):
+            self._finish([entry], "dropped", "the agent did not take this command")
+        else:
+            entry.way, entry.steers = NO_MOD, False
+            self._finish([entry], "queued")
 
     def offer(self, event: HookEvent, continued: int) -> HookReply | None:
         """Give a session its messages at the end of a turn."""
@@ -375,7 +429,6 @@ class SayDelivery:
 
     async def _type_and_settle(self, typist: Typist, key: Key, entry: Entry) -> None:
         text = _words_to_type(entry.message)
-        entry.way = TYPED
         await trio.sleep_until(self.delivery.goes_on_until_s(key))
         if entry.message.phone:
             await self.mute_lessons(key)
@@ -404,55 +457,71 @@ class SayDelivery:
                 self._finish([entry], "delivered")
 
     async def _submit(self, key: Key, entry: Entry) -> None:
-        entry.way, is_taken = BY_MOD, False
+        """Give a message to the mod, or to the running turn of an agent that has its own way for that."""
         try:
-            await trio.sleep_until(self.delivery.goes_on_until_s(key))
-            if entry.message.phone:
-                await self.mute_lessons(key)
-            if not self._may_wake(key):
-                return
-            self._turn_began[key] = began = trio.Event()
-            is_taken = await self.mods.submit(key, entry.message.id, without_command(entry.message.text))
-            if not is_taken:
-                entry.way = NO_MOD
-            with trio.move_on_after(TURN_S):
-                while entry.way == BY_MOD and not began.is_set():
-                    await self.messages.changed.next().wait()
+            if entry.way == BY_MOD:
+                await self._give_to_mod(key, entry)
+            else:
+                # Also a node that stops must learn the answer, or it would send the message again.
+                with trio.move_on_after(TURN_S, shield=True) as asking:
+                    await self.delivery.steer(key, labelled([entry]))
+                if entry.taken:  # Else its hook has come first.
+                    self._finish([entry], "handed", _UNCONFIRMED if asking.cancelled_caught else _STEERED)
         except* MeshError:
-            entry.way = NO_MOD
-        finally:
-            # Also when the node stops: what the mod has must not be sent again after the next start.
-            self._settle_submitted(key, entry, is_taken=is_taken)
-
-    def _settle_submitted(self, key: Key, entry: Entry, *, is_taken: bool) -> None:
-        began = self._turn_began.pop(key, None)
+            self._give_up(entry)
+        # The next message waits until the session's status shows this one.
+        with trio.move_on_after(TURN_S):
+            while entry.state == "handed" and not entry.steers:
+                await self.messages.changed.wait()
         self._waking.remove(key)
-        if entry.way != BY_MOD:
+        self.messages.notify()
+
+    async def _give_to_mod(self, key: Key, entry: Entry) -> None:
+        if not entry.steers:
+            await trio.sleep_until(self.delivery.goes_on_until_s(key))
+        if entry.message.phone:
+            await self.mute_lessons(key)
+        if self.delivery.is_paused(key) or not (entry.steers or self._may_wake(key)):
+            entry.way, entry.steers = "", False
             self._finish([entry], "queued")
-        elif not is_taken:
-            entry.way = ""
-            self._finish([entry], "queued")
-        elif began is not None and began.is_set():
-            self._finish([entry], "delivered")
-        else:
-            self._finish([entry], "handed", "it begins a turn when no menu is open in the agent's window")
+        elif not await self.mods.submit(key, _order(entry.message)):
+            self._give_up(entry)
+        elif entry.taken:  # Else the mod's report has come first.
+            self._finish([entry], "handed", _STEERED if entry.steers else _SUBMITTED)
+
+    def _give_up(self, entry: Entry) -> None:
+        """Let a message wait for the turn's end if that is still to come, and else go as text."""
+        entry.way = "" if entry.steers else NO_MOD
+        entry.message, entry.steers = replace(entry.message, after_turn=True), False
+        self._finish([entry], "queued")
+
+    def _steer(self, key: Key, nursery: Supervisor) -> None:
+        """Begin to give a working session the oldest message that need not wait."""
+        entry = next(filter(self._may_steer, self.messages.waiting(key)), None)
+        if entry is None or entry.taken:
+            return
+        entry.taken = entry.steers = True
+        if sessions_of(key[0]).has_mod:
+            entry.way = BY_MOD
+        self._waking.add(key)
+        nursery.start_soon(self._submit, key, entry)
 
     def _hand_over(self, key: Key, nursery: Supervisor) -> None:
-        """Begin to give an idle session its oldest messages; a typed one goes alone."""
+        """Begin to give an idle session its oldest messages; a person's goes alone."""
         first = self.messages.waiting(key)[0]
-        if self.way(first) == BY_MOD:
-            if self.messages.take(key, lambda entry: entry is first):
+        way = self.way(first)
+        if way not in AS_USER:
+            if self.delivery.can_wake(key) and (entries := self._take_texts(key)):
                 self._waking.add(key)
-                nursery.start_soon(self._submit, key, first)
-                self.messages.notify()
-        elif self.way(first) == TYPED:
-            if self._typist is not None and self.messages.take(key, lambda entry: entry is first):
-                self._waking.add(key)
-                nursery.start_soon(self._type, self._typist, key, first)
-                self.messages.notify()  # Its sender now waits longer.
-        elif self.delivery.can_wake(key) and (entries := self._take_texts(key)):
+                nursery.start_soon(self._wake, key, entries)
+        elif self._typist is not None and self.messages.take(key, lambda entry: entry is first):
+            first.way = way
             self._waking.add(key)
-            nursery.start_soon(self._wake, key, entries)
+            if way == BY_MOD:
+                nursery.start_soon(self._submit, key, first)
+            else:
+                nursery.start_soon(self._type, self._typist, key, first)
+            self.messages.notify()  # Its sender now waits longer.
 
     async def flush(self) -> None:
         """Delete ended messages from the disk; after an error the next change tries again."""
@@ -478,6 +547,8 @@ class SayDelivery:
             for key in keys - self._waking:
                 if self._may_wake(key):
                     self._hand_over(key, nursery)
+                else:
+                    self._steer(key, nursery)
             await self.flush()
             with trio.move_on_after(RETRY_S if self.messages.waiting() else float("inf")):
                 await changed.wait()
@@ -485,7 +556,7 @@ class SayDelivery:
     async def _run_watching(self) -> None:
         with self.sessions.changes() as changes:
             async for _ in changes:  # The end of a pause is such a change too.
-                if self.messages.waiting():
+                if self.messages.waiting() or self.messages.handed():
                     self.messages.notify()
 
 
@@ -494,7 +565,7 @@ async def open_say_delivery(say: SayDelivery, hooks: Hooks) -> AsyncIterator[Say
     """Deliver messages while the block runs."""
     hooks.observe(say.observe)
     hooks.respond(LISTEN, say.mods.listen)
-    say.mods.on_failure = say.take_back
+    say.mods.on_report = say.take_report
     say.delivery.senders.add(say, SenderRank.SAY)
     say.delivery.on_idle_hook.append(say.messages.notify)
     async with open_supervisor(_NAME) as nursery:

@@ -38,7 +38,7 @@ from node.sessions.delivery.service import HOOK_START_S, Delivery, Key
 from node.sessions.say.delivery import OUTCOME_S, SayDelivery, check_text, open_say_delivery
 from node.sessions.say.queue import Entry, MessageQueue
 from node.sessions.say.store import Message
-from node.sessions.say.typed import AS_TEXT, BY_MOD, TYPED, approval_note, text_note
+from node.sessions.say.typed import BY_MOD, TYPED, approval_note, text_note
 from node.sessions.transcripts.failures_and_corrections import mute_corrections
 from node.sessions.watcher import Watcher
 
@@ -188,6 +188,7 @@ class SayHandlers:
                     typed=request.typed,
                     phone=request.phone,
                     full_control=request.full_control,
+                    after_turn=request.after_turn,
                 )
             ]
             await delivery.wait_outcome(entries[0])
@@ -212,8 +213,7 @@ class SayHandlers:
         if way == BY_MOD:
             way = TYPED
         text = fit(redact(one.text), wire.PREVIEW_BYTES_MAX)
-        note = text_note(one.text, AS_TEXT) if one.phone and way == TYPED and entry.state != "dropped" else ""
-        reason = fit("; ".join(filter(None, (note, self.delivery.explain(entry)))), wire.REASON_BYTES_MAX)
+        reason = fit(self.delivery.explain(entry), wire.REASON_BYTES_MAX)
         return wire.MessageState(
             one.id,
             one.agent,
@@ -257,7 +257,7 @@ def _row(message: wire.MessageState, member: Member) -> dict[str, Any]:
 def _say_request(call: Call, text: str) -> wire.Say:
     phone = call.optional_text("phone", bytes_max=16) or ""
     agent, session = _name(call, "agent", 16), _name(call, "session", 64)
-    return wire.Say(agent, session, text, call.flag("typed"), phone, call.flag("full_control"))
+    return wire.Say(agent, session, text, call.flag("typed"), phone, call.flag("full_control"), call.flag("after_turn"))
 
 
 def _name(call: Call, argument: str, bytes_max: int) -> str:

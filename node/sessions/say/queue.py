@@ -36,6 +36,7 @@ class Entry:
         reason: Cause of its drop, or of the failure of its last delivery.
         taken: It is being delivered or dropped, so nothing else may take it.
         way: As in :class:`node.base.messages.say.MessageState`; empty until that is settled.
+        steers: It was handed to a running turn.
     """
 
     message: Message
@@ -43,6 +44,7 @@ class Entry:
     reason: str = ""
     taken: bool = False
     way: str = ""
+    steers: bool = False
 
 
 class MessageQueue:
@@ -57,7 +59,7 @@ class MessageQueue:
         self._journal = journal
         self._entries = [Entry(message) for message in store.read_all(database.reader)]
         self._ended: deque[Entry] = deque(maxlen=QUEUED_MAX)
-        self._adding = trio.Lock()
+        self._writing = trio.Lock()
         self.changed = Wakeup()
 
     def notify(self) -> None:
@@ -67,6 +69,10 @@ class MessageQueue:
     def waiting(self, key: Key | None = None) -> list[Entry]:
         """List the messages that wait, for one session or for all, oldest first."""
         return [entry for entry in self._entries if entry.state == "queued" and key in (None, entry.message.key)]
+
+    def handed(self) -> list[Entry]:
+        """List the last messages that agents have, but whose arrival was not seen."""
+        return [entry for entry in (*self._ended, *self._entries) if entry.state == "handed"]
 
     def find(self, message: str) -> Entry | None:
         """Return a message by its id, if it waits or is one of the last that have ended."""
@@ -78,7 +84,7 @@ class MessageQueue:
         Raises:
             Refused: Too many wait.
         """
-        async with self._adding:
+        async with self._writing:
             for key, most, where in (
                 (message.key, SESSION_QUEUED_MAX, "for this session"),
                 (None, QUEUED_MAX, "on its machine"),
@@ -131,11 +137,18 @@ class MessageQueue:
         return entry
 
     async def flush(self) -> None:
-        """Delete the messages that have ended."""
-        for entry in [entry for entry in self._entries if entry.state != "queued"]:
-            await self._database.write(partial(store.delete, entry.message))
-            self._entries = [other for other in self._entries if other is not entry]
-            self._ended.append(entry)
+        """Delete the messages that have ended, and store those again that an agent has given back."""
+        async with self._writing:
+            for entry in [entry for entry in self._entries if entry.state != "queued"]:
+                await self._database.write(partial(store.delete, entry.message))
+                self._entries.remove(entry)
+                self._ended.append(entry)
+            for entry in [entry for entry in reversed(self._ended) if entry.state == "queued"]:
+                with trio.CancelScope(shield=True):
+                    await self._database.write(partial(store.insert, entry.message))
+                self._ended.remove(entry)
+                self._entries.insert(0, entry)
+                self.notify()
 
     def _record(self, entry: Entry) -> None:
         one = entry.message

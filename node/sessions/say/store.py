@@ -17,8 +17,9 @@ SCHEMA = (
     "ALTER TABLE queued ADD COLUMN typed INTEGER NOT NULL DEFAULT 0;",
     "ALTER TABLE queued ADD COLUMN phone TEXT NOT NULL DEFAULT '';",
     "ALTER TABLE queued ADD COLUMN full_control INTEGER NOT NULL DEFAULT 0;",
+    "ALTER TABLE queued ADD COLUMN after_turn INTEGER NOT NULL DEFAULT 1;",
 )
-_COLUMNS = "id, agent, session, project, text, sender, sender_name, at_ms, typed, phone, full_control"
+_COLUMNS = "id, agent, session, project, text, sender, sender_name, at_ms, typed, phone, full_control, after_turn"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +31,7 @@ class Message:
         typed: It is typed into the session's terminal where that is possible.
         phone: As in :class:`node.base.messages.say.Say`.
         full_control: As there too.
+        after_turn: As there too.
     """
 
     id: str
@@ -43,6 +45,7 @@ class Message:
     typed: bool = False
     phone: str = ""
     full_control: bool = False
+    after_turn: bool = False
 
     @property
     def key(self) -> tuple[str, str]:
@@ -52,7 +55,7 @@ class Message:
 
 def insert(message: Message, connection: Connection) -> None:
     """Add a message at the end."""
-    connection.execute(f"INSERT INTO queued({_COLUMNS}) VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(message))
+    connection.execute(f"INSERT INTO queued({_COLUMNS}) VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(message))
 
 
 def delete(message: Message, connection: Connection) -> None:
@@ -63,4 +66,7 @@ def delete(message: Message, connection: Connection) -> None:
 def read_all(connection: Connection) -> list[Message]:
     """Read all messages, oldest first."""
     rows = connection.execute(f"SELECT {_COLUMNS} FROM queued ORDER BY place")
-    return [replace(Message(*row), typed=bool(row[-3]), full_control=bool(row[-1])) for row in rows]
+    return [
+        replace(Message(*row), typed=bool(row[-4]), full_control=bool(row[-2]), after_turn=bool(row[-1]))
+        for row in rows
+    ]

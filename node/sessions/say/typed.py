@@ -1,15 +1,18 @@
 """Typed messages: a person's message goes into the agent's input box where that is possible, and else as labelled text.
 
-Only a typed message can be a slash command, and no count of wake-ups holds it back. Where nothing can type, the mod of
-Claude Code's plugin submits a person's words as their prompt (:mod:`node.sessions.delivery.mods`).
+A typed message can be any slash command, and no count of wake-ups holds it back. Where nothing can type, the mod of
+Claude Code's plugin submits a person's words as their prompt (:mod:`node.sessions.delivery.mods`), and runs a few
+commands.
 """
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable
 from typing import Literal, NamedTuple, Protocol
 
+from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.agents.formats import sessions_of
 from node.base.agents.prompt_text import COMPACT
@@ -25,10 +28,15 @@ AS_USER = (TYPED, BY_MOD)
 NOT_FULL, NO_CONSENT, NO_MOD = "not_full", "no_consent", "no_mod"
 AS_TEXT, NO_TERMINAL, NO_BOX, NO_RIGHT, NOT_READY = "as_text", "no_terminal", "no_box", "no_right", "not_ready"
 NOT_STARTABLE = "not_startable"
+MOD_COMMANDS = (COMPACT, "/context", "/clear")
+"""The commands that a mod runs; none opens a menu or changes a setting."""
+CLEARS = ("/clear", "/new", "/reset")
+"""The commands that begin a new session, which has no pause and a new count of its spending."""
 _COMMAND = re.compile(r"\s*(/[A-Za-z][\w:.-]*(?=\s|\Z)|!)")
 """Start of a slash command, which a path is not, or of a line that the agent gives to a shell."""
 _WHY_TEXT = {
-    AS_TEXT: f"scripts cannot send commands, and a phone only {COMPACT}",
+    AS_TEXT: "scripts cannot send commands",
+    TYPED: "a phone cannot type commands",
     NO_TERMINAL: "the session is not in a HiveMesh terminal",
     NO_BOX: "HiveMesh cannot read this agent's input box",
     NO_RIGHT: "this machine may not type in the terminals there",
@@ -69,6 +77,25 @@ def command_in(text: str) -> str:
     return matched[1] if matched else ""
 
 
+def meant_command(text: str) -> str:
+    """Return the same, unless the message begins with a path, such as ``/tmp`` or ``/index.html``."""
+    command = command_in(text)
+    if command.startswith("/") and ("." in command or os.path.lexists(command)):
+        return ""
+    return command
+
+
+def command_refusal(command: str, way: str) -> Refused:
+    """Return the error for a person's command that cannot be run."""
+    why = _WHY_TEXT.get(way, "it cannot be typed")
+    hint = "to send it as a message, put a word before it"
+    return Refused(f"{_named(command)} cannot be run: {why}", reason="command", hint=hint)
+
+
+def _named(command: str) -> str:
+    return "a line with !" if command == "!" else command[:40]
+
+
 def approval_note(agent: str, way: str) -> str | None:
     """Return the warning for a message that its agent does not present to the model as the user's word."""
     if way == TYPED or sessions_of(agent).takes_text_as_user:
@@ -80,9 +107,8 @@ def approval_note(agent: str, way: str) -> str | None:
 
 
 def text_note(text: str, way: str) -> str:
-    """Return the warning for a command that goes as text; empty for any other message."""
-    command = command_in(text)
-    if not command or way == TYPED:
+    """Return the warning for a script's command, which goes as text; empty for any other message."""
+    command = meant_command(text)
+    if not command or way != AS_TEXT:
         return ""
-    why = _WHY_TEXT.get(way, "it could not be typed")
-    return f"{'a line with !' if command == '!' else command} goes as text and is not run: {why}"
+    return f"{_named(command)} goes as text and is not run: {_WHY_TEXT[way]}"

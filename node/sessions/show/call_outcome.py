@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from node.base.agents.say_label import DENIED
+from node.base.agents.say_label import DENIED, HELD
 from node.base.agents.transcript import ToolResult
 
 START_CHARS = 800
@@ -27,6 +27,8 @@ def outcome_of(result: ToolResult) -> str | None:
         return "stopped"
     if exited := _EXIT.match(start):  # It ran, so the rest is its own output, which may quote anything.
         return "stopped" if exited[1] in _STOP_CODES else None
+    if HELD in start:
+        return "stopped"
     if result.verdict == "deny" or DENIED in start:
         return "denied"
     if "HiveMesh asks about this call" in start:

@@ -16,7 +16,7 @@ from hive.observation.tracker import NEW, Checksum, TrackerState
 from mesh.base.codec import Count, Range, Size, added_later
 from node.base.agents.formats import sessions_of
 from node.base.agents.last_words import SAID_BYTES_MAX, end_of
-from node.base.agents.say_label import without_labels
+from node.base.agents.say_label import HELD, without_labels
 from node.base.agents.transcript import (
     MODELS_MAX,
     PROSE_CHARS_MAX,
@@ -496,7 +496,7 @@ class TranscriptReducer:
             self.finished[result.call_id] = denied
         if len(self.finished) > RECENT_CALLS_MAX:
             del self.finished[next(iter(self.finished))]
-        self.errors += result.failed and result.verdict != "deny"
+        self.errors += result.failed and result.verdict != "deny" and HELD not in result.text
         for edit in tuple(self.planned):
             if edit.call_id == result.call_id:
                 self.planned.remove(edit)

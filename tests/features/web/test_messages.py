@@ -123,14 +123,16 @@ def test_no_file_comes_from_a_phone_without_the_consent_a_colleague_or_an_agent(
     assert set(world.mini.home.glob("put/*")) == before
 
 
-def test_a_command_that_goes_as_text_says_so(world: World, session: str) -> None:
+def test_a_command_that_cannot_be_run_is_refused_and_a_path_is_none(world: World, session: str) -> None:
     asking = Session(world.mini, world.mini.user)
     asking.id = session
     reply(asking.hook("UserPromptSubmit"))
     page, path = new_page(world.laptop), f"/api/sessions/{session}/say"
-    sent = page.post(path, text="/compact")
-    assert sent["reason"].startswith("/compact goes as text and is not run: the session is not in a HiveMesh terminal")
-    assert "goes as text" not in page.post(path, text="/srv/shop/a.py is wrong")["reason"]
+    for text in ("/compact", "/model opus", "!ls"):
+        assert page.request("POST", path, {"text": text}).refusal == (403, "command")
+    assert page.post(path, text="/compact", as_text=True)["reason"].startswith("/compact goes as text and is not run")
+    for text in ("/srv/shop/a.py is wrong", "/tmp is full", "/index.html is empty"):
+        assert "goes as text" not in page.post(path, text=text)["reason"]
 
 
 def test_pieces_that_do_not_fit_are_refused(world: World, session: str) -> None:

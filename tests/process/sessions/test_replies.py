@@ -60,8 +60,12 @@ class Scene:
 
         return until(f"it said {last_words}", find)[0]
 
-    def say(self, session: str, text: str) -> Any:
-        return ask(self.laptop, "session.say", node="mini", agent="claude", session=session, text=text, typed=True)
+    def say(self, session: str, text: str, **more: bool) -> Any:
+        names = {"node": "mini", "agent": "claude", "session": session}
+        return ask(self.laptop, "session.say", **names, text=text, typed=True, **more)
+
+    def state(self, sent: Any) -> str:
+        return self.phone.ask(f"/api/messages/{sent['message']}?node={sent['node']}")[1]["state"]
 
     def prompts(self, text: str) -> int:
         """Wait until the model has read a text, and count the user's messages that are just this text."""
@@ -164,7 +168,7 @@ def test_a_reply_arrives_once_after_a_turn_a_dialog_a_menu_a_clear_and_a_restart
     window, session = scene.start("once")
     window.prompt("HOLD once", f"WRITE {scene.mini.user}/once/new.txt text")
     window.until("the model is asked", lambda: "once" in scene.agents.models.holding)
-    assert scene.say(session, "SAY after the turn")["state"] == "queued"
+    assert scene.say(session, "SAY after the turn", after_turn=True)["state"] == "queued"
     scene.mini.end()
     scene.mini.up()
     scene.agents.models.release("once")
@@ -188,6 +192,57 @@ def test_a_reply_arrives_once_after_a_turn_a_dialog_a_menu_a_clear_and_a_restart
     window.press_until("Escape", lambda: "Select model" not in window.screen())
     scene.idle("once", "after the menu")
     assert (scene.prompts("SAY after the clear"), scene.prompts("SAY after the menu")) == (1, 1)
+    window.close()
+
+
+def test_a_phones_words_come_before_the_next_call_and_three_commands_run(agreed: Scene):
+    scene, models = agreed, agreed.agents.models
+    window, session = scene.start("steered")
+    folder, path = scene.mini.user / "steered", f"/api/sessions/{session}/say"
+    (folder / "second.sh").write_text("touch begun; until [ -e go ]; do sleep 0.1; done; touch second")
+    window.prompt("DO sh second.sh", "DO touch third", "SAY all parts")
+    window.until("the second part runs", (folder / "begun").exists)
+    assert scene.laptop.ask("say", session, "SAY noted")["state"] == "queued"
+    assert scene.phone.ask(path, {"text": "Skip the third part."})[1]["state"] == "handed"
+    scene.mini.kill()
+    scene.mini.up()
+    until("the link is back", lambda: scene.laptop.sees(scene.mini))
+    until("the mod is back", lambda: scene.phone.ask(path) == (200, {"approval_note": None}))
+    sent = scene.phone.ask(path, {"text": "SAY skipped"})[1]
+    assert scene.state(sent) == "handed"
+    (folder / "go").touch()
+    scene.idle("steered", "noted")
+    assert (scene.prompts("Skip the third part."), scene.prompts("SAY skipped")) == (1, 1)
+    assert (scene.state(sent), (folder / "second").exists()) == ("delivered", True)
+
+    window.prompt("HOLD chosen", "DO touch third", "SAY all parts")
+    window.until("the model chooses a call", lambda: "chosen" in models.holding)
+    scene.say(session, "SAY held")
+    models.release("chosen")
+    scene.idle("steered", "held")
+    assert not (folder / "third").exists()
+    turns = scene.laptop.ask("session", "show", session, "--turns")
+    assert [part["outcome"] for turn in turns for part in turn["parts"] if part["tool"]] == ["ok", "stopped"]
+    assert ask(scene.mini, "fleet", project="steered")[0]["errors"] == 0
+
+    window.prompt(f"WRITE {folder}/new.txt text")
+    window.wait_dialog()
+    assert scene.say(session, "SAY after the no")["state"] == "handed"
+    window.answer("Escape")
+    scene.idle("steered", "after the no")
+    assert scene.prompts("SAY after the no") == 1
+
+    assert scene.phone.ask(path, {"text": "/model sonnet"})[1]["error"]["reason"] == "command"
+    assert scene.lesser_phone.ask(path, {"text": "/clear"})[1]["error"]["reason"] == "command"
+    assert "tokens" in scene.phone.ask(path, {"text": "/context"})[1]["reason"]
+    scene.phone.ask(path, {"text": "/compact"})
+    window.wait("ompacted")
+    scene.mini.run("session", "pause", session)
+    assert "paused" in scene.phone.ask(path, {"text": "/clear", "resume": True})[1]["error"]["message"]
+    scene.mini.run("session", "resume", session)
+    scene.phone.ask(path, {"text": "/clear"})
+    until("it is cleared", lambda: any(row.get("cleared_from") == session for row in ask(scene.laptop, "fleet")))
+    assert not models.heard("/model sonnet")
     window.close()
 
 

@@ -103,6 +103,41 @@ def test_say_reaches_a_busy_session_after_its_turn_and_an_idle_one_at_once(scene
     terminal.close()
 
 
+def test_a_persons_words_reach_codex_once_and_before_its_next_call(scene: Scene):
+    terminal, models = scene.start("codex", "steered"), scene.agents.models
+    folder, home = scene.mini.user / "steered", find_home(str(scene.laptop.home), {})
+
+    def state(sent: Any) -> str:
+        return call(home, "session.say.list", {"node": "mini", "message": sent["message"]})["messages"][0]["state"]
+
+    def count(text: str) -> int:
+        inputs = (body.get("input", ()) for _, _, body in list(models.seen) if body)
+        return max(sum(one.get("role") == "user" and text in str(one) for one in items) for items in inputs)
+
+    (folder / "second.sh").write_text("touch begun; until [ -e go ]; do sleep 0.1; done; touch second")
+    terminal.prompt('TOOL exec_command {"cmd": "sh second.sh", "yield_time_ms": 30000}', "DO touch third")
+    terminal.until("the second part runs", (folder / "begun").exists)
+    session = scene.session("steered", "working")
+    assert scene.say(session, "SAY later", "--as-prompt", "--after-turn")["state"] == "queued"
+    sent = scene.say(session, "Skip the third part.\nSAY skipped", "--as-prompt")
+    terminal.wait_said("later")
+    assert (state(sent), count("Skip the third part."), (folder / "third").exists()) == ("delivered", 1, False)
+    (folder / "go").touch()
+    terminal.until("the command has run to its end", (folder / "second").exists)
+
+    scene.session("steered", "your_turn")
+    terminal.prompt("ESCALATE touch third")
+    terminal.wait_dialog()
+    sent = scene.say(scene.session("steered", "needs_you"), "SAY after the no", "--as-prompt")
+    assert sent["state"] == "handed", sent["reason"]
+    terminal.answer("Escape")
+    terminal.wait_said("after the no")
+    scene.session("steered", "your_turn")
+    assert (state(sent), count("SAY after the no")) == ("delivered", 1)
+    assert scene.laptop.fault("say", session, "/clear", "--as-prompt", code=5)["reason"] == "command"
+    terminal.close()
+
+
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_a_session_works_while_its_command_or_a_foreign_stop_hook_runs_and_takes_messages(scene: Scene, agent: str):
     project, home = f"{agent}-later", find_home(str(scene.mini.home), {})

@@ -168,9 +168,7 @@ def test_a_persons_message_is_typed_and_a_phone_gets_only_compact(scene: Scene, 
     assert "(hivemesh say)" not in scene.last_request()
 
     for text in ("!touch ran\nSAY quoted", "/clear\nSAY not cleared"):
-        sent = scene.say_by_phone(session, text)
-        assert (sent["typed"], "goes as text and is not run" in sent["reason"]) == (False, True)
-        assert scene.said(terminal, text.partition("SAY ")[2]) == session
+        assert scene.phone.ask(f"/api/sessions/{session}/say", {"text": text})[1]["error"]["reason"] == "command"
     assert not (folder / "ran").exists()
     assert "goes as text and is not run: scripts" in scene.laptop.run("say", terminal, "/compact\nSAY a script").out
     scene.said(terminal, "a script")

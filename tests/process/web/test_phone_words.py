@@ -72,10 +72,7 @@ def test_words_are_typed_only_where_the_phone_could_have_started_the_session(sce
     isolated = scene.send("relay-all", "/api/start", wanted)["terminal"]
     assert arrives_plain(scene, "relay-all", isolated)
     for probe in probes():
-        sent = say(scene, "home-writer", terminal, probe.text)
-        assert sent["typed"]
-        assert "is not run" in sent["reason"]
-        scene.wait_heard(probe.heard)
+        assert say(scene, "home-writer", terminal, probe.text)["error"]["reason"] == "command"
 
 
 @pytest.mark.parametrize("agent", AGENTS)

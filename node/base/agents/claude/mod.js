@@ -4,9 +4,12 @@
 
 // The calls under way by their id. Each has the function that refuses it, and later the hooks' verdict.
 const calls = new Map();
+// Replies that must not wait for the turn's end, and have not yet begun a turn of their own.
+let urgent = 0;
 
 // The hooks run within this event. Unlike theirs, a denial here is final: it aborts all that runs beneath.
 function guard($, event, next) {
+  if (urgent && event.agentId === undefined) return { deny: HELD };
   const refused = new Promise((refuse) => calls.set(event.tool_use_id, { refuse, agentId: event.agentId }));
   return Promise.race([next(event), refused]).finally(() => calls.delete(event.tool_use_id));
 }
@@ -60,13 +63,34 @@ async function afterMods($, event, next) {
   return result;
 }
 
-async function submit($, { message, text }) {
+// Only a prompt that begins a turn counts as the user's, so the running turn ends for it. Between two steps no command
+// runs that this would kill.
+async function* beforeStep($, event, next) {
+  if (urgent && event.agentId === undefined) await $.turn.abort({ turnId: event.turnId });
+  return yield* next(event);
+}
+
+async function submit($, text, steers) {
+  if (steers) urgent += 1;
   try {
     const result = await $.prompt.submit({ text, asUser: true });
-    if (result.drop === undefined) return;
-  } catch {}
-  // The node then sends it as text.
-  await $.process.run(COMMAND, { stdin: JSON.stringify({ failed: message }) });
+    if (result.drop !== undefined) throw new Error(result.drop);
+  } finally {
+    if (steers) urgent -= 1;
+  }
+}
+
+async function carryOut($, { message, text, steers, command, args }) {
+  const report = (fields) => $.process.run(COMMAND, { stdin: JSON.stringify(fields) });
+  try {
+    if (!command) return await submit($, text, steers);
+    await $.command.run({ command, args });
+    // What the command shows stays in the window.
+    const { tokens, window } = (await $.session.usage()).context;
+    await report({ done: message, output: command === "context" ? `${tokens ?? 0} of ${window} tokens are used` : "" });
+  } catch {
+    await report({ failed: message });
+  }
 }
 
 async function listen($) {
@@ -76,7 +100,7 @@ async function listen($) {
     const lines = (unread + text).split("\n");
     unread = lines.pop();
     // Not awaited: under an open menu a prompt waits, and the next one must carry its own time all the same.
-    for (const line of lines) submit($, JSON.parse(line)).catch(() => {});
+    for (const line of lines) carryOut($, JSON.parse(line)).catch(() => {});
   }
 }
 
@@ -90,6 +114,7 @@ export function register(on) {
   on("tool.call", guard);
   on("classic.PreToolUse", afterHooks);
   on("tool.check", afterMods);
+  on("turn.step", beforeStep);
   on("state.set", { plugin: "engine", key: "focus" }, async ($, event, next) => {
     await reportFocus($, event.value).catch(() => {});
     return next(event);

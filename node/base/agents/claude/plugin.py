@@ -26,7 +26,7 @@ from node.base.agents.parts.plugin import (
     parse_json,
     read_file,
 )
-from node.base.agents.say_label import WAKE_PREFIX, WAKE_SUMMARY
+from node.base.agents.say_label import HELD, WAKE_PREFIX, WAKE_SUMMARY
 from node.base.agents.slash_commands import COMMANDS, END, INSTRUCTION, TRIAGE_ABOUT, triage_text
 from node.base.system.files import read_plain
 from node.base.system.processes import start_time
@@ -54,6 +54,7 @@ class _Plugin(PluginPart):
         mod = Path(__file__).with_name("mod.js").read_text("utf-8")
         events = {"COMMAND": "Listen", "NOTIFY": "Notification", "GATE": "PreToolUse"}
         head = "".join(f"const {name} = {json.dumps(starts.hook_argv(event))};\n" for name, event in events.items())
+        head += f"const HELD = {json.dumps(HELD)};\n"
         return {
             # The mod comes first, so that it exists when the hooks' file names it. Versions without mods skip that key.
             self.mod_file: f"{head}\n{mod}",

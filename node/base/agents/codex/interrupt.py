@@ -1,4 +1,4 @@
-"""Ends the turns of a session in Codex's background server, and pauses the goal that would start the next one."""
+"""Ends or steers a session's turns in Codex's background server, and pauses the goal that would start the next one."""
 
 from __future__ import annotations
 
@@ -37,6 +37,19 @@ async def interrupt_session(folder: Path, session: str, *, ends_commands: bool) 
             raise Refused("Codex did not end the turn")
 
 
+async def steer_turn(folder: Path, session: str, text: str) -> None:
+    """Add a user's message to the running turn. An interruption of that turn discards it, if it is still unread.
+
+    Raises:
+        Refused: The server does not answer, or runs no turn of the session.
+    """
+    async with open_requests(folder) as ask:
+        turn = await _latest_turn(ask, session)
+        await ask(
+            "turn/steer", {"threadId": session, "expectedTurnId": turn, "input": [{"type": "text", "text": text}]}
+        )
+
+
 async def change_goal(folder: Path, session: str, before: str, after: str) -> bool:
     """Change the status of a session's goal; returns False if it has no goal with the status ``before``.
 
@@ -71,6 +84,11 @@ async def _list_threads(ask: Ask, session: str) -> dict[str, object]:
 
 async def _interrupt_thread(ask: Ask, thread: str) -> None:
     with suppress(Refused):  # The turn has ended meanwhile; the next round tells.
-        latest = await ask("thread/turns/list", {"threadId": thread, "limit": 1, "itemsView": "notLoaded"})
-        for turn in objects(latest.get("data")):
-            await ask("turn/interrupt", {"threadId": thread, "turnId": turn.get("id")})
+        await ask("turn/interrupt", {"threadId": thread, "turnId": await _latest_turn(ask, thread)})
+
+
+async def _latest_turn(ask: Ask, thread: str) -> object:
+    latest = await ask("thread/turns/list", {"threadId": thread, "limit": 1, "itemsView": "notLoaded"})
+    for turn in objects(latest.get("data")):
+        return turn.get("id")
+    raise Refused("the session has no turn")

@@ -39,7 +39,7 @@ class _Sessions(SessionsPart):
     helper_prefix = "codex"
     unsaved_option = "--ephemeral"
     interrupts = True
-    wakes = True
+    wakes = steers = True
     holds_back = "Codex reads its queue every 10 seconds, but after an interruption only when its next turn ends"
 
     owner_of = staticmethod(transcript.owner_of)
@@ -99,6 +99,11 @@ class _Sessions(SessionsPart):
         from node.base.agents.codex.interrupt import change_goal
 
         await change_goal(folder, session, "paused", "active")
+
+    async def steer(self, working: IdleSession, text: str) -> None:
+        from node.base.agents.codex.interrupt import steer_turn
+
+        await steer_turn(working.folder, working.session, text)
 
     async def wake(self, idle: IdleSession, text: str) -> bool:
         """Ask the shared server for the turn itself, because the queue rests after an interrupted turn.

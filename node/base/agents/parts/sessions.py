@@ -135,7 +135,7 @@ class PromptLink(NamedTuple):
 
 
 class IdleSession(NamedTuple):
-    """A session that is to be woken.
+    """A session that is to be woken or steered.
 
     Attributes:
         folder: The agent's folder that has the session.
@@ -352,6 +352,8 @@ class SessionsPart:
 
     wakes = False
     """:meth:`wake` starts a turn in an idle session."""
+    steers = False
+    """:meth:`steer` adds a message to a running turn."""
     takes_text_as_user = True
     """A message that is not typed still counts as the user's word."""
     has_mod = False
@@ -364,6 +366,10 @@ class SessionsPart:
     async def wake(self, idle: IdleSession, text: str) -> bool:
         """Give a session a text as its next prompt; returns whether the turn has begun, or raises Refused."""
         raise Refused("this agent cannot be woken")
+
+    async def steer(self, working: IdleSession, text: str) -> None:
+        """Give a session a text that its model reads before the next tool call, or raise Refused."""
+        raise Refused("this agent cannot be steered")
 
     def inbox_line(self, text: str) -> bytes | None:
         """Encode a message for the socket that a process names in its status file; None without such sockets."""

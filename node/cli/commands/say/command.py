@@ -34,9 +34,17 @@ def register(parser: ArgumentParser) -> None:
     parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
     add_allow(parser)
     add_workspace_options(parser)
-    parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the answer of a task or job")
+    parser.add_argument(
+        "-d",
+        "--detach",
+        action="store_true",
+        help="do not wait for the message's arrival, or the answer of a task or job",
+    )
     parser.add_argument(
         "--as-prompt", action="store_true", help="in a script: a session gets the text as your prompt, not as a note"
+    )
+    parser.add_argument(
+        "--after-turn", action="store_true", help="a working session gets the text when its turn ends, not at once"
     )
     parser.set_defaults(act=_say)
 
@@ -58,6 +66,8 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
             f"no task {arguments.id[:40]!r} on this machine, and no such session",
             hint="list them: `hivemesh task list --all`, `hivemesh fleet`",
         )
+    if arguments.after_turn and target.kind in ("task", "job"):
+        raise Usage(f"--after-turn is for sessions, and this is a {target.kind}", hint="leave out --after-turn")
     if target.kind != "task":
         return _say_to_other(arguments, console, target, text)
     wants_task = _task_options(arguments) or arguments.detach
@@ -98,4 +108,6 @@ def _say_to_other(arguments: argparse.Namespace, console: Console, target: Targe
         )
     if target.kind == "item":
         raise misfit(target, "waits for an answer", f'hivemesh inbox answer {target.short_name} "TEXT"')
-    return say_to_session(console, target, text, as_prompt=arguments.as_prompt)
+    return say_to_session(
+        console, target, text, as_prompt=arguments.as_prompt, after_turn=arguments.after_turn, detach=arguments.detach
+    )

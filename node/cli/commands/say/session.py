@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
@@ -16,6 +17,7 @@ from node.cli.unheard import warn_unheard
 
 WAIT_S = 60.0
 """Seconds that the node has to reply; it may have to ask other machines twice."""
+LOOK_S = 1.0
 HEADS = (
     Column("ID"),
     Column("MACHINE"),
@@ -27,7 +29,9 @@ HEADS = (
 )
 
 
-def say_to_session(console: Console, target: Target, text: str, *, as_prompt: bool) -> int:
+def say_to_session(
+    console: Console, target: Target, text: str, *, as_prompt: bool, after_turn: bool, detach: bool
+) -> int:
     """Send a message to a session, and print how far it has come; exits with 1 if it was dropped at once.
 
     A script may forward somebody else's text, so its words are a note unless ``as_prompt`` is true.
@@ -55,13 +59,31 @@ def say_to_session(console: Console, target: Target, text: str, *, as_prompt: bo
         )
     args: dict[str, object] = {key: target.row[key] for key in ("node", "agent", "session")}
     args["typed"] = as_prompt or is_typed()
+    args["after_turn"] = after_turn
     if _agrees_to_resume(console, target):
         args["resume"] = True
     found: Any = call(console.home, "session.say", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)
     if not args["typed"]:
         console.note("a script's words go as a note; to make them your prompt, add --as-prompt")
+    elif found["state"] == "handed" and console.asks_person() and not (detach or console.as_json):
+        found = _wait_arrival(console, found)
     return 1 if found["state"] == "dropped" else 0
+
+
+def _wait_arrival(console: Console, sent: Any) -> Any:
+    """Follow a message that the agent has, until its model reads it."""
+    console.note("waiting for that; Ctrl-C ends only the wait")
+    args = {"node": sent["node"], "message": sent["message"]}
+    while sent["state"] == "handed":
+        time.sleep(LOOK_S)
+        found: Any = call(console.home, "session.say.list", args, timeout_s=WAIT_S)
+        if not found["messages"]:
+            console.note("its machine no longer follows the message; see hivemesh logs")
+            return sent
+        sent = found["messages"][0]
+    _print_said(console, sent)
+    return sent
 
 
 def _agrees_to_resume(console: Console, target: Target) -> bool:

@@ -15,14 +15,17 @@ const WAY_MS = 10_000;
 const STATES = { handed: "The agent has it.", delivered: "Delivered." };
 /** The files of each message box. Each has a `name`, and the `part` that is sent, then a `path` or an `error`. */
 const attached = new Map();
+/** The message boxes whose text is to wait for the end of the turn. */
+const patient = new Set();
 let uploading = Promise.resolve();
 
 /** Say what has become of a message that `send` has returned. Its machine is asked again while it waits. */
 export function outcome(sent) {
-  if (sent.state === "queued") {
+  if (["queued", "handed"].includes(sent.state)) {
     const url = `${path("messages", sent.message)}?node=${sent.node}`;
     const { error } = resource(url, async () => Object.assign(sent, await get(url)), { maxAgeMs: AGAIN_MS });
-    return error ? `It is not known whether the message still waits: ${error.message}` : `Queued: ${sent.reason ?? "it is waiting for the agent"}.`;
+    if (error) return `It is not known whether the message still waits: ${error.message}`;
+    if (sent.state === "queued") return `Queued: ${sent.reason ?? "it is waiting for the agent"}.`;
   }
   if (sent.reason?.startsWith("dropped from ")) return "The message was withdrawn.";
   if (sent.state === "dropped") return `The message was dropped: ${sent.reason}.`;
@@ -34,8 +37,8 @@ export function outcome(sent) {
 /** The agent behind a row of "sessions" or "tasks". `refused` is the reason against a message, "" if there is none, null if it cannot get any. */
 export function recipient(kind, id, /** @type {Session} */ row) {
   // Only a person's own words are typed: in quoted code, the agent would act on each @path.
-  async function send(text, { ownWords = false, answers = null } = {}) {
-    const more = kind === "tasks" ? { answers } : { as_text: !ownWords, ...(isPaused(row) && { resume: true }) };
+  async function send(text, { ownWords = false, answers = null, afterTurn = false } = {}) {
+    const more = kind === "tasks" ? { answers } : { as_text: !ownWords, after_turn: afterTurn, ...(isPaused(row) && { resume: true }) };
     const request = post(path(kind, id, "say"), { text, ...more });
     if (kind === "tasks") return openAfter(request, ({ task }) => link("tasks", task)).then(() => "");
     const sent = await request;
@@ -48,7 +51,7 @@ export function recipient(kind, id, /** @type {Session} */ row) {
   const refused = may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null;
   let whyNot = remark(refused);
   if (refused && kind === "sessions") whyNot = explained(`Write to this session on ${machineName(row)}.`, refused);
-  return { name: `${kind} ${id}`, formerName: row?.cleared_from && `${kind} ${row.cleared_from}`, send, textNote, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused, whyNot };
+  return { name: `${kind} ${id}`, formerName: row?.cleared_from && `${kind} ${row.cleared_from}`, send, textNote, filesTo, isBusy: kind === "sessions" && ["working", "stuck", "needs_you"].includes(row?.status), isAtLimit: row?.health?.includes("at_limit"), refused, whyNot };
 }
 
 const filesOf = (to) => attached.get(to.name) ?? [];
@@ -119,7 +122,8 @@ export function sayBox(to, request) {
     const text = draft(name);
     const files = filesOf(to);
     const message = [text, ...files.map((file) => `Attached file: \`${file.path}\``)].filter(Boolean).join("\n");
-    const sent = await to.send(message, { ownWords: true, answers });
+    const sent = await to.send(message, { ownWords: true, answers, afterTurn: patient.has(name) });
+    patient.delete(name);
     if (draft(name) === text) drafts.delete(name);
     detach(to, files);
     // The column is reversed, so 0 is its end.
@@ -127,6 +131,7 @@ export function sayBox(to, request) {
     return sent;
   }
   const say = (answers) => isOff() || saying.run(() => send(answers), { answers });
+  const choose = ({ target }) => void (target.checked ? patient.add(name) : patient.delete(name));
   const note = draft(name) && to.textNote();
   const isUsed = drafts.has(name) || saying.busy || saying.result?.state === "queued";
   return form(isUsed ? "say" : "say.unused", say,
@@ -135,9 +140,10 @@ export function sayBox(to, request) {
     h("div", to.filesTo && fileHandlers(to),
       field("textarea", name, { rows: rowsFor(draft(name)), placeholder: "Write to the agent", "aria-label": "Message to the agent", "data-key": "i" }),
       to.filesTo && attachButton(to),
-      h("span.hint.grow", request && draft(name) && `Send does not answer the request${holdsTurn ? ": the message waits for the turn's end" : ""}.`),
+      h("span.hint.grow", request && draft(name) && `Send does not answer the request${holdsTurn ? ": the message waits for your answer" : ""}.`),
       h("button", { class: !request && "primary", "aria-disabled": String(isOff()) }, saying.busy ? "Sending…" : "Send")),
     state.connection === "lost" && draft(name) && h("p.hint.toned.red", saying.busy ? "No connection. Still trying; it will not arrive twice." : "No connection. Your text is kept until you can send it."),
+    to.isBusy && draft(name) && h("label.hint", h("input", { type: "checkbox", checked: patient.has(name), onchange: choose }), " Wait for the turn's end"),
     problemOrQuestion(saying, say),
     h("p.hint", { role: "status" }, !draft(name) && said, note && `${note}.`));
 }

@@ -41,11 +41,13 @@ class Machine:
     def __init__(self, database: Database, gate_dir: str) -> None:
         self.gate_dir = gate_dir
         self.database, self.status, self.paused, self.events = database, "working", False, []
-        self.uses_mod = False
+        self.uses_mod, self.steer = False, AsyncMock()
         self.restart()
 
     def restart(self) -> None:
-        self.delivery = Delivery(lambda _: self.paused, lambda _: True, self.wake, AsyncMock(return_value=False))
+        self.delivery = Delivery(
+            lambda _: self.paused, lambda _: True, self.wake, AsyncMock(return_value=False), self.steer
+        )
         queue = MessageQueue(self.database, self)
         self.mods = Mods(lambda *_: SimpleNamespace(pid=7), lambda: self.uses_mod)
         self.say = SayDelivery(
@@ -262,8 +264,8 @@ NO_TYPIST = SimpleNamespace(way=lambda key, sender, phone: NO_TERMINAL)
         ("Yes", {"sender": bytes(16), "phone": wire.RELAYED_PHONE}, False),
         ("Yes", {"sender": bytes(16)}, False),
         ("Yes", {"typed": True}, False),
-        ("/compact", {"sender": bytes(16), "typed": True}, False),
-        ("!ls", {"sender": bytes(16), "phone": wire.DIRECT_PHONE, "full_control": True}, False),
+        ("/compact", {"sender": bytes(16), "typed": True}, True),
+        ("/compact", {"sender": bytes(16)}, False),
     ],
 )
 async def test_only_a_persons_words_wait_for_the_mod_also_after_a_restart(
@@ -285,18 +287,67 @@ async def test_what_the_mod_has_taken_is_sent_again_only_if_it_failed(machine: M
     async with open_say_delivery(machine.say, SimpleNamespace(observe=lambda _: None, respond=lambda *_: None)):
         entry = await machine.say.queue("claude", "s", "/usr/bin is odd", sender=bytes(16), typed=True)
         reply = await machine.mods.listen(LISTENING)
-        assert reply.tool_input == {"message": entry.message.id, "text": "Message:\n/usr/bin is odd"}
+        assert reply.tool_input == {"message": entry.message.id, "text": "Message:\n/usr/bin is odd", "steers": True}
         reply.on_taken(True)
         if fails:
-            await machine.mods.listen(replace(LISTENING, text=entry.message.id))
+            await wait_all_tasks_blocked()
+            await machine.mods.listen(replace(LISTENING, call_id=entry.message.id, reason="failed"))
         await wait_all_tasks_blocked()
     assert (entry.way == NO_MOD) == fails
     machine.restart()
     assert len(machine.say.messages.waiting()) == fails
 
 
+PERSON: dict[str, Any] = {"sender": bytes(16), "typed": True}
+
+
+@pytest.mark.parametrize(
+    ("source", "steers"),
+    [
+        (PERSON, True),
+        ({"sender": bytes(16), "phone": wire.DIRECT_PHONE, "full_control": True}, True),
+        (PERSON | {"after_turn": True}, False),
+        ({"sender": bytes(16), "phone": wire.DIRECT_PHONE}, False),
+        ({"sender": bytes(16)}, False),
+        ({"typed": True}, False),
+    ],
+)
+async def test_only_a_persons_words_steer_and_not_during_a_pause(
+    machine: Machine, nursery: trio.Nursery, source: dict[str, Any], steers: bool
+):
+    machine.paused = True
+    await machine.say.queue("codex", "s", "Skip it", **source)
+    machine.restart()
+    machine.say.use_typist(NO_TYPIST)
+    nursery.start_soon(machine.say.run)
+    for machine.paused, count in ((True, 0), (False, steers)):
+        machine.say.messages.notify()
+        await wait_all_tasks_blocked()
+        assert machine.steer.await_count == count
+
+
+async def test_a_turn_that_takes_no_words_gets_them_at_its_end(machine: Machine, nursery: trio.Nursery):
+    machine.steer.side_effect = Refused("no")
+    machine.say.use_typist(NO_TYPIST)
+    await machine.say.queue("codex", "s", "Skip it", **PERSON)
+    nursery.start_soon(machine.say.run)
+    await wait_all_tasks_blocked()
+    assert machine.steer.await_count == 1
+    assert (await machine.delivery.at_stop(replace(EVENT, agent="codex"))).text.endswith("Skip it")
+
+
+async def test_a_session_at_its_limit_is_not_cleared(machine: Machine):
+    machine.uses_mod = True
+    machine.say.use_typist(NO_TYPIST)
+    entry = await machine.say.queue("claude", "s", "/clear", **PERSON)
+    machine.say.veto = lambda agent, session: "its limit is reached"
+    with pytest.raises(Refused, match="its limit"):
+        await machine.say.queue("claude", "s", "/clear", **PERSON)
+    assert (await machine.delivery.at_stop(EVENT), entry.state) == (HookReply(), "dropped")
+
+
 async def test_a_phones_message_is_still_a_phones_after_a_restart(machine: Machine):
-    await machine.say.queue("claude", "s", "!ls", sender=bytes(16), phone=wire.RELAYED_PHONE)
+    await machine.say.queue("claude", "s", "Yes", sender=bytes(16), phone=wire.RELAYED_PHONE)
     machine.restart()
     [entry] = machine.say.messages.waiting()
     assert (entry.message.typed, entry.message.phone) == (False, wire.RELAYED_PHONE)
@@ -309,7 +360,7 @@ def test_the_messages_of_a_released_version_stay_text(tmp_path: Path):
         old.execute("INSERT INTO queued VALUES(1, 'm', 'claude', 's', 'shop', '/clear', x'01', 'mini', 5)")
     with closing(Database(tmp_path / "say.db", store.SCHEMA)) as database:
         assert store.read_all(database.reader) == [
-            store.Message("m", "claude", "s", "shop", "/clear", b"\1", "mini", 5)
+            store.Message("m", "claude", "s", "shop", "/clear", b"\1", "mini", 5, after_turn=True)
         ]
 
 
