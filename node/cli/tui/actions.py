@@ -23,7 +23,6 @@ from node.cli.tui.state import Row
 from node.cli.tui.stop_actions import StopActions
 from node.cli.tui.task_actions import TaskActions
 from node.cli.tui.tree import Entry, actions_of, is_task
-from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", *names_with("terminal"))
 GOAL_ROWS = 10
@@ -170,13 +169,7 @@ class Actions(TaskActions, StopActions):
             await self._say_to_task(entry)
             return
 
-        def said(found: Row, _: int) -> None:
-            self._tell_of_message(entry, found)
-            if found["state"] in _UNREAD:
-                self._app.start(partial(self._follow_message, entry, found["message"], self._app.inputs))
-
-        args: Row = {key: entry.session[key] for key in ("node", "agent", "session")}
-        args["typed"] = True
+        args: Row = {}
         if is_paused(entry.session):
             args["resume"] = True
         fields = [Field("text", "message", needed=True)]
@@ -188,11 +181,20 @@ class Actions(TaskActions, StopActions):
 
         def send(values: Row) -> None:
             chosen = {"text": values["text"], "after_turn": values.get("when") == _AFTER_TURN}
-            self._call("session.say", args | chosen, said, form=(entry.key, values))
+            self._say(entry, args | chosen, form=(entry.key, values))
 
         await self._app.ask(
             Form(f"Say to {self._named(entry)}", "send", self._refilled(entry.key, fields), about), send
         )
+
+    def _say(self, entry: Entry, args: Row, form: tuple[str, Row] | None = None) -> None:
+        def said(found: Row, _: int) -> None:
+            self._tell_of_message(entry, found)
+            if found["state"] in _UNREAD:
+                self._app.start(partial(self._follow_message, entry, found["message"], self._app.inputs))
+
+        names = {key: entry.session[key] for key in ("node", "agent", "session")}
+        self._call("session.say", {**names, "typed": True, **args}, said, form=form)
 
     def _tell_of_message(self, entry: Entry, found: Row) -> None:
         reason = f": {found['reason']}" if found["reason"] else ""
@@ -221,38 +223,10 @@ class Actions(TaskActions, StopActions):
     _do_deny = _do_allow
 
     async def _do_compact(self, entry: Entry) -> None:
-        def is_idle() -> bool:
-            # During a turn a permission dialog can open at any moment, and the Enter would answer it.
-            rows = [
-                row
-                for row in self._state.rows
-                if (row["node"], row["session"]) == (entry.row["node"], entry.session["session"])
-            ]
-            if not (idle := any(row["status"] == "your_turn" or row.get("background") for row in rows)):
-                self._app.tell(f"{entry.name} can be compacted when its turn has ended", error=True)
-            return idle
-
-        def type_command(picture: Row, _: int) -> None:
-            box = find_input_box(picture["lines"], picture["cursor"][1])
-            if box is None or box.text:
-                why = "has an unsent draft" if box else "shows no input box"
-                self._app.tell(f"{entry.name} {why}; open it, and type there: /compact", error=True)
-            elif is_idle():
-                self._call(
-                    "terminal.type",
-                    {"terminal": _id(entry.session), "text": "/compact", "enter": True},
-                    f"typed /compact into {self._named(entry)}",
-                )
-
-        def compact(_: object) -> None:
-            if is_idle():
-                self._call("terminal.screen", {"terminal": _id(entry.session), "ansi": True}, type_command)
-
         question = Confirmation(
-            "Compact", f"Type /compact into {self._named(entry)}? The agent replaces its context by a summary."
+            "Compact", f"Send /compact to {self._named(entry)}? The agent replaces its context by a summary."
         )
-        if is_idle():
-            await self._app.ask(question, compact)
+        await self._app.ask(question, lambda _: self._say(entry, {"text": "/compact"}))
 
     async def _do_move(self, entry: Entry) -> None:
         machines = {name: row for name, row in self._machines().items() if row["node"] != entry.row["node"]}

@@ -66,14 +66,14 @@ def say_to_session(
     console.show(found, _print_said)
     if not args["typed"]:
         console.note("a script's words go as a note; to make them your prompt, add --as-prompt")
-    elif found["state"] == "handed" and console.asks_person() and not (detach or console.as_json):
+    elif found["state"] == "handed" and console.asks_person() and not (detach or as_prompt or console.as_json):
         found = _wait_arrival(console, found)
     return 1 if found["state"] == "dropped" else 0
 
 
 def _wait_arrival(console: Console, sent: Any) -> Any:
     """Follow a message that the agent has, until its model reads it."""
-    console.note("waiting for that; Ctrl-C ends only the wait")
+    console.note("waiting until the agent reads it; Ctrl-C ends only the wait")
     args = {"node": sent["node"], "message": sent["message"]}
     while sent["state"] == "handed":
         time.sleep(LOOK_S)

@@ -248,29 +248,13 @@ async def test_denying_a_dialog_of_a_terminal_asks_for_no_reason():
         assert (await asked(app, "answer"))["answer"] == "deny"
 
 
-@pytest.mark.parametrize("draft", ["", "drop the table"])
 @on_asyncio
-async def test_compact_types_only_into_an_empty_box(draft: str):
+async def test_compact_is_a_persons_message():
     async with screen(state_of(row("a", "your_turn"))) as app:
-        app.client.answers["terminal.screen"] = {
-            "lines": ["\u2500" * 9, f"\u276f {draft}", "\u2500" * 9],
-            "cursor": [2, 1],
-            "cols": 9,
-        }
+        app.client.answers["session.say"] = {"state": "delivered", "reason": None}
         await press(app, *by_menu("compact"), "y")
-        await shows(app, "has an unsent draft" if draft else "typed /compact")
-        assert bool(app.client.asked("terminal.type")) == (not draft)
-
-
-@on_asyncio
-async def test_compact_types_no_enter_into_a_session_that_has_begun_to_ask():
-    async with screen(state_of(row("a", "your_turn"))) as app:
-        await press(app, *by_menu("compact"))
-        app.client.push("fleet", [row("a", "needs_you")])
-        await until("it asks", lambda: app.state.rows[0]["status"] == "needs_you")
-        await press(app, "y")
-        await shows(app, "when its turn has ended")
-        assert not app.client.asked("terminal.type")
+        sent = await asked(app, "session.say")
+        assert (sent["text"], sent["typed"]) == ("/compact", True)
 
 
 @on_asyncio
