@@ -24,6 +24,7 @@ from node.base.messages.output import NOTHING_LEFT
 from node.base.system.remove import remove_folder, remove_parts
 from node.tasks.apply.applied_files import APPLIED_FILES, read_applied
 from node.tasks.apply.apply import Results
+from node.tasks.apply.work_tree import remove_half_written
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
@@ -160,7 +161,7 @@ async def _release(context: TaskContext, task: Task, *, is_chosen: bool = False,
     folder, results = context.folder_of(task.key), Results(context)
     # The day is for `apply --undo` and a change of mind, when the task had expired before the decision.
     is_just_decided = context.now_ms() - results.decided_ms(task) < DAY_MS
-    if results.must_stay(task) or (is_just_decided and not is_chosen):
+    if results.must_stay(task) or (not is_chosen and (is_just_decided or results.is_continued(task))):
         return False
     if is_expired and task.result and task.result.artifacts:
         try:
@@ -253,6 +254,8 @@ async def remove_orphans(
     context.orphans.update(names)
     placed = [name for name in context.clusters.placed if name not in live]
     task_status.started()
+    with trio.move_on_after(ORPHAN_S), suppress(OSError):
+        await trio.to_thread.run_sync(remove_half_written, context.folder, abandon_on_cancel=True)
     await let_node_start(context)
     for at in range(0, len(names), BATCH):
         batch = names[at : at + BATCH]

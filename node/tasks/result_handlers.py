@@ -6,7 +6,7 @@ import os
 import posixpath
 import shlex
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import product
 from pathlib import Path
@@ -14,13 +14,12 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused, Usage
-from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly, first_few
 from node.base.agents.registry import names_with
 from node.base.git.repository import Repository, find_repository
 from node.base.git.unpack import is_case_sensitive
 from node.base.journal.journal import Journal
-from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX, is_from_plain_folder
+from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.system.remove import remove_parts
@@ -28,7 +27,7 @@ from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import read_compiled
 from node.sessions.callers import sessions_of
 from node.sessions.watcher import Watcher
-from node.tasks.apply.apply import on_disk
+from node.tasks.apply.apply import ApplyJob, left_out_hint, on_disk
 from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
 from node.tasks.apply.ignored_at_home import ignored_among, move_away
 from node.tasks.apply.plan import check_plan, name_some
@@ -39,8 +38,6 @@ from node.tasks.state.set_aside import copy_json
 from node.tasks.state.start_conditions import ResultCheck
 from node.tasks.state.task import Task
 
-EARLIER_MAX = 100
-"""Number of earlier tasks of a conversation that are named when a later one is applied first."""
 _LATER = "written there after this task, so it may be another run's version"
 _RECEIVED = "received"
 
@@ -96,33 +93,22 @@ def folder_of_call(call: Call) -> Path | None:
 
 
 async def show_change(tasks: Tasks, call: Call, task: Task) -> dict[str, object]:
-    """Return the files that a task changed, and a repository that has its commits."""
+    """Return the files that a task's chain changed, and a repository that has its commits."""
     results = tasks.results
     async with results.lock:
-        task = await results.load(task.key, folder_of_call(call))
-        files = await results.changes(task)
+        task = await results.load(results.named_by(task).key, folder_of_call(call))
+        chain = await results.join(task)
+        files = await results.changes(chain)
     assert task.result is not None
     return {
         "task": task.text_id,
         "repository": str(results.repository_of(task)),
-        "from": task.spec.tree,
-        "to": task.result.tip,
+        "from": chain.commits[0],
+        "to": chain.commits[-1],
         "ref": task.result.revision,
         "files": files,
+        **chain.json(),
     }
-
-
-def _earlier(tasks: Tasks, task: Task) -> list[str]:
-    """List the tasks that an agent's task continued and whose changes were not applied, the first one first."""
-    found: list[str] = []
-    while task.spec.agent is not None and task.spec.agent.continues is not None and len(found) < EARLIER_MAX:
-        try:
-            task = tasks.task(base32(task.spec.agent.continues))
-        except Usage:
-            break
-        if task.result and task.result.tip and tasks.results.applied_in(task) is None:
-            found.insert(0, task.text_id)
-    return found
 
 
 def _check_no_follow_up(tasks: Tasks, task: Task) -> None:
@@ -145,63 +131,64 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
     if undo and branch is not None:
         raise Usage("--undo works on the work tree, not on a branch", hint="to delete the branch: git branch -D NAME")
     async with results.lock:
-        task = await results.load(task.key, cwd)
-        earlier = [] if undo else _earlier(tasks, task)
-        first = "; ".join(f"hivemesh apply {one[:12]}" for one in earlier)
+        task = await results.load(results.named_by(task).key, cwd)
         if branch is not None:
-            try:
-                made = await results.branch(task, cwd, branch)
-            except Refused as refused:
-                if earlier and refused.reason == "uncommitted":
-                    refused.hint = f"first apply and commit the tasks that it continued: {first}"
-                raise
+            made = await results.branch(task, cwd, branch)
             return {
                 "task": task.text_id,
                 "branch": made.name,
                 "commit": made.commit,
                 "command": None if made.warning else shlex.join(["git", "merge", "--no-edit", made.name]),
                 "held_back": made.held,
-                "runs_later": await results.find_run_later(task, await results.find(task, cwd)),
-                "earlier": earlier,
+                "runs_later": await results.find_run_later(made.chain, await results.find(task, cwd)),
                 "warning": made.warning or None,
+                **made.chain.json(),
             }
         if not undo:
             _check_no_follow_up(tasks, task)
         job = await results.plan(task, cwd, undo=undo)
-        shown = {"task": task.text_id, "top": job.note.top, "tree": job.plan.after, **job.plan.json()}
+        # A work tree that is just as the chain began has the earlier changes, however they got there.
+        chain = job.chain if job.plan.merged else replace(job.chain, left_out=())
+        marked = list(map(os.fsdecode, job.plan.marked)) or job.note.marked
+        if undo or job.plan.conflicts:
+            marked = []
+        shown: dict[str, object] = {
+            "task": task.text_id,
+            "top": job.note.top,
+            "tree": job.plan.after,
+            "conflicts": marked,
+        }
+        shown |= job.plan.json() | chain.json()
         await call.event({"kind": "plan", **shown})
-        # A confirmation is valid only for the changes that were shown; if they differ by now, they are shown again.
-        yes = call.flag("yes") or call.optional_text("seen", bytes_max=64) == job.plan.after
-        try:
-            check_plan(job.plan, task.text_id, undo=undo, yes=yes, yes_executes=call.flag("yes_executes"))
-        except Refused as refused:
-            if undo or refused.reason not in ("conflict", "needs_yes"):
-                raise
-            if earlier:
-                names = [one[:12] for one in earlier]
-                others = f"{len(names)} others" if len(names) > 1 else "another one"
-                raise Refused(
-                    f"this task continued {others} whose changes are not applied here: {', '.join(names)}. "
-                    "This task holds only its own changes.",
-                    reason=refused.reason,
-                    hint=f"first: {first}" + "; to apply only this one: add --yes" * (refused.reason == "needs_yes"),
-                ) from None
-            if refused.reason != "conflict":
-                raise
-            hint = f"make its changes by hand: hivemesh diff {task.text_id[:12]}"
-            if ignored := await ignored_among(tasks.context.own_git_of(task), job.repository, job.plan.conflicts):
-                hint = move_away(ignored)
-            elif not is_from_plain_folder(task.spec):
-                hint = f"{refused.hint}; or {hint}"
-            raise Refused(refused.message, reason=refused.reason, hint=hint) from None
+        await _check_consent(tasks, call, job)
         paths = [os.fsdecode(change.path) for change in job.plan.changes]
-        worked = (0, 0) if undo else (task.created_ms, task.ended_ms or task.created_ms)
+        worked = (0, 0) if undo else (chain.tasks[0].created_ms, task.ended_ms or task.created_ms)
         await _check_edits(tasks, call, gate, job.repository, job.repository.top, paths, worked)
         written = await results.carry_out(job)
-    assert task.result is not None
-    commits = task.result.commits - task.result.uncommitted
-    # A work tree that is just as the task began has the earlier changes, however they got there.
-    return shown | written.json() | {"undone": undo, "earlier": earlier if job.plan.merged else [], "commits": commits}
+    commits = sum(one.result.commits - one.result.uncommitted for one in chain.tasks if one.result)
+    return shown | written.json() | {"undone": undo, "commits": commits}
+
+
+async def _check_consent(tasks: Tasks, call: Call, job: ApplyJob) -> None:
+    """Refuse a change that has conflicts, or needs a yes that the call lacks."""
+    # A confirmation is valid only for the changes that were shown; if they differ by now, they are shown again.
+    yes = call.flag("yes") or call.optional_text("seen", bytes_max=64) == job.plan.after
+    task, undo = job.task, job.change.undo
+    try:
+        check_plan(
+            job.plan,
+            task.text_id,
+            undo=undo,
+            yes=yes,
+            yes_executes=call.flag("yes_executes"),
+            markers=call.flag("markers"),
+        )
+    except Refused as refused:
+        if refused.reason in ("conflict", "needs_yes"):
+            refused.hint = left_out_hint(job.chain) + refused.hint
+        if ignored := await ignored_among(tasks.context.own_git_of(task), job.repository, job.plan.conflicts):
+            refused.hint = move_away(ignored)
+        raise
 
 
 async def _check_edits(

@@ -58,6 +58,7 @@ from node.tasks.agent.prompts import AgentPrompts, TaskGate
 from node.tasks.agent.session_row import session_of
 from node.tasks.agent.setup import installed
 from node.tasks.apply.apply import Results
+from node.tasks.apply.present import PresentResults
 from node.tasks.environment.user_shell import UserShell
 from node.tasks.gc import delete_early, remove_orphans, run_sweeps
 from node.tasks.launcher.bwrap import Sandbox
@@ -148,6 +149,7 @@ class Tasks:
         self.inbox = inbox
         self._prompts = prompts
         self.results = Results(context)
+        self.present_results = PresentResults(self.results)
         self.session_extensions: list[Callable[[SessionState], SessionState]] = []
         inbox.may_read_task = self._may_read
 
@@ -252,6 +254,7 @@ class Tasks:
             **self._cancelled_there(task),
             **self._moved_from(task),
             "applied_in": self.results.applied_in(task),
+            **({"has_earlier_changes": True} if self.results.named_by(task) is not task else {}),
             "asks": next((item["id"] for item in self.questions(task.key)), None) if task.state == "running" else None,
             "unheard_s": int(self.tracker.unreachable_s(task.key))
             if ours and not task.final and task.state != "queued"

@@ -40,6 +40,7 @@ class ReadyHandlers:
             candidates = tasks.listed(with_kept=True)
         else:
             candidates = [task for task in tasks.listed() if task.state == "done" or tasks.results.output_waits(task)]
+        await tasks.present_results.look(candidates)
         # Only the last attempt of a task can be applied.
         results = [
             _of_task(tasks.json(task), has_output=tasks.results.output_waits(task))

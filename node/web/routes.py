@@ -116,9 +116,12 @@ async def _apply(request: Request) -> object:
     try:
         return await request.call("apply", request.args, plan.update) | {"asks": None}
     except Refused as refused:
-        if refused.reason not in ("needs_yes", "runs_later") or not plan:
+        is_question = refused.reason in ("needs_yes", "runs_later") or (
+            refused.reason == "conflict" and plan.get("conflicts")
+        )
+        if not (is_question and plan):
             raise
-        return {"asks": refused.reason, "message": refused.message, "tree": plan["tree"]}
+        return {"asks": refused.reason, "message": refused.message, "notes": plan["notes"], "tree": plan["tree"]}
 
 
 async def _conversation(request: Request) -> object:
@@ -377,7 +380,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "always",
             _apply,
             "Apply a task's changes to the work tree that was sent, undo them, or put them on a branch.",
-            {"undo": bool, "branch": str, "seen": str, "yes_executes": bool},
+            {"undo": bool, "branch": str, "seen": str, "yes_executes": bool, "markers": bool},
         ),
         post(
             "/api/tasks/{task}/dismiss", "always", pass_on("ready.dismiss"), "Hide a task's result from `/api/ready`."

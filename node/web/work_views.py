@@ -65,7 +65,7 @@ class WorkViews:
             await git.run(words, env={"GIT_DIR": found["repository"]}, config={"core.quotePath": "false"}),
             DIFF_BYTES_MAX,
         )
-        return {"diff": text, "cut": is_cut, "notes": []}
+        return {"diff": text, "cut": is_cut, "notes": found["notes"] if found["earlier"] else []}
 
     async def session_diff(self, call: Call) -> object:
         """Return the commits and the uncommitted changes of a session, without secrets."""

@@ -102,22 +102,20 @@ def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: li
 
 
 @needs("claude")
-def test_a_follow_up_that_is_applied_alone_names_the_earlier_task(page: Page, machines: list[Node]):
+def test_a_follow_up_is_applied_with_the_earlier_task_and_with_markers_after_a_yes(page: Page, machines: list[Node]):
     laptop, folder = machines[0], repository(machines[0], "turns")
     laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", "DO echo 1 > one", cwd=folder)
     first = verb(laptop, "tasks")[0]["task"]
-    for prompt in ("DO echo 2 > two", "DO echo 3 > one"):
-        laptop.run("say", first, prompt)
-    clashing, alone = (task["task"] for task in verb(laptop, "tasks")[:2])
-    page.go(f"tasks/{clashing}")
-    page.click(".detail button", "Apply")
-    page.find(".problem", f"first: hivemesh apply {first[:12]}")
-    page.go(f"tasks/{alone}")
+    laptop.run("say", first, "DO echo 2 > two")
+    (folder / "two").write_text("mine\n")
+    page.go(f"tasks/{verb(laptop, 'tasks')[0]['task']}")
     page.find(".detail h2", "echo 2")
     page.click(".detail button", "Apply")
-    page.find(".problem", "only its own changes")
-    page.click("button", "Yes, apply it")
-    page.find(".detail .banner a", first[:8])
+    page.find(".detail .hint", first[:12])
+    assert not (folder / "one").exists()
+    page.click("button", "Apply with conflict markers")
+    page.find(".detail .banner", "Resolve the conflicts in two")
+    assert ((folder / "one").read_text(), (folder / "two").read_text()[:8]) == ("1\n", "<<<<<<< ")
 
 
 def test_a_refused_task_says_why_and_keeps_what_was_typed(page: Page):

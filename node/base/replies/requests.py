@@ -94,4 +94,5 @@ class ApplyArgs(TypedDict, total=False):
     yes: bool
     yes_executes: bool
     ignore_claims: bool
+    markers: bool
     seen: str

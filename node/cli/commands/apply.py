@@ -37,6 +37,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--branch", metavar="B", help="create a branch from the task's commits instead")
     parser.add_argument("--into", metavar="DIR", help="on the worker: copy the result and output to a new folder")
     parser.add_argument("--undo", action="store_true", help="remove the changes again")
+    parser.add_argument("--markers", action="store_true", help="on a conflict, write conflict markers and exit with 1")
     parser.add_argument(
         "--yes-executes",
         action="store_true",
@@ -75,6 +76,8 @@ def _apply_other(arguments: argparse.Namespace, console: Console, target: Target
     job = target.id[:12]
     if target.step:
         raise misfit(target, "is applied with the rest of its job", f"hivemesh apply {job}")
+    if arguments.markers:
+        raise misfit(target, "has no --markers", "leave it out")
     if arguments.undo:
         raise misfit(target, "has no --undo", "to see what can be put back: hivemesh undo")
     if arguments.branch is not None:
@@ -103,6 +106,8 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(
             "--artifact goes with neither --undo nor --branch", hint="for the files that it replaced: hivemesh undo"
         )
+    if arguments.markers and (arguments.artifact or arguments.undo or arguments.branch is not None):
+        raise Usage("--markers goes with none of --artifact, --branch and --undo")
     named = task_id(arguments, console, applied=arguments.undo)
     if target := resolve(console, named, tasks_first=True):
         if arguments.artifact and target.kind != "task":
@@ -122,6 +127,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         "undo": arguments.undo,
         "yes": console.yes,
         "yes_executes": arguments.yes_executes,
+        "markers": arguments.markers,
         **folder_argument(),
     }
     if arguments.ignore_claims:
@@ -130,7 +136,9 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         args["branch"] = arguments.branch
     if arguments.artifact:
         return _fetch(console, args, arguments.artifact)
-    return console.show(_apply_changes(console, args), _print_applied)
+    applied = _apply_changes(console, args, offers_markers=True)
+    console.show(applied, _print_applied)
+    return 1 if applied.get("conflicts") else 0
 
 
 def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> int:
@@ -187,7 +195,7 @@ def _note_applied(console: Console, found: Mapping[str, Any]) -> None:
 
 def _print_losses(console: Console, found: Mapping[str, Any]) -> None:
     """Name what was deleted and saved. An edit of an uncommitted file is no loss, since ``--undo`` takes it back."""
-    if "undone" in found and not found.get("deleted"):  # Artifacts have no --undo, and so not that field.
+    if "undone" in found and not (found.get("deleted") or found.get("conflicts")):  # Artifacts have no --undo.
         found = {**found, "set_aside": None}
     print_losses(console, found, found["files"][:SHOWN_MAX])
 
@@ -220,18 +228,40 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
         console.warn(f"built for another system: {shown(paths[0])}{more}")
 
 
-def _apply_changes(console: Console, args: replies.ApplyArgs) -> Any:
+def _apply_changes(console: Console, args: replies.ApplyArgs, *, offers_markers: bool = False) -> Any:
     while True:
         plan: dict[str, Any] = {}
         try:
             return call(console.home, replies.APPLY, args, timeout_s=None, on_event=plan.update)
         except NodeError as refusal:
-            if refusal.reason != "needs_yes" or not _confirm(console, refusal, plan):
+            if refusal.reason == "needs_yes" and _confirm(console, refusal, plan):
+                args["seen"] = plan["tree"]
+            elif refusal.reason == "conflict" and offers_markers and _offer_markers(console, plan):
+                args["markers"] = True
+            else:
                 raise
-            args["seen"] = plan["tree"]
+
+
+def _offer_markers(console: Console, plan: Mapping[str, Any]) -> bool:
+    if not (plan.get("conflicts") and console.asks_person()):
+        return False
+    _list_plan(console, plan)
+    return console.ask(f"It conflicts with your {some_paths(plan['conflicts'])}. Apply it with conflict markers?")
+
+
+def _list_plan(console: Console, plan: Mapping[str, Any]) -> None:
+    print_notes(console, plan)
+    list_files(console, plan)
+
+
+def print_notes(console: Console, found: Mapping[str, Any]) -> None:
+    """Say which tasks of a conversation a change has, and which it lacks."""
+    for note in found.get("notes", ()):
+        console.note(shown(note))
 
 
 def _print_applied(console: Console, found: Any) -> None:
+    print_notes(console, found)
     if "branch" in found:
         if later := found.get("runs_later"):
             console.note(
@@ -249,9 +279,6 @@ def _print_applied(console: Console, found: Any) -> None:
         list_files(console, found)
         _print_losses(console, found)
         _summarize(console, found)
-    if earlier := found.get("earlier"):
-        commands = "; ".join(f"hivemesh apply {shown(one)[:12]}" for one in earlier)
-        console.warn(f"that adds only this task's own changes; for those of the tasks that it continued: {commands}")
 
 
 def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> bool:
@@ -261,7 +288,7 @@ def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> b
         Refused: The user answered no.
     """
     if not console.as_json:
-        list_files(console, plan)
+        _list_plan(console, plan)
     if not console.may_ask():
         return False
     console.confirm(f"{shown(refusal.message)} Apply it?", "nothing was changed", reason="needs_yes")
@@ -281,6 +308,10 @@ def _summarize(console: Console, found: Mapping[str, Any]) -> None:
     count = counted(len(found["files"]), "file")
     if found["undone"]:
         console.line(f"undone: {count} in {shown(found['top'])}")
+    elif conflicts := found.get("conflicts"):
+        console.text(f"applied with conflicts; resolve them in {some_paths(conflicts)}")
+        console.note("as in git, a binary file, a link or a file that one side deleted has no markers")
+        console.note(f"to undo: hivemesh apply {shown(found['task'])[:12]} --undo")
     elif not found["files"]:
         console.line("this work tree already has all changes of the task")
     else:

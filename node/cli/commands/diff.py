@@ -9,7 +9,7 @@ from typing import Any
 from mesh.base.errors import OurFault
 from node.base.system.packages import install_advice
 from node.cli.client import call
-from node.cli.commands.apply import folder_argument, note_left
+from node.cli.commands.apply import folder_argument, note_left, print_notes
 from node.cli.console import Console, shown
 from node.cli.diff_text import print_diff
 from node.cli.foreground import run_in_foreground
@@ -41,6 +41,7 @@ def _diff(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
         return 0
+    print_notes(console, found)
     colour = [] if console.coloured else ["--no-color"]
     words = [
         "git",

@@ -183,7 +183,7 @@ def _question(
     name, question = questions.get(refusal.reason, ("", ""))
     # A yes to a merge holds only for the changes that were shown.
     value = plan.get("tree") if name == "seen" else True
-    if not name or args.get(name) == value:
+    if not name or args.get(name) == value or (name == "markers" and not plan.get("conflicts")):
         return None
     files = some([f"{one['change']} {one['path']}" for one in plan["files"]]) if name == "seen" else ""
     return Confirmation("Confirm", f"{text}. {question}" + f"\n\n{files}" * bool(files)), lambda _: {name: value}

@@ -23,6 +23,7 @@ ANY, LAST_USED = "any", "last used"
 _SHELL_SYNTAX = re.compile(r"[|&;<>()$`*?~\[\n]|^\w+=")
 _APPLY_QUESTIONS = {
     "needs_yes": ("seen", "Go on?"),
+    "conflict": ("markers", "Apply it with conflict markers?"),
     "runs_later": ("yes_executes", "Have you checked them, and want them changed?"),
     "claimed": ("ignore_claims", "Change it all the same?"),
     "stale_token": ("ignore_claims", "Apply it all the same?"),
@@ -39,8 +40,8 @@ def command_words(text: str) -> list[str]:
 
 def applied_text(found: Row) -> str:
     """Say what ``apply`` has done, with all that it deleted, kept or set aside."""
-    earlier = [one[:12] for one in found.get("earlier") or ()]
-    parts = [f"earlier tasks are not applied: {some(earlier)}"] if earlier else []
+    parts = [f"resolve the conflicts in {some(found['conflicts'])}"] if found.get("conflicts") else []
+    parts += found.get("notes", ())
     if not found["files"]:
         has = "has none of these changes" if found["undone"] else "already has all these changes"
         return "; ".join([*parts, f"{found['top']} {has}"])

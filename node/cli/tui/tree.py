@@ -181,9 +181,8 @@ def is_task(entry: Entry) -> bool:
 
 def has_changes(task: replies.Task) -> bool:
     """Tell whether a task has a result that this machine can apply by itself."""
-    return (
-        bool((task.get("result") or {}).get("files_changed")) and not task.get("job") and task.get("side") != "worked"
-    )
+    is_changed = (task.get("result") or {}).get("files_changed") or task.get("has_earlier_changes")
+    return bool(is_changed) and not task.get("job") and task.get("side") != "worked"
 
 
 def keyed(rows: Sequence[replies.Session]) -> dict[str, replies.Session]:

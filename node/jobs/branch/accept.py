@@ -368,7 +368,7 @@ class _Session:
             "filter such as LFS; nothing was changed"
         )
         switch = f"git switch {'' if target.tip else '-c '}{shlex.quote(target.name)}"
-        hint = f"commit your work first; or {switch} and repeat this command, which then leaves these files uncommitted"
+        hint = f"run {switch} and repeat this command, which then leaves these files uncommitted"
         if target.tip:
             hint = await move_away_hint(self._git, self._repository, target.tip) or hint
         raise Refused(message, reason="uncommitted", hint=hint)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import dataclasses
 import os
-import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -23,8 +22,6 @@ from node.tasks.apply.change import TreeChange, Written, plan_change, write_chan
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.objects import Entry, Objects, Signature, conflict_paths
 from node.tasks.requester.received_objects import copy_missing
-
-_HALF_WRITTEN = re.compile(r"(.*/)?\.hivemesh-[0-9a-f]{16}", re.DOTALL)
 
 
 class Checkout:
@@ -129,6 +126,5 @@ class Checkout:
                 for one in await objects.changes(f"{record}^", record)
                 if present.get(one.path) == one.after
             }
-            done |= {path: entry for path, entry in present.items() if _HALF_WRITTEN.fullmatch(path)}
             return await objects.merge(await objects.with_files(f"{record}^", done), now, wanted.tree)
         return now, ()

@@ -88,7 +88,7 @@ def _readme(folder: Path, work: Iterable[Work]) -> str:
                 f"    cd {shlex.quote(str(one.path))}\n"
                 f"    git fetch {shlex.quote(str(folder / one.name))} 'refs/*:refs/rescued/*'\n",
                 *(f"  {about}\n    {command}\n" for about, command in one.results),
-                "  If `git apply` fails, commit your own changes and repeat it with --3way.\n",
+                "  If `git apply` fails, repeat it with --reject.\n",
             ]
     parts += [how for patterns, how in HOW_TO_USE.items() if any(any(folder.glob(one)) for one in patterns)]
     return "\n".join(parts)

@@ -4,6 +4,9 @@ Before the first file is changed, the present and the new tree are recorded in t
 directory. If the process dies in between, the same command continues: it merges the recorded change into the
 present tree, and files that are done already merge without a conflict. The record also makes a second ``apply``
 refuse, and ``--undo`` merges the reverse change. The index, staged changes and all refs stay as they are.
+
+A follow-up takes the earlier tasks of its conversation along (:mod:`node.tasks.apply.chain`). Each of them gets a
+record that names the follow-up, before that one's own record says that all is done.
 """
 
 from __future__ import annotations
@@ -19,11 +22,7 @@ from pathlib import Path
 
 import trio
 
-from hive.redaction.redact import redact
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
-from mesh.base.names import TaskId
-from mesh.base.printable import one_line
-from node.base.agents.prompt_text import as_written
 from node.base.git.bare import add_alternate, read_alternates, update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
@@ -32,14 +31,16 @@ from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_parts
 from node.tasks.apply.applied_files import APPLIED_FILES
+from node.tasks.apply.chain import Chain, join, name_tasks, with_changes
 from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.ignored_at_home import save_endangered
 from node.tasks.apply.merge import TreeMerge, list_changes
 from node.tasks.apply.new_branch import build_commits, check_branch_name, create_branch, held_back, own_branch
 from node.tasks.apply.originals import FOLDER
-from node.tasks.apply.plan import MergePlan, runs_later
+from node.tasks.apply.plan import NAMED_MAX, MergePlan, runs_later
 from node.tasks.requester.import_result import WAITS, import_result
 from node.tasks.requester.renamed import find_renamed
+from node.tasks.requester.resume import newest_task
 from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.left_output import pattern_of
 from node.tasks.state.ref_store import find_by_hand, open_store
@@ -52,9 +53,11 @@ DISMISSED = "dismissed"
 """File in a task's folder which says that its result no longer waits to be applied."""
 DISMISSED_VERSION = "dismissed-version"
 """The same for a terminal, whose changes go on: it has the hash of those that no longer wait."""
-TITLE_CHARS_MAX = 72
-"""Characters of a prompt that become the title of a commit."""
-NOTE_BYTES_MAX = 64 * 1024
+_TAKEN = b"taken\n"
+"""Content of ``DISMISSED`` if the person did not reject the changes: they are on a branch, or in the work tree."""
+_UNDONE = "undone"
+"""File with the id of the task whose ``apply`` had these changes and was undone."""
+NOTE_BYTES_MAX = 256 * 1024
 """Size of the record of an applied result."""
 
 
@@ -67,12 +70,18 @@ class ApplyRecord:
         before: Tree before the change.
         after: Tree after the change.
         state: ``applying``, ``applied`` or ``undoing``.
+        earlier: Ids of the earlier tasks whose changes it has too.
+        by: Id of the follow-up that has applied this task's changes with its own.
+        marked: The first files that got conflict markers.
     """
 
     top: str
     before: str
     after: str
     state: str
+    earlier: Sequence[str] = ()
+    by: str = ""
+    marked: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +95,7 @@ class ApplyJob:
     task: Task
     change: TreeChange
     note: ApplyRecord
+    chain: Chain
 
     @property
     def plan(self) -> MergePlan:
@@ -111,6 +121,7 @@ class NewBranch:
     commit: str
     held: list[str]
     warning: str
+    chain: Chain
 
 
 class Results:
@@ -222,11 +233,38 @@ class Results:
         """Return the path of the repository that contains the commits of a result."""
         return self._context.folder_of(task.key) / "back"
 
-    async def changes(self, task: Task) -> list[dict[str, object]]:
-        """List the files that a task changed, compared with the tree that was sent."""
-        assert task.result is not None
-        assert task.spec.tree is not None
-        return await list_changes(self._context.isolated_git, self.repository_of(task), task.spec.tree, task.result.tip)
+    def chain_of(self, task: Task) -> Chain:
+        """Return a task with the earlier ones of its conversation, except what was applied, dismissed or undone."""
+        tasks, left_out = [], []
+        for one in with_changes(self._context, task):
+            is_rejected = self._is_dismissed(one) or self._read(one, _UNDONE) not in (b"", task.text_id.encode())
+            if one.key == task.key or not (is_rejected or self.applied_in(one)):
+                tasks.append(one)
+            elif not self.applied_in(one):
+                left_out.append(one)
+        return Chain(tasks[::-1], left_out=left_out[::-1])
+
+    def named_by(self, task: Task) -> Task:
+        """Return the task that stands for a follow-up which changed nothing itself; any other stands for itself."""
+        if task.key.side != REQUESTED or task.result is None or task.result.tip:
+            return task
+        kept = (one for one in with_changes(self._context, task) if self.applied_in(one) or not self._is_dismissed(one))
+        return next(kept, task)
+
+    async def join(self, task: Task, author: Repository | None = None) -> Chain:
+        """Return the chain of a task from :meth:`load`, with its commits. Once applied, it is as it was then."""
+        note = self._note(task)
+        with on_disk():
+            return await join(self._context, self._recorded(task, note) if note else self.chain_of(task), author)
+
+    def _recorded(self, task: Task, note: ApplyRecord) -> Chain:
+        ids = {*note.earlier, task.text_id}
+        return Chain([one for one in with_changes(self._context, task) if one.text_id in ids][::-1])
+
+    async def changes(self, chain: Chain) -> list[dict[str, object]]:
+        """List the files that a chain changed, with their numbers of lines."""
+        back = self.repository_of(chain.tasks[-1])
+        return await list_changes(self._context.isolated_git, back, chain.commits[0], chain.commits[-1])
 
     async def files_in_git(self, task: Task) -> list[bytes]:
         """List the files that a task with a result ended with, except ignored ones."""
@@ -241,12 +279,11 @@ class Results:
         )
         return await merge.find_run_later()
 
-    async def find_run_later(self, task: Task, repository: Repository) -> list[str]:
-        """List the files that a task changed and that programs run later without asking."""
-        known = await self.known_run_later(task, repository)
-        return [
-            path for change in await self.changes(task) if runs_later(os.fsencode(path := str(change["path"])), known)
-        ]
+    async def find_run_later(self, chain: Chain, repository: Repository) -> list[str]:
+        """List the files that a chain changed and that programs run later without asking."""
+        known = await self.known_run_later(chain.tasks[-1], repository)
+        paths = [str(change["path"]) for change in await self.changes(chain)]
+        return [path for path in paths if runs_later(os.fsencode(path), known)]
 
     async def find(self, task: Task, cwd: Path | None) -> Repository:
         """Return the work tree for a result: the one it came from, or the user's current one if it belongs to the same
@@ -295,6 +332,12 @@ class Results:
                 reason="not_applied",
                 hint=f"apply them with: {command}",
             )
+        if note is not None and note.by:
+            raise Refused(
+                f"the changes of that task are already applied in {note.top}, with those of its follow-up",
+                reason="applied",
+                hint=f"undo them all with: hivemesh apply {note.by[:12]} --undo",
+            )
         if not undo and note is not None and note.state != "applying":
             raise Refused(
                 f"the changes of that task are already applied in {note.top}",
@@ -313,8 +356,6 @@ class Results:
             ) from failed
 
     async def _plan(self, task: Task, repository: Repository, note: ApplyRecord | None, *, undo: bool) -> ApplyJob:
-        assert task.result is not None
-        assert task.spec.tree is not None
         merge = TreeMerge(
             self._context.own_git_of(task),
             self._context.isolated_git,
@@ -323,13 +364,13 @@ class Results:
             task.spec.place.environments,
         )
         if note is None:
-            base, theirs = (
-                await merge.tree_of(await self._applied_before(task, repository) or task.spec.tree),
-                await merge.tree_of(task.result.tip),
-            )
+            chain = _whole(await self.join(task))
+            base = await merge.tree_of(await self._applied_before(task, repository) or await _start_of(chain, merge))
+            theirs = await merge.tree_of(chain.commits[-1])
         else:
+            chain = self._recorded(task, note)
             base, theirs = (note.after, note.before) if undo else (note.before, note.after)
-        change = await plan_change(merge, repository, base, theirs, resumed=note is not None)
+        change = await plan_change(merge, repository, base, theirs, resumed=note is not None, marks=note is None)
         changes = change.plan.changes
         if undo:
             names = [os.fsdecode(file.path) for file in changes]
@@ -337,9 +378,12 @@ class Results:
         first = changes if note is None else await merge.changes(note.before, note.after)
         originals = {one.path: one.before for one in first}
         exact = frozenset(one.path for one in changes if originals.get(one.path) == (one.after if undo else one.before))
-        fresh = ApplyRecord(str(repository.top), change.plan.before, change.plan.after, "") if note is None else note
+        if note is None:
+            earlier = [one.text_id for one in chain.tasks[:-1]]
+            marked = list(map(os.fsdecode, change.plan.marked[:NAMED_MAX]))
+            note = ApplyRecord(str(repository.top), change.plan.before, change.plan.after, "", earlier, marked=marked)
         change = dataclasses.replace(change, undo=undo, exact=exact, left_out=await merge.left_out() if undo else ())
-        return ApplyJob(task, change, dataclasses.replace(fresh, state="undoing" if undo else "applying"))
+        return ApplyJob(task, change, dataclasses.replace(note, state="undoing" if undo else "applying"), chain)
 
     async def _applied_before(self, task: Task, repository: Repository) -> str:
         """Return the last of a terminal's earlier changes that were applied, or an empty text; they come
@@ -363,7 +407,7 @@ class Results:
         if self._note(job.task) is None:
             await remove_parts(folder, (FOLDER,), job.task.inode)
         with on_disk(), trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(self._write, folder, job.note)
+            await self._write_note(job.task, job.note)
             written = await write_change(job.change, folder, self._context.undo_dir, f"apply {job.task.text_id[:12]}")
             if moved := written.stopped_at:
                 again = f"hivemesh apply {job.task.text_id[:12]}" + " --undo" * job.change.undo
@@ -372,14 +416,20 @@ class Results:
                     "earlier files are done"
                 )
                 raise Refused(message, reason="moved", hint=f"to continue: {again}")
-            if job.change.undo:
-                await remove_parts(folder, (NOTE, FOLDER), job.task.inode)
-            else:
-                await trio.to_thread.run_sync(self._write, folder, dataclasses.replace(job.note, state="applied"))
+            for task in job.chain.tasks:
+                by = "" if task.key == job.task.key else job.task.text_id
+                note = self._note(task)
+                if note and note.by != by and note.state == "applied":
+                    continue  # It was applied by itself while this change was interrupted.
+                if job.change.undo:
+                    await self._write(task, _UNDONE, job.task.text_id.encode())
+                    await remove_parts(self._context.folder_of(task.key), (NOTE, FOLDER), task.inode)
+                else:
+                    await self._write_note(task, dataclasses.replace(job.note, state="applied", by=by))
         return written
 
     async def branch(self, task: Task, cwd: Path | None, name: str | None = None) -> NewBranch:
-        """Create a branch with a result's own changes. The result waits on if some of them are held back.
+        """Create a branch with the changes of a task's chain. The result waits on if some of them are held back.
 
         Args:
             task: Task from :meth:`load`.
@@ -396,18 +446,16 @@ class Results:
         repository, git, short = await self.find(task, cwd), self._context.own_git, task.text_id[:12]
         if name is not None:
             await check_branch_name(git, repository.top, name)
-        title = ""
-        if task.spec.agent and task.result.uncommitted and repository.user_name and repository.user_email:
-            title = one_line(redact(as_written(task.spec.agent.prompt)).strip().partition("\n")[0], TITLE_CHARS_MAX)
+        chain = _whole(await self.join(task, repository))
         with on_disk():
             built = await build_commits(
-                self._context, repository, self.repository_of(task), str(task.spec.tree), task.result.tip, title
+                self._context, repository, self.repository_of(task), chain.commits[0], chain.commits[-1]
             )
         if not built.tip or (built.held and built.tip == built.base):
             raise Refused(
                 f"no branch was created: {held_back(built.held) if built.held else 'there is nothing to commit'}",
                 reason="uncommitted",
-                hint=f"to take the changes uncommitted: hivemesh apply {short}",
+                hint=f"{left_out_hint(chain)}to take the changes uncommitted: hivemesh apply {short}",
             )
         warning = await save_endangered(self._context, repository, built.tip)
         if name is None:
@@ -415,8 +463,14 @@ class Results:
         else:
             await create_branch(git, repository, name, built.tip)
         if not built.held:
-            await self.dismiss(task)
-        return NewBranch(name, built.tip, built.held, warning)
+            await (self.dismiss(task) if task.terminal else self.mark_taken(chain))
+        return NewBranch(name, built.tip, built.held, warning, chain)
+
+    async def mark_taken(self, chain: Chain) -> None:
+        """Record that the results of a chain no longer wait. Unlike dismissed ones, a follow-up takes them along."""
+        for task in chain.tasks:
+            await self._write(task, DISMISSED, _TAKEN)
+            await remove_parts(self._context.folder_of(task.key), (_UNDONE,), task.inode)
 
     def applied_in(self, task: Task) -> str | None:
         """Return the path of the work tree in which a task's changes are applied; None if they are not, or
@@ -427,15 +481,12 @@ class Results:
 
     def last_change(self, task: Task) -> Task | None:
         """Return the last task of a conversation, up to this one, that changed files."""
-        while not (task.result and task.result.tip):
-            earlier = task.spec.agent.continues if task.spec.agent else None
-            attempts = (
-                self._context.store.attempts(dataclasses.replace(task.key, task=TaskId(earlier))) if earlier else []
-            )
-            if not attempts:
-                return None
-            task = attempts[-1]
-        return task
+        return next(with_changes(self._context, task), None)
+
+    def is_continued(self, task: Task) -> bool:
+        """Return whether a follow-up still needs a task, to find the changes that its conversation made up to it."""
+        last = self.last_change(task) if task.key.side == REQUESTED and task.spec.agent and not task.spec.step else None
+        return last is not None and not self.applied_in(last) and newest_task(self._context, task).key != task.key
 
     def waits(self, task: Task) -> bool:
         """Return whether a task that a person sent from here has changes about which they have not decided yet."""
@@ -453,7 +504,7 @@ class Results:
         if not (is_unseen and task.left and task.left.tree.largest) or task.left.deleted:
             return False
         with self._context.opened(task) as at:
-            return at >= 0 and not read_file(at, DISMISSED, 1) and not read_file(at, APPLIED_FILES, 1)
+            return at >= 0 and not self._is_dismissed(task) and not read_file(at, APPLIED_FILES, 1)
 
     def must_stay(self, task: Task) -> bool:
         """Return whether a task has a kept result that waits, so that neither age nor lack of space may delete it.
@@ -481,21 +532,56 @@ class Results:
         """Record that a result, or one version of a terminal's changes, no longer waits; it can still be applied."""
         if task.terminal or self.waits(task) or self.output_waits(task):
             mark = (version or task.terminal.fetched).encode() if task.terminal else b"\n"
-            with on_disk():
-                path = self._context.folder_of(task.key) / (DISMISSED_VERSION if task.terminal else DISMISSED)
-                await trio.to_thread.run_sync(lambda: replace_file(path, mark, durable=True))
+            await self._write(task, DISMISSED_VERSION if task.terminal else DISMISSED, mark)
+
+    def _is_dismissed(self, task: Task) -> bool:
+        return self._read(task, DISMISSED) not in (b"", _TAKEN)
+
+    def _read(self, task: Task, name: str) -> bytes:
+        with self._context.opened(task) as at:
+            return read_file(at, name, NOTE_BYTES_MAX) if at >= 0 else b""
 
     def _note(self, task: Task) -> ApplyRecord | None:
-        with self._context.opened(task) as at:
-            text = read_file(at, NOTE, NOTE_BYTES_MAX) if at >= 0 else b""
+        text = self._read(task, NOTE)
         try:
             return ApplyRecord(**json.loads(text)) if text else None
         except (ValueError, TypeError):  # With a damaged record the result counts as not applied, and so is kept.
             return None
 
-    def _write(self, folder: Path, note: ApplyRecord) -> None:
-        """Write the record atomically and durably, before any file is changed."""
-        replace_file(folder / NOTE, json.dumps(dataclasses.asdict(note)).encode(), durable=True)
+    async def _write_note(self, task: Task, note: ApplyRecord) -> None:
+        await self._write(task, NOTE, json.dumps(dataclasses.asdict(note)).encode())
+
+    async def _write(self, task: Task, name: str, content: bytes) -> None:
+        path = self._context.folder_of(task.key) / name
+        with on_disk():
+            await trio.to_thread.run_sync(lambda: replace_file(path, content, durable=True))
+
+
+def _whole(chain: Chain) -> Chain:
+    """Refuse a chain whose tasks could not all be joined."""
+    if chain.clashing:
+        raise Refused(
+            f"task {name_tasks(chain.tasks[:1])} builds on an earlier one that was applied, dismissed or undone",
+            reason="conflict",
+            hint=f"first: hivemesh apply {name_tasks([chain.clashing])}",
+        )
+    return chain
+
+
+def left_out_hint(chain: Chain) -> str:
+    """Return the start of a hint for changes that may not fit because earlier ones are missing."""
+    return f"if it needs the earlier {name_tasks(chain.left_out)}, apply that first; " if chain.left_out else ""
+
+
+async def _start_of(chain: Chain, merge: TreeMerge) -> str:
+    """Return the last commit of a chain, before its end, whose changes the work tree has, as from a merged branch."""
+    start, *between, _ = chain.commits
+    if between:
+        now = await merge.snapshot_tree()
+        for commit in reversed(between):
+            if await merge.merge(await merge.tree_of(start), now, await merge.tree_of(commit)) == (now, ()):
+                return commit
+    return start
 
 
 def _output_patterns(task: Task) -> Sequence[str]:

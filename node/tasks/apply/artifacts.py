@@ -20,7 +20,7 @@ from mesh.base.errors import Refused, Unreachable, Usage
 from node.base.system.disk import read_start
 from node.tasks.apply.applied_files import find_unchanged, record_applied
 from node.tasks.apply.plan import name_some, runs_later
-from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
+from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree, open_for_writing
 from node.tasks.requester.receive_files import Received, receive_files
 from node.tasks.requester.validate import checked_patterns
 from node.tasks.state.artifact_patterns import from_top, matcher
@@ -181,14 +181,14 @@ async def write_artifacts(
         Refused: Those cannot be set aside, or one was changed meanwhile.
         OSError: The disk failed; the same command continues.
     """
-    undo_dir = context.undo_dir
+    undo_dir, folder = context.undo_dir, context.folder_of(task.key)
     what = f"apply {task.text_id[:12]} --artifact"
     replaced = [os.path.join(top, os.fsdecode(path)) for path, stamp in plan.seen.items() if stamp]
     copy = await keep_only_copies(undo_dir, Loss(replaced, DELETED | {BUILD_OUTPUT}), what) if replaced else None
 
     def write() -> None:
         written = {}
-        with own_writes(str(undo_dir), str(top), replaced), WorkTree(top) as tree:
+        with own_writes(str(undo_dir), str(top), replaced), open_for_writing(top, plan.seen, folder) as tree:
             for path, stamp in plan.seen.items():
                 tree.put(path, files[path], stamp)
                 written[path] = tree.stamp(path)
@@ -196,7 +196,7 @@ async def write_artifacts(
             unchanged = find_unchanged(context.folder, plan.seen)
             mark_older_files(copy, {os.path.relpath(top / path, copy.path) for path in unchanged})
         if task.final:  # The last version is still to come.
-            record_applied(context.folder_of(task.key), files, written)
+            record_applied(folder, files, written)
 
     try:
         await run_sync(write)

@@ -23,7 +23,7 @@ from node.base.git.repository import Repository
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
-from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case
+from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case, open_for_writing
 from node.tasks.state.set_aside import copy_json, keep_only_copies
 from node.undo.loss import Loss
 from node.undo.own_writes import own_writes
@@ -84,7 +84,7 @@ class Written:
 
 
 async def plan_change(
-    merge: TreeMerge, repository: Repository, base: str, theirs: str, *, resumed: bool = False
+    merge: TreeMerge, repository: Repository, base: str, theirs: str, *, resumed: bool = False, marks: bool = False
 ) -> TreeChange:
     """Plan how the change from one tree to another gets into the work tree.
 
@@ -94,6 +94,7 @@ async def plan_change(
         base: Tree before the change.
         theirs: Tree after it.
         resumed: The change is continued or undone, so it was already checked when it started.
+        marks: Plan conflict markers where the sides cannot be merged.
 
     Raises:
         Refused: Files keep changing, or git is too old.
@@ -106,6 +107,7 @@ async def plan_change(
         if resumed:
             now = await _with_applied_spelling(merge, repository, base, now)
         after, conflicts = (theirs, ()) if now == base else await merge.merge(base, now, theirs)
+        marked, conflicts = (conflicts, ()) if marks else ((), conflicts)
         changes = () if conflicts else await merge.changes(now, after)
         with WorkTree(repository.top) as tree:
             seen = {change.path: tree.stamp(change.path) for change in changes}
@@ -137,6 +139,7 @@ async def plan_change(
         later,
         not_deleted,
         tuple(sorted(one.path for one in staying)),
+        marked,
     )
     return TreeChange(repository, merge, plan, seen)
 
@@ -204,7 +207,7 @@ async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: s
             (Path(stage) / name).mkdir()
             if paths:
                 await job.merge.export_files(version, paths, Path(stage) / name)
-        stopped_at = await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER), undo_dir)
+        stopped_at = await trio.to_thread.run_sync(_change, job, Path(stage), folder, undo_dir)
     pairs = [] if job.undo else _case_renames(job.repository, job.plan.changes)
     renames = [(os.fsdecode(old.path), os.fsdecode(new.path)) for old, new in pairs]
     return Written(deleted, ignored, copy, stopped_at, renames)
@@ -217,7 +220,7 @@ def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, 
     return tuple(dict.fromkeys(path for path in found if path))
 
 
-def _change(job: TreeChange, stage: Path, originals: Originals, undo_dir: Path) -> bytes:
+def _change(job: TreeChange, stage: Path, folder: Path, undo_dir: Path) -> bytes:
     """Delete files, then write the new ones. Returns the path of a file that was changed meanwhile, at which it
     stopped, or an empty path.
     """
@@ -226,7 +229,8 @@ def _change(job: TreeChange, stage: Path, originals: Originals, undo_dir: Path) 
     needed = folders_above([one.path for one in changes if one.after is not None])
     top = job.repository.top
     paths = [os.path.join(top, os.fsdecode(change.path)) for change in changes]
-    with own_writes(str(undo_dir), str(top), paths), WorkTree(top) as tree:
+    originals = Originals(folder / FOLDER)
+    with own_writes(str(undo_dir), str(top), paths), open_for_writing(top, job.seen, folder) as tree:
         for change in changes:
             save = not job.undo and change.before is not None and change.path in job.exact
             try:

@@ -140,22 +140,7 @@ class Commits:
         return steps.end if steps.since == steps.tip else await self._replay(steps, trees)
 
     async def _replay(self, delivery: Delivery, trees: Trees) -> str:
-        """Make each step again on top of the branch; one that conflicts by itself becomes part of the next."""
-        objects, last, last_tree = self._objects, delivery.tip, trees.before
-        start = (await objects.read_commit(delivery.since)).tree
-        unchanged = trees.held | trees.transient
-        steps = await objects.run("rev-list", "--reverse", "--first-parent", delivery.end, f"^{delivery.since}")
-        for commit in steps.decode().split():
-            step = await objects.read_commit(commit)
-            tree, conflicts = await objects.merge(
-                start, trees.before, await objects.with_files(step.tree, unchanged) if unchanged else step.tree
-            )
-            if not conflicts and tree != last_tree:
-                last, last_tree = (
-                    await objects.write_commit(tree, filter(None, [last]), step.message, step.signature),
-                    tree,
-                )
-        return last
+        return await replay(self._objects, delivery, trees.before, trees.held | trees.transient)
 
     async def not_storable(self, paths: set[str], tree: str) -> set[str]:
         """Find the paths that only the user's own git can commit: those in submodules, and those that a filter such as
@@ -172,6 +157,23 @@ class Commits:
         output = await self._git.run(["check-attr", "-z", "--stdin", "filter"], cwd=top, feed=feed)
         fields = split_paths(output + await self._objects.filters(tree, feed))
         return found | {path for path, value in zip(fields[0::3], fields[2::3], strict=True) if value in drivers}
+
+
+async def replay(objects: Objects, delivery: Delivery, before: str, unchanged: dict[str, Entry | None]) -> str:
+    """Make each step again on top of the branch, whose tree is ``before``; one that conflicts by itself becomes part of
+    the next.
+    """
+    last, last_tree = delivery.tip, before
+    start = (await objects.read_commit(delivery.since)).tree
+    steps = await objects.run("rev-list", "--reverse", "--first-parent", delivery.end, f"^{delivery.since}")
+    for commit in steps.decode().split():
+        step = await objects.read_commit(commit)
+        wanted = await objects.with_files(step.tree, unchanged) if unchanged else step.tree
+        tree, conflicts = await objects.merge(start, before, wanted)
+        if not conflicts and tree != last_tree:
+            last = await objects.write_commit(tree, filter(None, [last]), step.message, step.signature)
+            last_tree = tree
+    return last
 
 
 async def is_ancestor(git: Git, top: Path, commit: str, tip: str) -> bool:

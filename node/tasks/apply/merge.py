@@ -27,6 +27,8 @@ MERGE_SINCE = "2.38"
 """First version of git that can merge without a work tree."""
 _USAGE = 129
 _CONFLICT = 1
+_SIDES = ("yours", "task")
+"""The names in conflict markers."""
 _RAW = re.compile(rb":([0-7]+) ([0-7]+) ([0-9a-f]+) ([0-9a-f]+) [A-Z]")
 
 
@@ -98,15 +100,16 @@ class TreeMerge:
             theirs: Tree of the other side.
 
         Returns:
-            The merged tree, and the paths with conflicts.
+            The merged tree, which has markers if there are conflicts, and the paths with conflicts.
 
         Raises:
             Refused: Git is too old or failed.
         """
         root = await self._commit(base)
-        sides = [await self._commit(tree, "-p", root) for tree in (ours, theirs)]
+        for side, content in zip(_SIDES, (ours, theirs), strict=True):
+            (self._back / "refs" / side).write_text(await self._commit(content, "-p", root) + "\n")
         try:
-            output = await self._run("merge-tree", "--write-tree", "-z", "--name-only", "--no-messages", *sides)
+            output = await self._run("merge-tree", "--write-tree", "-z", "--name-only", "--no-messages", *_SIDES)
         except GitFailed as failed:
             if failed.code == _USAGE:
                 hint = "install a newer git, or create a branch instead: add --branch NAME"
@@ -118,9 +121,12 @@ class TreeMerge:
             if failed.code != _CONFLICT:
                 raise Refused(f"git cannot merge the result: {last_line(failed.text)}", reason="git") from failed
             output = failed.output
+        finally:
+            for side in _SIDES:
+                (self._back / "refs" / side).unlink()
         tree, *paths = output.split(b"\0")
         # If one side has a file where the other has a directory, git appends the side's name to the file's path.
-        ours_only, theirs_only = (f"~{side}".encode() for side in sides)
+        ours_only, theirs_only = (f"~{side}".encode() for side in _SIDES)
         return tree.decode().strip(), tuple(
             dict.fromkeys(path.removesuffix(ours_only).removesuffix(theirs_only) for path in paths if path)
         )

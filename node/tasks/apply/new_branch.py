@@ -37,9 +37,7 @@ class OwnCommits:
     held: list[str]
 
 
-async def build_commits(
-    context: TaskContext, repository: Repository, source: Path, since: str, end: str, title: str = ""
-) -> OwnCommits:
+async def build_commits(context: TaskContext, repository: Repository, source: Path, since: str, end: str) -> OwnCommits:
     """Write the commits of some work into the user's repository; no ref moves.
 
     Args:
@@ -48,7 +46,6 @@ async def build_commits(
         source: Bare repository that has the work.
         since: The snapshot on which the work began.
         end: Its last commit.
-        title: If given, the last commit gets this message and the user's name.
 
     Raises:
         Refused: Git cannot make the commits.
@@ -59,12 +56,6 @@ async def build_commits(
             repo = scratch / "repo"
             make_bare(repo, sha256=repository.sha256, alternates=[source / "objects", repository.objects])
             objects = Objects(context, scratch, repo / "objects", sha256=repository.sha256)
-            if title:
-                last = await objects.read_commit(end)
-                parents = (await objects.run("rev-parse", f"{end}^@")).decode().split()
-                user = last.signature._replace(name=repository.user_name, email=repository.user_email)
-                end = await objects.write_commit(last.tree, parents, title, user)
-
             changed = await objects.changed_paths(since, end)
             if await objects.run("rev-list", "--max-count=1", since, f"^{end}"):
                 # A moved session commits beside its snapshot, so its commits lack what it left uncommitted.

@@ -142,6 +142,7 @@ class MergePlan:
         not_deleted: Files that the task deleted and that a sparse checkout leaves out here, so that the work tree
             cannot show it.
         now_ignored: Files that the change takes out of git and makes it ignore, and that stay.
+        marked: Files that cannot be merged, and that ``changes`` leaves as git does, with conflict markers.
     """
 
     before: str
@@ -152,6 +153,7 @@ class MergePlan:
     later: tuple[bytes, ...]
     not_deleted: tuple[bytes, ...] = ()
     now_ignored: tuple[bytes, ...] = ()
+    marked: tuple[bytes, ...] = ()
 
     def json(self) -> dict[str, object]:
         """Convert the plan to the JSON object that scripts rely on (docs/reference/json.md)."""
@@ -185,7 +187,13 @@ def runs_later(path: bytes, known: Iterable[str] = ()) -> bool:
 
 
 def check_plan(
-    plan: MergePlan, task: str, *, undo: bool = False, yes: bool = False, yes_executes: bool = False
+    plan: MergePlan,
+    task: str,
+    *,
+    undo: bool = False,
+    yes: bool = False,
+    yes_executes: bool = False,
+    markers: bool = False,
 ) -> None:
     """Refuse a plan that has conflicts or needs the user's consent.
 
@@ -195,18 +203,19 @@ def check_plan(
         undo: Whether the plan undoes an applied result.
         yes: The user agrees although the work tree was changed since it was sent.
         yes_executes: The user agrees although a program runs changed files later.
+        markers: The user agrees to a merge, even with conflict markers.
 
     Raises:
         Refused: Reason ``conflict``, ``runs_later`` or ``needs_yes``.
     """
-    if plan.conflicts:
+    if plan.conflicts or (plan.marked and not markers):
         raise Refused(
             f"{'undoing the changes' if undo else 'the result'} conflicts with your work tree in "
-            f"{name_some(plan.conflicts)}; nothing was changed",
+            f"{name_some(plan.conflicts or plan.marked)}; nothing was changed",
             reason="conflict",
-            hint="resolve these files by hand, then run the command again"
-            if undo
-            else "to merge with git, add --branch NAME",
+            hint="move or edit these files, then run the command again"
+            if plan.conflicts
+            else f"to write conflict markers: hivemesh apply {task[:12]} --markers",
         )
     if plan.later and not yes_executes:
         raise Refused(
@@ -214,7 +223,7 @@ def check_plan(
             reason="runs_later",
             hint=f"check these files first (hivemesh diff {task[:12]}), then add --yes-executes",
         )
-    if plan.merged and plan.changes and not yes:
+    if plan.merged and plan.changes and not (yes or markers):
         raise Refused(
             "your work tree was changed since it was sent; both sides' changes can be merged without a conflict.",
             reason="needs_yes",

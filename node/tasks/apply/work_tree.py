@@ -12,16 +12,19 @@ import secrets
 import shutil
 import stat
 import unicodedata
-from collections.abc import Collection, Container, Iterator
+from collections.abc import Collection, Container, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from mesh.base.disk import sync_to_disk
-from node.base.system.disk import Descriptor
+from node.base.system.disk import Descriptor, replace_file
 from node.base.system.open_at import open_file
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_TEMPORARY = b".hivemesh-"
+_WRITING = "writing"
+"""File in a task's folder with the paths at which a work tree may have a temporary file."""
 
 
 def fold_case(path: bytes) -> str:
@@ -59,6 +62,8 @@ class WorkTree:
 
     def __init__(self, top: Path) -> None:
         self._at = os.open(top, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        self.temporary = _TEMPORARY + secrets.token_hex(8).encode()
+        """The name of each file while it is written."""
 
     def __enter__(self) -> WorkTree:
         return self
@@ -138,7 +143,7 @@ class WorkTree:
             OSError: The disk cannot be written, or there is a link on the way.
         """
         with self._parent_of(path, make=True) as (at, name):
-            fresh = b".hivemesh-" + secrets.token_hex(8).encode()
+            fresh = self.temporary
             try:
                 self._write(at, fresh, source, seen, mode)
                 if self.stamp(path) != seen:
@@ -219,6 +224,34 @@ class WorkTree:
             yield at, name
         finally:
             os.close(at)
+
+
+@contextmanager
+def open_for_writing(top: Path, paths: Iterable[bytes], folder: Path) -> Iterator[WorkTree]:
+    """Open a work tree to write some files. A task's ``folder`` meanwhile records what a kill could leave behind."""
+    _remove_recorded(folder / _WRITING)
+    with WorkTree(top) as tree:
+        places = {os.path.join(bytes(top), os.path.dirname(path), tree.temporary) for path in paths}
+        replace_file(folder / _WRITING, b"\0".join(places), durable=True)
+        try:
+            yield tree
+        finally:
+            (folder / _WRITING).unlink(missing_ok=True)
+
+
+def remove_half_written(tasks_dir: Path) -> None:
+    """Delete the temporary files that a killed node has left in work trees."""
+    for record in tasks_dir.glob(f"*/{_WRITING}"):
+        _remove_recorded(record)
+
+
+def _remove_recorded(record: Path) -> None:
+    with suppress(OSError):
+        for path in record.read_bytes().split(b"\0"):
+            if os.path.basename(path).startswith(_TEMPORARY):
+                with suppress(OSError):
+                    os.unlink(path)
+        record.unlink()
 
 
 class SameFiles:

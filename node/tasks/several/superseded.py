@@ -77,7 +77,8 @@ class SupersededRuns:
         return False
 
     async def _changed_paths(self, task: Task) -> set[object]:
-        return {change["path"] for change in await self._tasks.results.changes(task)}
+        results = self._tasks.results
+        return {change["path"] for change in await results.changes(await results.join(task))}
 
     async def _discard(self, task: Task) -> None:
         context, result = self._tasks.context, task.result

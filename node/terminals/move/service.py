@@ -28,6 +28,7 @@ from node.base.supervisor import run_supervised
 from node.base.system.remove import remove_folder
 from node.base.wakeup import Wakeup
 from node.sessions.show.detail import NoSuchSession, pick
+from node.tasks.apply.work_tree import remove_half_written
 from node.terminals.host.transcripts import user_folder
 from node.terminals.move import state
 from node.terminals.move.context import MoveContext, Tell, sandboxed
@@ -165,6 +166,7 @@ class Moves:
         """Serve other machines and finish open moves, until cancelled."""
         channels = self.context.tasks.channels
         listen(channels, PURPOSE_MOVE)
+        await trio.to_thread.run_sync(remove_half_written, self.context.scratch)
         await remove_folder(self.context.scratch)  # What a crash left of transfers.
         await self._forget_old()
         async with trio.open_nursery() as nursery:

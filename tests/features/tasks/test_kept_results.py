@@ -55,7 +55,7 @@ def test_a_conflict_leaves_the_result_in_its_store(laptop: Node) -> None:
     top = repository(laptop, "conflict")
     task = run(laptop, top, "echo theirs > both")
     (top / "both").write_text("mine\n")
-    assert f" diff {task[:12]}" in laptop.fault("apply", task, cwd=top, code=5)["hint"]
+    assert f" apply {task[:12]} --markers" in laptop.fault("apply", task, cwd=top, code=5)["hint"]
     assert stored_refs(laptop.home, top) == [f"refs/hivemesh/{task}"]
 
 

@@ -114,7 +114,7 @@ def follow_readme(node: Node, shop: Path, saved: Path) -> str:
     """Run the commands that the README has for tasks and jobs, and return its text."""
     git(node, shop, "gc", "-q", "--prune=now")
     text = (saved / "README.txt").read_text()
-    commands = [line for line in text.partition("--3way")[0].splitlines() if line.startswith("    ")]
+    commands = [line for line in text.partition("--reject")[0].splitlines() if line.startswith("    ")]
     subprocess.run(["sh", "-ec", "\n".join(commands)], env=node.environ, cwd=saved, timeout=5 * NEAR_S, check=True)
     return text
 

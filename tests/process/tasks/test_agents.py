@@ -190,21 +190,10 @@ def test_one_goes_on_with_what_claude_did(scene: Scene):
         ["git", "show", f"{after['result']['ref']}:new.txt"], cwd=scene.shop, capture_output=True, text=True, check=True
     )
     assert shown.stdout == "by claude\nmore\n"
-    refused = scene.laptop.fault("apply", after["task"], code=5)
-    assert (refused["reason"], before["task"][:12] in refused["hint"]) == ("conflict", True), (
-        "the one it went on from comes first"
-    )
-    for task in (before, after):
-        scene.laptop.run("apply", task["task"])
+    assert scene.laptop.ask("apply", after["task"])["tasks"] == [before["task"], after["task"]]
     assert (scene.shop / "new.txt").read_text() == "by claude\nmore\n"
-    for task in (after, before):
-        scene.laptop.run("apply", task["task"], "--undo")
-    branching = ("apply", after["task"], "--branch", "more")
-    assert f"apply {before['task'][:12]}" in scene.laptop.run(*branching, code=5).err
-    scene.laptop.run("apply", before["task"])
-    git(scene.laptop, scene.shop, "add", "new.txt")
-    git(scene.laptop, scene.shop, "commit", "-qm", "first turn")
-    scene.laptop.run(*branching)
+    scene.laptop.run("apply", after["task"], "--undo")
+    scene.laptop.run("apply", after["task"], "--branch", "more")
     assert git(scene.laptop, scene.shop, "show", "more:new.txt") == "by claude\nmore\n"
 
 

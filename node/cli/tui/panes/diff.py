@@ -136,7 +136,8 @@ class DiffPane(Pane):
 
     async def _read_result(self) -> None:
         found = await self.client.call("diff", {"task": self._task_id}, timeout_s=DIFF_S)
-        self._lines = list(diff_lines(await read_diff(found), self._task_id)) or [Line("no changes", DIM)]
+        lines = list(diff_lines(await read_diff(found), self._task_id)) or [Line("no changes", DIM)]
+        self._lines = [*(Line(note, DIM) for note in found.get("notes", ())), *lines]
         self._files = len(found["files"])
 
     async def _read_work_tree(self) -> None:

@@ -2,7 +2,7 @@
 
 import { path, post } from "../api.js";
 import { h } from "../dom.js";
-import { counted, link, shortId } from "../format.js";
+import { counted } from "../format.js";
 import { readReady } from "../live.js";
 import { may, state } from "../state.js";
 import { action, button, confirmation, problem } from "../widgets.js";
@@ -28,7 +28,8 @@ export function applyControls(id, appliedIn) {
   const { result, sent, error, blocked, busy } = acting;
   // The list of tasks learns of the change only some seconds later.
   const isApplied = result?.files && sent.appliedIn === appliedIn ? !result.undone : Boolean(appliedIn);
-  const agreed = () => ({ ...sent.body, ...(result.asks === "runs_later" ? { yes_executes: true } : { seen: result.tree }) });
+  const agreed = () => ({ ...sent.body, ...{ runs_later: { yes_executes: true }, conflict: { markers: true }, needs_yes: { seen: result.tree } }[result.asks] });
+  const yes = () => (result.asks === "conflict" ? "Apply with conflict markers" : `Yes, ${sent.body.undo ? "undo" : "apply"} it`);
   const isOpen = appliedIn === undefined;
   return h("div.parts",
     h("div.tools",
@@ -38,9 +39,8 @@ export function applyControls(id, appliedIn) {
       state.ready.some((one) => one.id === id) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),
       h("span.dim", { role: "status" }, busy ? "Working…" : (result && outcome(result)) || (appliedIn && `Applied in ${appliedIn}.`))),
     result?.warning && banner({ class: "amber", role: "alert" }, `Warning: ${result.warning}`, "There is a warning about these changes."),
-    result?.files && result.earlier.length > 0 && h("p.banner.amber", { role: "alert" }, "These are only this task's own changes. Also apply what it continued:",
-      result.earlier.map((one) => [" ", h("a", { href: link("tasks", one, "diff") }, shortId(one))])),
-    problem(error?.reason === "conflict" && !error.hint?.startsWith("first:") ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Create a branch, and merge it with git." }
-      : error?.hint?.startsWith("apply them with") ? { message: error.message } : error),
-    result?.asks && confirmation(`apply ${id} ${result.asks} ${result.tree}`, result.message, `Yes, ${sent.body.undo ? "undo" : "apply"} it`, () => send("apply", agreed())));
+    result?.notes?.map((note) => h("p.hint", note)),
+    result?.conflicts?.length > 0 && h("p.banner.amber", { role: "alert" }, `Resolve the conflicts in ${result.conflicts.join(", ")}.`),
+    problem(error?.hint?.startsWith("apply them with") ? { message: error.message } : error),
+    result?.asks && confirmation(`apply ${id} ${result.asks} ${result.tree}`, result.message, yes(), () => send("apply", agreed())));
 }

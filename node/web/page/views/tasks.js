@@ -54,7 +54,8 @@ function taskDetail(id, shown) {
   const requests = listed().filter(({ item }) => [item.task, item.session].includes(id));
   const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(machineName(task), projectName(task), agentName(task), attemptWord(task)));
   const hasAgent = task.kind === "agent";
-  const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
+  const hasChanges = task.result?.files_changed > 0 || task.has_earlier_changes;
+  const hasDiff = hasChanges || (task.kind === "terminal" && refusal(task, "diff") === "");
   return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },
     title.length > TITLE_CHARS && h("details", h("summary", "All of it"), h("pre", title)),
     task.state !== "done" && banner({ class: tone(task.state) }, task.detail, adviceOn(task)),
@@ -75,7 +76,7 @@ function taskDetail(id, shown) {
       // For any other task, Stop cancels.
       !isOver(task) && (task.job || task.kind === "terminal" || !may("manage")) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
     problem(cancelling.error),
-    task.side === "requested" && !task.job && task.result?.files_changed > 0 && applyControls(id, task.applied_in),
+    task.side === "requested" && !task.job && hasChanges && applyControls(id, task.applied_in),
     !may("always") && state.ready.some((work) => work.id === id) && explained(`Apply these changes on ${state.status.node.name}.`, `hivemesh apply ${id.slice(0, 12)}`),
     shown === "diff" ? diffView(to, path("tasks", id, "diff"), `${task.attempt} ${task.state}`) : [
       hasAgent && shown !== "raw" ? agentOutput(task) : outputView(task),

@@ -131,7 +131,6 @@ async def test_an_accept_that_was_interrupted_goes_on(top, tmp_path, monkeypatch
     def fail(*args):
         if point == "second file" and args[1] != b"z":
             return put(*args)
-        write(top, {".hivemesh-0123456789abcdef": "half"} if point == "second file" else {})
         raise OSError(5, "killed")
 
     with monkeypatch.context() as patch:

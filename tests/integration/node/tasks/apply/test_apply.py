@@ -191,7 +191,7 @@ async def test_files_that_run_later_are_named_for_a_branch_too(tmp_path: Path):
     async with pair(tmp_path) as p:
         over = await p.run("mkdir -p .github/workflows; touch .github/workflows/ci.yml CLAUDE.md notes.txt")
         results = p.asks.results
-        assert await results.find_run_later(over, await results.find(over, None)) == [
+        assert await results.find_run_later(await results.join(over), await results.find(over, None)) == [
             ".github/workflows/ci.yml",
             "CLAUDE.md",
         ]

@@ -46,7 +46,8 @@ async def test_a_result_applies_after_git_has_deleted_the_commit_on_which_it_ran
         git(p.shop, "commit", "-qa", "--amend", "-m", "two again")
         prune(p.shop)
         assert base not in git(p.shop, "cat-file", "--batch-all-objects", "--batch-check")
-        assert [change["path"] for change in await p.asks.results.changes(task)] == ["moved", "src/a.txt", "src/gone"]
+        changes = await p.asks.results.changes(await p.asks.results.join(task))
+        assert [change["path"] for change in changes] == ["moved", "src/a.txt", "src/gone"]
         await p.asks.results.branch(task, None, "result")
         assert git(p.shop, "diff", "--name-only", "--no-renames", "HEAD", "result").split() == [
             "moved",
