@@ -223,6 +223,19 @@ def _watch_workspaces(line: Line) -> None:
         setattr(sys.modules[act.__module__], act.__name__, partial(watched, act))
 
 
+def _watch_work_trees(line: Line) -> None:
+    """Tell of each file that ``apply`` has written, while it still has its temporary name."""
+    from node.tasks.apply.work_tree import WorkTree
+
+    write = WorkTree._write
+
+    def act(*words: Any) -> None:
+        write(*words)
+        line.reach("after write into the work tree")
+
+    WorkTree._write = act  # type: ignore[method-assign,assignment]
+
+
 def _allow_haste() -> None:
     """Lift what keeps machines from linking again every second: here they must."""
     from mesh.overlay import dial_policy as topology
@@ -244,6 +257,7 @@ def main() -> int:
     _watch_ledger(line)
     _watch_messages(line)
     _watch_workspaces(line)
+    _watch_work_trees(line)
     _allow_haste()
     return run()
 

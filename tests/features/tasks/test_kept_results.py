@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -57,6 +58,22 @@ def test_a_conflict_leaves_the_result_in_its_store(laptop: Node) -> None:
     (top / "both").write_text("mine\n")
     assert f" apply {task[:12]} --markers" in laptop.fault("apply", task, cwd=top, code=5)["hint"]
     assert stored_refs(laptop.home, top) == [f"refs/hivemesh/{task}"]
+    ran = laptop.run("apply", task, "--markers", cwd=top, code=1)
+    assert "resolve them in both" in ran.out
+    assert (top / "both").read_text() == "<<<<<<< yours\nmine\n=======\ntheirs\n>>>>>>> task\n"
+    (top / "both").write_text("resolved wrongly\n")
+    saved = re.search(r"bring it back: .* undo (\w+)", ran.out + ran.err)
+    assert saved
+    laptop.run("--yes", "undo", saved[1], cwd=top)
+    assert (top / "both").read_text() == "mine\n"
+
+
+def test_a_result_leaves_the_inbox_when_the_work_tree_has_it(laptop: Node) -> None:
+    top = repository(laptop, "by-hand")
+    task = run(laptop, top, "echo same > both")
+    assert task[:12] in laptop.run("inbox", "--state", "result").out
+    (top / "both").write_text("same\n")
+    assert task[:12] not in laptop.run("inbox", "--state", "result").out
 
 
 def test_what_apply_takes_back_is_no_loss_between_calls(laptop: Node) -> None:
