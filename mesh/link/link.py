@@ -255,7 +255,7 @@ class Link:
         try:
             number = self._mux.open_channel(purpose, request, bulk=bulk)
         except Refused as refused:
-            raise Unreachable(refused.message, hint=refused.hint) from None
+            raise Unreachable(refused.message, hint=refused.hint, reason=refused.reason) from None
         channel = self._channels[number] = LinkChannel(self, number)
         self._wake()
         return channel

@@ -18,6 +18,7 @@ Source: docs/internals/protocol.md, section 4.
 from __future__ import annotations
 
 from collections import deque
+from operator import countOf
 
 from mesh.base.errors import PeerFault, Refused
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
@@ -58,6 +59,10 @@ WINDOW_BYTES = 256 * 1024
 BULK_WINDOW_BYTES = 1024 * 1024
 WINDOWS_BYTES_MAX = 32 * 1024 * 1024
 """Limit for the flow-control windows of all open channels of a link together; a channel beyond it is refused."""
+RESERVED_BYTES = 8 * 1024 * 1024
+"""The last part of that limit. It is for purposes with few channels, so that work leaves room to cancel or answer."""
+RESERVED_EACH = 2
+"""A channel gets reserved room only if it is no bulk channel, and its purpose has fewer channels than this."""
 GROWTH_BYTES_MAX = 16 * 1024 * 1024
 """By how much the windows of a link's bulk channels may grow on a long line, all together."""
 CHANNELS_EACH_MAX = 128
@@ -90,6 +95,7 @@ class Mux:
             stream: self._new_flow(stream, stream, WINDOW_BYTES) for stream in (CONTROL_STREAM, GOSSIP_STREAM)
         }
         self._own_open = self._peer_open = self._windows_bytes = 0
+        self._purposes: dict[int, int] = {}
         self._urgent: deque[bytes] = deque()
         self._grants: dict[int, int] = {}
         self._ping = self._pong = b""
@@ -132,7 +138,7 @@ class Mux:
         """
         assert 0 <= purpose <= PURPOSE_MAX
         window = BULK_WINDOW_BYTES if bulk else WINDOW_BYTES
-        if self._own_open >= CHANNELS_EACH_MAX or self._windows_bytes + window > WINDOWS_BYTES_MAX:
+        if self._own_open >= CHANNELS_EACH_MAX or not self._has_room(purpose, window):
             raise Refused("too many channels are open to that machine", reason="limit", hint="try again later")
         if self._next_own > FLOW_MAX:
             raise Refused(
@@ -141,6 +147,7 @@ class Mux:
         number, self._next_own = self._next_own, self._next_own + 2
         flow = self._new_flow(number, BULK_RANK if bulk else CHANNEL_RANK, window)
         self._flows[number] = flow
+        self._purposes[number] = purpose
         self._own_open += 1
         self._windows_bytes += window
         self._urgent.append(open_frame(number, purpose, bulk=bulk))
@@ -392,7 +399,8 @@ class Mux:
         flow = self._new_flow(number, BULK_RANK if bulk else CHANNEL_RANK, BULK_WINDOW_BYTES if bulk else WINDOW_BYTES)
         flow.opening = purpose
         self._flows[number] = flow
-        refused = self._windows_bytes + flow.window > WINDOWS_BYTES_MAX
+        refused = not self._has_room(purpose, flow.window)
+        self._purposes[number] = purpose
         self._windows_bytes += flow.window
         if refused:
             self._close(flow, "too many channels are open")
@@ -432,6 +440,12 @@ class Mux:
             events.append(ChannelEnded(number, reason))
 
     # Both directions.
+
+    def _has_room(self, purpose: int, window: int) -> bool:
+        free_bytes = WINDOWS_BYTES_MAX - self._windows_bytes
+        if window == BULK_WINDOW_BYTES or countOf(self._purposes.values(), purpose) >= RESERVED_EACH:
+            free_bytes -= RESERVED_BYTES
+        return window <= free_bytes
 
     def _was_used(self, number: int) -> bool:
         if number % 2 == self._peer_parity:
@@ -474,6 +488,7 @@ class Mux:
         if not (flow.close_sent and flow.ended):
             return
         del self._flows[flow.number]
+        del self._purposes[flow.number]
         self._grants.pop(flow.number, None)
         self._windows_bytes -= flow.window
         self._growth_bytes -= flow.growth

@@ -279,6 +279,7 @@ class TaskHandlers:
             by_agent=call.agent is not None,
             login=agent.login if agent else "",
             access=_access(call),
+            argv=[os.fsencode(word) for word in call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)],
             asks_all=asks_all,
         )
 
@@ -581,7 +582,9 @@ class TaskHandlers:
             return self.tasks.json(await self.tasks.cancel(task.key))
         with trio.CancelScope(shield=True):  # A stopped run would else wait for parts that were never cancelled.
             await live.cancel()
-        return self.tasks.json(self._task(call)) | {"run_cancelled": True}
+        parts = [part for part in self.tasks.context.store.live(REQUESTED) if run_of(part) == run_of(task)]
+        is_confirmed = all(map(self.tasks.tracker.has_confirmed_cancel, parts))
+        return self.tasks.json(self._task(call)) | {"run_cancelled": True, "cancel_confirmed": is_confirmed}
 
     async def retry(self, call: Call) -> replies.Task:
         """Run a task again; returns the new attempt."""

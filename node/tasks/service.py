@@ -44,6 +44,7 @@ from node.base.peers.purposes import (
     PURPOSE_OFFER,
     PURPOSE_OUTPUT,
     PURPOSE_PACKAGES,
+    PURPOSE_STATES,
 )
 from node.base.peers.serving import listen, serve
 from node.base.projects.of_task import identity_of_task
@@ -251,6 +252,7 @@ class Tasks:
             "artifacts_in": str(artifacts) if found else None,
             "artifacts_until": rfc3339(expires_ms) if found else None,
             "hint": None,
+            "cancel_confirmed": task.cancel_asked and (not ours or self.tracker.has_confirmed_cancel(task)),
             **self._cancelled_there(task),
             **self._moved_from(task),
             "applied_in": self.results.applied_in(task),
@@ -625,7 +627,7 @@ async def _run_services(
         TaskServer(context, queue, partial(delete_early, context)),
         CapacityServer(context),
     )
-    handlers = dict.fromkeys((PURPOSE_OFFER, PURPOSE_FOLLOW, PURPOSE_CANCEL), server.serve) | {
+    handlers = dict.fromkeys((PURPOSE_OFFER, PURPOSE_FOLLOW, PURPOSE_STATES, PURPOSE_CANCEL), server.serve) | {
         PURPOSE_CAPACITY: capacity.serve,
         PURPOSE_LEND: EnvReceiver(context).serve,
         PURPOSE_INPUT: InputReceiver(context).serve,

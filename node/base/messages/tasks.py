@@ -261,6 +261,21 @@ class Follow:
 
 
 @dataclass(frozen=True, slots=True)
+class FollowStates:
+    """Opens the channel that a requester's tasks share. Each :class:`Follow` on it gets that task's reports, and then
+    :class:`OutputReady`.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class OutputReady:
+    """Report that a task has output beyond the offset, has ended or is unknown, so that it needs its own channel."""
+
+    task: Id
+    attempt: Attempt
+
+
+@dataclass(frozen=True, slots=True)
 class Cancel:
     """Request to end a task, or not to start it.
 
@@ -694,6 +709,8 @@ TASK_TAGS: dict[int, type] = {
     78: WantStepFiles,
     79: StepFileChunk,
     80: Withdraw,
+    81: FollowStates,
+    82: OutputReady,
     92: AskCapacity,
     93: Capacity,
     94: Lend,

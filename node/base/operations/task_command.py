@@ -40,5 +40,10 @@ def command_title(argv: Sequence[str]) -> str:
 
 def why_moved(reason: str) -> str:
     """Say why a task left a machine, given the ``reason`` of its attempt there."""
-    words = {"withdrawn": "it was waiting", "expelled": "removed", "unreachable": "not reachable"}
+    words = {
+        "withdrawn": "it was waiting",
+        "expelled": "removed",
+        "unreachable": "not reachable",
+        "not_found": "it lacks the program",
+    }
     return words.get(reason, f"refused: {reason.replace('_', ' ')}")

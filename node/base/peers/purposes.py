@@ -71,6 +71,7 @@ PURPOSE_OFFER = Purpose(64, "task offer", RUN, own_only=False, at_once=TASKS_AT_
 PURPOSE_FOLLOW = Purpose(65, "task output", own_only=False, at_once=TASKS_AT_ONCE)
 PURPOSE_CANCEL = Purpose(66, "task cancellation", own_only=False, at_once=TASKS_AT_ONCE)
 PURPOSE_ANSWER = Purpose(67, "answer", own_only=False, at_once=TASKS_AT_ONCE)
+PURPOSE_STATES = Purpose(81, "task states", own_only=False, at_once=TASKS_AT_ONCE)
 PURPOSE_CAPACITY = Purpose(92, "capacity", RUN, own_only=False, at_once=16)
 PURPOSE_LEND = Purpose(94, "task environment", RUN, own_only=False, at_once=64)
 PURPOSE_INPUT = Purpose(97, "task input", own_only=False, at_once=TASKS_AT_ONCE)

@@ -224,13 +224,15 @@ class Task(_With, total=False):
         "`superseded`, `lease`, `unheard`, `env_lost`, `declined`, `cpu`, `memory`, `processes`, `disk`, "
         "`file_size`, `agent`, `question`, `budget`, `effort`, `stalled`, `login_over`, `no_agent`, `no_login` or"
         " `quota`. A task that waits to start has `hold`, `quota`, `limit`, `unreadable` or `starting`. The "
-        "reason is `cluster` while Slurm has the task queued (state `starting`) or suspended (state `running`).",
+        "reason is `cluster` while Slurm has the task queued (state `starting`) or suspended (state `running`). "
+        "An unfinished task has `disk_full` while this machine has no room for its output or result.",
     ]
     transitions: Annotated[list[Transition], "The history of the task's state."]
     created_at: Annotated[str | None, "When the task was created."]
     started_at: Annotated[str | None, "When the task started."]
     ended_at: Annotated[str | None, "When the task ended."]
     cancel_requested: Annotated[bool, "Somebody has asked to cancel the task, which may still be running."]
+    cancel_confirmed: Annotated[bool, "The worker has confirmed that request. Until then it is sent again."]
     ahead: Annotated[int | None, "The number of tasks before this one in the worker's queue."]
     unheard_s: Annotated[int | None, "Seconds since the worker was last reached."]
     argv: Annotated[list[str], "The command and its arguments."]

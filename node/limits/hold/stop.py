@@ -29,6 +29,7 @@ class Ask(Protocol):
 RESUME_ALL = "hivemesh fleet release --sessions"
 TITLE_CHARS_MAX = 60
 _ENDED_JOBS = ("ready", "accepted", "discarded", "failed", "cancelled")
+_LATER = "it is cancelled as soon as that machine gets the request"
 _DONE = {
     "paused": "is paused, from its next tool call on",
     "cancelled": "is cancelled",
@@ -67,7 +68,7 @@ class Stopped:
         background: Its commands in the background, which were left alone; None if nobody has looked.
         kill: For each of these, as far as it is known, the argument of ``kill`` that ends it.
         unconfirmed: Why the pause is not known to hold; None if it is.
-        unreached: Why a task's machine cannot be told, with the way to mend that.
+        unreached: Set if a task's machine has not confirmed the cancel: what happens next, or the way to mend that.
     """
 
     kind: str
@@ -100,6 +101,7 @@ class Stopped:
             "ended": list(self.ended) if self.session else None,
             "running": list(self.running) if self.session else None,
             "background": None if self.background is None else list(self.background),
+            **({"undelivered": True} if self.unreached else {}),
             **({"no_hooks": True} if self.unconfirmed == "no_hooks" else {}),
         }
 
@@ -365,6 +367,9 @@ async def _cancel(ask: Ask, task: replies.Task) -> Stopped:
     back = f"hivemesh task retry {task['task'][:12]}"
     if task.get("side") == "worked":
         back = f"on {task['requester_name']}, type there: {back}"
+    unreached = None
+    if not (found.get("ended_at") or found.get("cancel_confirmed")):
+        unreached = found.get("detail") if found.get("reason") == "version" else _LATER
     return Stopped(
         "task",
         task["task"],
@@ -375,7 +380,7 @@ async def _cancel(ask: Ask, task: replies.Task) -> Stopped:
         task["prompt"],
         requester,
         person,
-        unreached=found.get("detail") if found.get("reason") == "version" else None,
+        unreached=unreached,
     )
 
 
@@ -385,7 +390,8 @@ async def _cancel_by_mail(ask: Ask, row: replies.Session | replies.Task) -> Stop
     if sent["state"] == "refused":
         raise Refused(f"{_task_label(row)} was not stopped: {sent['reason']}", hint=f"cancel it on {row['name']}")
     back = f"on the machine that requested it, type there: hivemesh task retry {quote(str(row['task'])[:12])}"
-    return Stopped("task", str(row["task"]), _task_label(row), row["name"], "cancelling", back, row.get("title"))
+    stopped = Stopped("task", str(row["task"]), _task_label(row), row["name"], "cancelling", back, row.get("title"))
+    return replace(stopped, unreached=_LATER) if sent["state"] == "waiting" else stopped
 
 
 async def _steps(ask: Ask) -> dict[str | None, tuple[str, str]]:

@@ -91,19 +91,21 @@ def whole_frames(data: bytes) -> tuple[int, int]:
 class LogWriter:
     """Appends output to a log; above the size limit, its beginning and its end are kept.
 
-    Appending never raises, neither on a full disk nor after the task has tampered with the log. Output that cannot be
-    written is counted and leaves a gap, so that the program that prints is not blocked.
+    Output that cannot be written, on a full disk or after the task has tampered with the log, is counted and leaves a
+    gap, so that the program that prints is not blocked.
 
     Args:
         at: Descriptor of the folder that contains ``log``, kept open by the caller. ``log`` is made on the first
             append; an existing log is continued after its last complete frame.
         bytes_max: Size of all segments together, including frame headers; LOG_BYTES_MIN if that is more.
+        raises: Error numbers that an append raises instead, for a writer that can get the output again.
 
     Raises:
         OSError: ``log`` exists but is not a log.
     """
 
-    def __init__(self, at: int, bytes_max: int) -> None:
+    def __init__(self, at: int, bytes_max: int, raises: tuple[int, ...] = ()) -> None:
+        self._raises = raises
         self.end = 0
         self.lost_bytes = 0
         self.cut_bytes = 0
@@ -159,7 +161,9 @@ class LogWriter:
         try:
             self._roll_for(len(frame))
             self._write_whole(frame)
-        except OSError:
+        except OSError as error:
+            if error.errno in self._raises:
+                raise
             self.lost_bytes += len(payload)
             self._leave()
             self._drop_empty()

@@ -158,7 +158,7 @@ class GivenUpTasks:
         by_cause: dict[object, list[Task]] = {}
         for task in tasks:
             # `logs` and `show` take only one id.
-            is_alone = task.exit_code is not None or _has_no_machine(task) or task.reason == DECLINED
+            is_alone = _has_output(task) or _has_no_machine(task) or task.reason == DECLINED
             cause = (task.worker, task.detail, _advice(task), is_alone and task.key)
             by_cause.setdefault(cause, []).append(task)
         groups = list(by_cause.values())
@@ -258,7 +258,7 @@ def _why_named(task: Task) -> str:
         return ""
     if task.state in ("refused", "lost"):
         return task.state
-    if task.exit_code is None and task.never_started:
+    if task.never_started and not _has_output(task):
         return "not started"
     # An agent reads the exit codes of its own tasks.
     return "" if task.agent_depth else "failed"
@@ -266,7 +266,7 @@ def _why_named(task: Task) -> str:
 
 def _advice(task: Task) -> str:
     """Return the next step for a task, up to its id."""
-    if task.exit_code is not None:
+    if _has_output(task):
         return "output: hivemesh logs"
     if _has_no_machine(task):
         return "to run elsewhere, copy its command from: hivemesh show"
@@ -279,6 +279,11 @@ def _advice(task: Task) -> str:
     return "to run elsewhere, remove that machine, then: hivemesh task retry"
 
 
+def _has_output(task: Task) -> bool:
+    """Check for a task whose command or setup has failed by itself."""
+    return task.exit_code is not None and not task.missing_program
+
+
 def _has_no_machine(task: Task) -> bool:
     """Check for a task that named a machine which has been removed."""
     return task.reason == "expelled" and task.any_machine is None
@@ -288,7 +293,7 @@ def _can_retry(task: Task) -> bool:
     """Check for a task that ran nothing, and that needs neither an agent's limits nor values that are not stored."""
     if _has_no_machine(task) or task.reason == DECLINED:
         return False
-    return task.never_started and task.exit_code is None and not task.agent_depth and not task.spec.env
+    return task.never_started and not _has_output(task) and not task.agent_depth and not task.spec.env
 
 
 def _mark_of(task: Task) -> str:

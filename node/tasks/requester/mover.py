@@ -1,5 +1,5 @@
-"""Moves a task for ``any`` that has not started to another machine: if it is refused for lack of room, or waits while
-that one is idle.
+"""Moves a task for ``any`` that has not started to another machine: if its worker lacks room or its program, or if it
+waits while that one is idle.
 
 A move is the task's next attempt. It is stored in one transaction with the end of the attempt before, and only if that
 end proves that nothing has started. So whichever process dies, the task starts at most once.
@@ -33,6 +33,8 @@ from node.tasks.state.task import DECLINED, DETAIL_BYTES_MAX, REQUESTED, WITHDRA
 
 MOVES_MAX = 3
 """Moves of one task; after them it waits where it is, or stays refused."""
+LACKING_MAX = 3
+"""Workers that may lack a task's program; then it fails. Until then it moves, also after MOVES_MAX moves."""
 NO_ROOM = ("disk_full", "queue_full", "ledger_full", "asks_full")
 """Reasons of refusals after which another machine is chosen."""
 LOOK_S = 2.0
@@ -60,6 +62,7 @@ class TaskMover:
         """Take a task's new state, with which it may wait or free a slot."""
         if task.key.side != REQUESTED:
             return
+        self._placement.note_program(task)
         if task.final:
             self._placement.chosen.pop(task.key, None)
         if task.final or (task.any_machine is not None and task.state in ("queued", "asking", "accepted")):
@@ -92,9 +95,11 @@ class TaskMover:
         return task.state in ("asking", "accepted") and task.reason != "hold" and worker.linked
 
     def _may_move(self, task: Task) -> bool:
-        if task.any_machine is None or task.any_machine.moves >= MOVES_MAX or task.key.attempt >= ATTEMPT_MAX:
+        if task.any_machine is None or task.cancel_asked or task.key.attempt >= ATTEMPT_MAX:
             return False
-        return not task.cancel_asked
+        if task.missing_program:
+            return sum(bool(one.missing_program) for one in self._since_sent(task)) < LACKING_MAX
+        return task.any_machine.moves < MOVES_MAX
 
     async def _fill(self, member: Member, waiting: Sequence[Task]) -> None:
         if member.node in self._filling:
@@ -117,6 +122,8 @@ class TaskMover:
         passed_over = {member.node}
         for listed in waiting:
             if listed.worker in passed_over or not placement.may_take(member, listed):
+                continue
+            if placement.lacks_program(member.node, listed.spec.argv):
                 continue
             question = question_of(listed)
             if question not in answers:
@@ -143,10 +150,15 @@ class TaskMover:
 
     def _refusers(self, task: Task) -> set[NodeId]:
         """Return the machines that have refused a task since a person last sent it."""
-        assert task.any_machine is not None
-        first = task.key.attempt - task.any_machine.moves
-        attempts = [*self._context.store.attempts(task.key), task]
-        return {one.worker for one in attempts if one.key.attempt >= first and one.state == "refused"}
+        return {one.worker for one in self._since_sent(task) if _is_refusal(one)}
+
+    def _since_sent(self, task: Task) -> list[Task]:
+        """List the attempts at a task since a person last sent it, up to this one."""
+        attempts = [task]
+        for earlier in reversed(self._context.store.attempts(task.key)):
+            if earlier.has_moved and earlier.key.next_attempt == attempts[0].key:
+                attempts.insert(0, earlier)
+        return attempts
 
     async def with_successor(self, ended: Task) -> tuple[Task, ...]:
         """Return an attempt that has ended, and the next one if the task moves; the caller stores them together."""
@@ -177,7 +189,7 @@ class TaskMover:
             return NodeId(chosen[ended.key])
         is_out_of_reach = ended.reason == "expelled" or (ended.reason == "unreachable" and not ended.is_detached)
         has_no_room = ended.state == "refused" and ended.reason in NO_ROOM
-        if not (has_no_room or is_out_of_reach or ended.reason == WITHDRAWN):
+        if not (has_no_room or ended.missing_program or is_out_of_reach or ended.reason == WITHDRAWN):
             return None
         worker = await self._placement.pick_again(ended, self._refusers(ended))
         if worker is not None:
@@ -188,7 +200,7 @@ class TaskMover:
         """Return the machine that gave a task back, if no other takes it. Without the move it would have run there."""
         if ended.reason == WITHDRAWN:
             return ended.worker
-        if ended.state != "refused" or ended.reason in _FINAL_REFUSALS:
+        if not _is_refusal(ended) or ended.reason in _FINAL_REFUSALS:
             return None
         before = self._context.store.get(replace(ended.key, attempt=ended.key.attempt - 1))
         if before is None or not before.has_moved or before.reason != WITHDRAWN:
@@ -207,6 +219,10 @@ class TaskMover:
         if workspace and (agent := context.space.sessions.get((ended.worker, workspace.caller))):
             context.space.sessions[worker, workspace.caller] = agent
         return replace(fresh, created_ms=ended.created_ms, any_machine=replace(ended.any_machine, moves=moves))
+
+
+def _is_refusal(task: Task) -> bool:
+    return task.state == "refused" or bool(task.missing_program)
 
 
 def _may_move_later(task: Task) -> bool:

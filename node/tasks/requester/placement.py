@@ -4,6 +4,7 @@ and meets the requirements.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -31,6 +32,7 @@ from node.base.messages.tasks import (
     Capacity,
     TaskSpec,
     login_in,
+    program_words,
 )
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
@@ -49,6 +51,8 @@ ANSWER_S = 3.0
 """Time a machine has to report its capacity; a slower one is not considered."""
 REQUIREMENTS_MAX = 8
 """Number of requirements that `--where` accepts."""
+LACKS_S = 600.0
+"""Time for which a machine that lacked a program is the last choice for it."""
 SYSTEMS = ("linux", "macos")
 LISTED_MAX = 12
 """Number of machines that a message lists with their reasons; further ones are only counted."""
@@ -76,6 +80,7 @@ class Candidate:
         capacity: Reported capacity, or None if the machine was not asked or did not answer.
         why_not: Reason why there is no capacity.
         is_silent: It is a worker that could not be reached, did not answer, or has no room at present.
+        lacks_program: It has recently lacked the task's program.
     """
 
     node: NodeId
@@ -83,6 +88,7 @@ class Candidate:
     capacity: Capacity | None
     why_not: str = ""
     is_silent: bool = False
+    lacks_program: bool = False
 
     @property
     def why_waits(self) -> str:
@@ -136,9 +142,9 @@ def _read_requirement(text: str) -> Requirement:
 def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement]) -> Choice:
     """Pick a machine.
 
-    A machine on which the task would wait for a hold or a quota is picked only if there is no other. Those that run it
-    without asking a person come first, then those with a free slot. Among equals, free slots, processors, memory and
-    quota count, and warm caches.
+    A machine that lacked the program, or on which the task would wait for a hold or a quota, is picked only if there is
+    no other. Those that run it without asking a person come first, then those with a free slot. Among equals, free
+    slots, processors, memory and quota count, and warm caches.
 
     Args:
         candidates: The user's other machines.
@@ -184,6 +190,7 @@ def _starts_at_once(candidate: Candidate, requirements: Sequence[Requirement]) -
         told is not None
         and not why_unfit(candidate, requirements)
         and not told.braked
+        and not candidate.lacks_program
         and told.verdict == "allow"
         and has_free_slot(told)
     )
@@ -225,7 +232,7 @@ def _listed(texts: list[str]) -> list[str]:
     return [*texts[:LISTED_MAX], f"and {more} more"] if more > 0 else texts
 
 
-def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool, bool, float, str]:
+def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool, bool, bool, float, str]:
     capacity = candidate.capacity
     assert capacity is not None, "only machines that answered are ranked"
     load = capacity.busy + capacity.waiting
@@ -235,7 +242,8 @@ def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool,
     # Each share lies between 0 and 1. The first free processors and gigabytes count most.
     shares = 3 * (1 - load / capacity.slots) + 3 * idle / (idle + 4) + 2 * free_mb / (free_mb + 4_000) + 3 * quota_left
     score = shares + 0.5 * capacity.has_mirror + 0.75 * capacity.has_setup
-    return bool(capacity.braked), capacity.verdict != "allow", load >= capacity.slots, -score, candidate.name
+    would_wait = bool(capacity.braked), capacity.verdict != "allow", load >= capacity.slots
+    return candidate.lacks_program, *would_wait, -score, candidate.name
 
 
 def _usual(candidates: Sequence[Candidate]) -> tuple[float, float]:
@@ -279,6 +287,7 @@ def _state(candidate: Candidate) -> str:
     if capacity.braked:
         return f"the task would wait: {capacity.braked}"
     facts = (
+        "lacked the program" if candidate.lacks_program else "",
         f"{min(capacity.busy, capacity.slots)} of {capacity.slots} slots taken",
         f"{capacity.waiting} waiting" if capacity.waiting else "",
         "asks a person first" if capacity.verdict == "ask" else "",
@@ -309,6 +318,20 @@ class Placement:
     def __init__(self, context: TaskContext) -> None:
         self._context = context
         self.chosen: dict[Hashable, NodeId] = {}
+        self._lacks_until_s: dict[tuple[NodeId, tuple[bytes, ...]], float] = {}
+
+    def note_program(self, task: Task) -> None:
+        """Remember a machine that lacks a task's program, until it starts that program or some time has passed."""
+        now_s, place = trio.current_time(), (task.worker, program_words(task.spec.argv)[:1])
+        if task.missing_program:
+            self._lacks_until_s = {known: until_s for known, until_s in self._lacks_until_s.items() if until_s > now_s}
+            self._lacks_until_s[place] = now_s + LACKS_S
+        elif task.started_ms is not None:
+            self._lacks_until_s.pop(place, None)
+
+    def lacks_program(self, node: NodeId, argv: Sequence[bytes]) -> bool:
+        """Tell whether a machine has recently lacked the program of a command."""
+        return trio.current_time() < self._lacks_until_s.get((node, program_words(argv)[:1]), -math.inf)
 
     @contextmanager
     def choosing(self, name: Hashable) -> Iterator[None]:
@@ -330,6 +353,7 @@ class Placement:
         login: str = "",
         access: Access = DEFAULT_ACCESS,
         asks_all: bool = False,
+        argv: Sequence[bytes] = (),
     ) -> Choice:
         """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick
         one.
@@ -345,6 +369,7 @@ class Placement:
             login: Name of a login that the machine must have, or empty.
             access: The access that it must give.
             asks_all: Go on asking when one machine can start the task.
+            argv: The command, which is not sent.
 
         Returns:
             The choice.
@@ -362,7 +387,7 @@ class Placement:
         request = AskCapacity(kind, known[0], wanted_s, known[1], agent, by_agent, login=login, access=access)
         request = replace(request, has_chosen_timeout=timeout_s is not None)
         mine = [member for member in context.directory.members() if member.is_in_fleet]
-        found = await self._ask_in_rounds(mine, request, requirements, asks_all=asks_all)
+        found = await self._ask_in_rounds(mine, request, requirements, argv, asks_all=asks_all)
         if asks_all:
             asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
             found += [
@@ -390,7 +415,7 @@ class Placement:
         """Pick a machine for the next attempt at a task for ``any``; None if none fits."""
         members = [one for one in self.workers() if one.node not in excluded and self.may_take(one, task)]
         requirements = _requirements_of_task(task)
-        found = await self._ask_in_rounds(members, question_of(task), requirements)
+        found = await self._ask_in_rounds(members, question_of(task), requirements, task.spec.argv)
         with suppress(Refused):
             return choose(self.with_own_load([one for one in found if _has_platform(one, task)]), requirements).node
         return None
@@ -445,6 +470,7 @@ class Placement:
         members: Sequence[Member],
         request: AskCapacity,
         requirements: Sequence[Requirement],
+        argv: Sequence[bytes] = (),
         *,
         asks_all: bool = False,
     ) -> list[Candidate]:
@@ -455,7 +481,8 @@ class Placement:
         found: list[Candidate] = []
 
         async def add(member: Member) -> None:
-            found.append(await self.ask(member, request))
+            candidate = await self.ask(member, request)
+            found.append(replace(candidate, lacks_program=self.lacks_program(member.node, argv)))
 
         for of_round in rounds:
             async with trio.open_nursery() as nursery:

@@ -36,7 +36,7 @@ from node.base.system.tty_frames import split_frames_untrusted
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import REQUESTED, Key, Task
+from node.tasks.state.task import REQUESTED, Key, Task, state_rank
 
 Receive = Callable[[], Awaitable[bytes]]
 Report = Callable[[int, bool], Awaitable[None]]
@@ -120,6 +120,10 @@ class InputSender:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._wait_final, key, nursery.cancel_scope)
+                while (now := self._context.store.get(key)) is not None and state_rank(now.state) < state_rank(
+                    "starting"
+                ):
+                    await self._context.signals.next(key).wait()
                 is_over = await (
                     self._send_keys(task, receive, on_tty)
                     if task.spec.kind == KIND_TTY
@@ -165,8 +169,6 @@ class InputSender:
                 await trio.to_thread.run_sync(self._record_complete, task)
             await report(taken, over)
 
-        while (now := self._context.store.get(task.key)) is not None and now.state in ("queued", "offered"):
-            await self._context.signals.next(task.key).wait()
         try:
             request = TASK_MESSAGES.encode(Input(task.key.task, task.key.attempt))
             async with open_channel(self._context.channels, task.worker, PURPOSE_INPUT, request, bulk=True) as channel:

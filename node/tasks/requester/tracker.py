@@ -10,7 +10,8 @@ from __future__ import annotations
 import dataclasses
 import errno
 import logging
-from collections import Counter
+import math
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
@@ -47,6 +48,7 @@ from node.base.peers.on_demand import LOOK_S, is_reachable
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.base.supervisor import contained
 from node.base.system.files import opened_folder
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.declined_files import check_files
@@ -54,6 +56,7 @@ from node.tasks.requester.import_result import import_with_artifacts
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
+from node.tasks.requester.shared_channel import SharedChannels
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import (
     Action,
@@ -94,7 +97,15 @@ LONG_WAIT_MS = 60_000
 """A task that may wait longer than this for its worker gets its own copy of the tree, so that the user's repository may
 change meanwhile.
 """
+OUTPUTS_MAX = 16
+"""Channels for output to one worker. Half of them stay open for as long as their tasks run; the rest take turns."""
+TURN_S = 2.0
+"""Length of such a turn."""
 IN_GAP = "the link broke while the files were sent; trying again for up to five minutes"
+DISK_FULL = "the disk of this machine is full; output and result arrive when there is room. See hivemesh self disk"
+NO_ROOM_ERRORS = (errno.ENOSPC, errno.EDQUOT)
+NO_ROOM_PAUSES = 5
+"""The longest pause on a full disk, in those for an unreachable worker; each attempt makes the worker send again."""
 
 _log = logging.getLogger(__name__)
 
@@ -127,6 +138,10 @@ class TaskTracker:
         self._sending: set[Key] = set()
         self._gap_until_ms: dict[Key, int] = {}
         self._pack_sender = PackSender(context)
+        self._shared = SharedChannels(context, self._apply_report)
+        self._outputs = defaultdict[NodeId, trio.CapacityLimiter](lambda: trio.CapacityLimiter(OUTPUTS_MAX))
+        self._steps: dict[Key, trio.CancelScope] = {}
+        self._confirmed_cancels: set[Key] = set()
 
     async def run(self) -> None:
         """Track tasks until cancelled: first the unfinished ones of earlier runs of the node, then new ones.
@@ -136,6 +151,7 @@ class TaskTracker:
         async with trio.open_nursery() as nursery:
             for task in self._context.store.live(REQUESTED):
                 nursery.start_soon(self._track, task.key)
+            nursery.start_soon(self._shared.run)
             nursery.start_soon(self._end_expelled_workers)
             nursery.start_soon(self._follow_brakes)
             nursery.start_soon(self._follow_links)
@@ -170,6 +186,10 @@ class TaskTracker:
         """
         return 0.0 if key in self._open_channels else self._last_seen.unreachable_s(key, self._context.clock().steady_s)
 
+    def has_confirmed_cancel(self, task: Task) -> bool:
+        """Tell whether the worker of a cancelled task is known to have got that request."""
+        return task.key in self._confirmed_cancels or (task.final and task.state != "lost")
+
     def install_end(self, key: Key) -> int:
         """Return the offset up to which a task's stored output is known to be that of automatic installs."""
         return self._install_ends.get(key, 0)
@@ -182,6 +202,8 @@ class TaskTracker:
         """Return a task with the reason and detail of the brake that keeps it from being offered; they are
         not stored.
         """
+        if task.key in self._context.without_room and not task.final:
+            return dataclasses.replace(task, reason="disk_full", detail=DISK_FULL)
         can_wait = not task.final and (task.is_detached or task.state != "queued")
         if can_wait and self._awaits_update(task) and (cause := self._why_absent(task)):
             return dataclasses.replace(task, reason="version", detail=cause)
@@ -214,6 +236,9 @@ class TaskTracker:
                     await self.send_cancel(step.task)
                 except (Unreachable, PeerFault) as fault:
                     _log.info("the cancellation of task %s could not be sent yet: %s", step.task.text_id, fault)
+            # The next step repeats the cancel, and the present one may last as long as the task.
+            if key not in self._confirmed_cancels and key in self._steps:
+                self._steps[key].cancel()
 
     async def refuse_if_declined(self, task: Task) -> bool:
         """End a task that has not started, if a no covers one of its files; returns whether it does."""
@@ -338,13 +363,22 @@ class TaskTracker:
             while (task := context.store.get(key)) is not None and not task.final:
                 self._wake_events[key] = trio.Event()
                 try:
-                    await self._advance(task)
+                    with trio.CancelScope() as self._steps[key]:
+                        await self._advance(task)
                     pause_s = PAUSE_S_MIN
                 except (Unreachable, PeerFault) as fault:
                     await self._after_fault(key, fault)
                     with trio.move_on_after(pause_s):
                         await self._wake_events[key].wait()
                     pause_s = min(2 * pause_s, context.times.retry_s)
+                except OSError as error:
+                    if error.errno not in NO_ROOM_ERRORS:
+                        raise
+                    context.note_room(key, is_full=True)
+                    async with self._connected(key):  # The fault is here, so no lease runs out.
+                        with trio.move_on_after(pause_s):
+                            await self._wake_events[key].wait()
+                    pause_s = min(2 * pause_s, NO_ROOM_PAUSES * context.times.retry_s)
         if task is not None and task.spec.terminal is None and task.spec.step is None and not task.has_moved:
             self._ended(task)
 
@@ -380,13 +414,16 @@ class TaskTracker:
         if (download := self._downloads.pop(key, None)) is not None:
             download.close()
         self._wake_events.pop(key, None)
+        self._steps.pop(key, None)
+        self._context.without_room.discard(key)
+        self._confirmed_cancels.discard(key)
 
     async def _wait_for_log(self, at: int) -> LogWriter:
         while True:
             try:
-                return LogWriter(at, self._context.settings.output_bytes_max)
+                return LogWriter(at, self._context.settings.output_bytes_max, NO_ROOM_ERRORS)
             except OSError as error:
-                if error.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE):
+                if error.errno not in (*NO_ROOM_ERRORS, errno.EMFILE, errno.ENFILE):
                     raise
                 _log.warning("the output log of a task cannot be opened and is tried again: %s", error.strerror)
                 await trio.sleep(self._context.times.retry_s)
@@ -397,6 +434,8 @@ class TaskTracker:
         assert task is not None
         if isinstance(fault, PeerFault):
             _log.warning("task %s: %s", task.text_id, fault)
+        if fault.reason == "limit":  # The link is there, but full.
+            self._last_seen.seen(key, self._context.clock().steady_s)
         if not self._is_linked(task.worker):
             self._unlinked[key] = task.worker
         if key in self._sending:
@@ -503,6 +542,8 @@ class TaskTracker:
         ) as channel:
             reply = await receive_message(channel)
             await self._apply_report(task.key, reply)
+        if task.key in self._steps:
+            self._confirmed_cancels.add(task.key)
         return reply if isinstance(reply, TaskReport) else None
 
     async def _send_offer(self, task: Task) -> None:
@@ -639,18 +680,37 @@ class TaskTracker:
             del self._install_ends[next(iter(self._install_ends))]
 
     async def _watch(self, task: Task) -> None:
-        """Follow output, state and result until the task is final or the link is lost."""
-        log, download = self._logs[task.key], self._downloads[task.key]
-        follow = TASK_MESSAGES.encode(Follow(task.key.task, task.key.attempt, log.end, download.end))
-        channel = await self._context.channels.open_channel(task.worker, PURPOSE_FOLLOW.number, follow, bulk=True)
+        """Follow output, state and result until the task is final, its turn is over or the link is lost."""
+        key, outputs = task.key, self._outputs[task.worker]
+        follow = Follow(key.task, key.attempt, self._logs[key].end, self._downloads[key].end)
+        if task.state in ("asking", "accepted") or outputs.borrowed_tokens >= OUTPUTS_MAX // 2:
+            async with self._shared.follow(task, follow) as ready, self._connected(key):
+                await ready.wait()
+            task = self._context.store.get(key) or task
+        if not task.final:
+            async with outputs:
+                await self._receive_output(task, follow)
+
+    async def _receive_output(self, task: Task, follow: Follow) -> None:
+        log, download, outputs = self._logs[task.key], self._downloads[task.key], self._outputs[task.worker]
+        request = TASK_MESSAGES.encode(follow)
+        channel = await self._context.channels.open_channel(task.worker, PURPOSE_FOLLOW.number, request, bulk=True)
         receiver = OutputReceiver(log)
+        turn_end_s = trio.current_time() + TURN_S
+        message = None
         async with self._connected(task.key), closing(channel):
             while True:
-                message = await receive_message(channel)
+                # Each turn gets at least one message, and a result that has begun is not interrupted.
+                gives_way = isinstance(message, Output | TaskReport) and outputs.borrowed_tokens > OUTPUTS_MAX // 2
+                with trio.move_on_at(turn_end_s if gives_way else math.inf) as turn:
+                    message = await receive_message(channel)
+                if turn.cancelled_caught:
+                    return
                 if isinstance(message, Output | OutputGap):
                     if isinstance(message, Output) and not message.offset:
                         record_notice_end(self._context.folder_of(task.key), message.notice_bytes)
                     receiver.take_untrusted(message)
+                    self._context.note_room(task.key, is_full=False)
                     if isinstance(message, Output) and message.install_bytes:
                         self._note_install_output(task.key, message)
                     self._context.signals.wake_output(task.key)
@@ -678,10 +738,16 @@ class TaskTracker:
 
         Raises:
             PeerFault: Part of the result is missing.
+            OSError: The disk is full.
         """
         if not report.result_bytes:
             return None
         if download.end != report.result_bytes:
             raise PeerFault("the other machine reported the end of the task before it had sent the whole result")
         await download.sync()
-        return await import_with_artifacts(self._context, task, report.detail)
+        imported = await import_with_artifacts(self._context, task, report.detail)
+        # Git has no exit code for a full disk.
+        has_failed = imported.result is None or (imported.result.tip and not imported.result.ref)
+        if has_failed and self._context.free_bytes(self._context.folder) < DISK_FREE_BYTES_MIN:
+            raise OSError(errno.ENOSPC, "the result does not fit")
+        return imported

@@ -170,6 +170,7 @@ class TaskContext:
         platforms: System and processor of the machines that were asked for them.
         source_times: Cache of ``_list_sources``: by the last snapshot's indexes, its unsure files and the result.
         extra_commits: Cache of ``read_extra_commit``.
+        without_room: Tasks whose output, result or state waits for room on this machine's disk.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -214,6 +215,7 @@ class TaskContext:
     source_times: dict[object, tuple[set[str], dict[str, str]]] = field(default_factory=dict)
     extra_commits: dict[object, tuple[StoredFiles, bytes]] = field(default_factory=dict)
     builds: KnownBuilds = field(default_factory=KnownBuilds)
+    without_room: set[Key] = field(default_factory=set)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
     ends: TaskEnds = field(default_factory=TaskEnds)
@@ -473,6 +475,14 @@ class TaskContext:
             try:
                 await self.store.put(*tasks)
             except StorageFull:
+                self.note_room(tasks[0].key, is_full=True)
                 await trio.sleep(FULL_DISK_PAUSE_S)
             else:
+                self.note_room(tasks[0].key, is_full=False)
                 return
+
+    def note_room(self, key: Key, *, is_full: bool) -> None:
+        """Record whether the last write for a task has met a full disk."""
+        if is_full != (key in self.without_room):
+            self.without_room.symmetric_difference_update({key})
+            self.signals.wake(key)

@@ -276,10 +276,11 @@ def recorded_folders(connection: Connection, names: Sequence[str]) -> set[str]:
     )
 
 
-def live_tasks(connection: Connection, side: str) -> list[Task]:
+def live_tasks(connection: Connection, side: str, decoded: dict[object, Task] | None = None) -> list[Task]:
     """Read the unfinished tasks of one side, oldest first, without open terminals.
 
-    The queue reads them at every change, so a single query also returns all their transitions.
+    The queue reads them at every change, so a single query also returns all their transitions, and ``decoded``
+    keeps them by their rows until the next call.
     """
     rows = connection.execute(
         f"SELECT {_TASK_COLUMNS}, hop.state, hop.at_ms"
@@ -287,12 +288,16 @@ def live_tasks(connection: Connection, side: str) -> list[Task]:
         " WHERE side = ? AND final = 0 AND terminal = x'' ORDER BY created_ms, task.task, attempt, place",
         (side,),
     )
-    tasks: list[Task] = []
+    decoded = {} if decoded is None else decoded
+    earlier = decoded.copy()
+    decoded.clear()
     for _, group in groupby(rows, key=lambda row: row[1:4]):
-        lines = list(group)
-        hops = tuple(Hop(STATES.index(state), at_ms) for *_, state, at_ms in lines if state is not None)
-        tasks.append(_task(connection, lines[0][:-2], hops))
-    return tasks
+        lines = tuple(group)
+        if lines not in earlier:
+            hops = tuple(Hop(STATES.index(state), at_ms) for *_, state, at_ms in lines if state is not None)
+            earlier[lines] = _task(connection, lines[0][:-2], hops)
+        decoded[lines] = earlier[lines]
+    return list(decoded.values())
 
 
 def terminal_tasks(connection: Connection, side: str) -> list[Task]:
@@ -445,6 +450,7 @@ class TaskStore:
         self._entered = entered
         self._database = database
         self._last_read: tuple[tuple[Key, int], Task | None] | None = None
+        self._live: dict[str, dict[object, Task]] = {REQUESTED: {}, WORKED: {}}
         self.damage: Damaged | None = None
         self.note_project: Callable[[Task], None] = lambda task: None
         self.names_of: Callable[[str], Sequence[str]] = names_of
@@ -584,7 +590,7 @@ class TaskStore:
 
     def live(self, side: str) -> list[Task]:
         """Read the unfinished tasks of one side, oldest first, without open terminals."""
-        return self._database.read(live_tasks, side)
+        return self._database.read(live_tasks, side, self._live[side])
 
     def terminals(self, side: str) -> list[Task]:
         """Read the terminals of one side that were opened and not removed, oldest first."""

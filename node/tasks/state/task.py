@@ -23,7 +23,17 @@ from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
-from node.base.messages.tasks import STATES, AnswerRecord, Hop, Id, TaskReport, TaskSpec, Word, seconds_or_none
+from node.base.messages.tasks import (
+    STATES,
+    AnswerRecord,
+    Hop,
+    Id,
+    TaskReport,
+    TaskSpec,
+    Word,
+    program_words,
+    seconds_or_none,
+)
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
 from node.tasks.state.left_output import left_json
 from node.tasks.state.result import TaskResult, result_json
@@ -227,6 +237,14 @@ class Task:
     def never_started(self) -> bool:
         """True once it is certain that the command has not started and will not."""
         return self.final and self.started_ms is None and self.state != "lost"
+
+    @property
+    def missing_program(self) -> bytes:
+        """The program for lack of which the command has not started; else empty. A file of its tree does not count."""
+        if not (self.never_started and self.reason == "not_found" and self.spec.argv):
+            return b""
+        program = program_words(self.spec.argv)[0]
+        return b"" if program.find(b"/") > 0 else program
 
     @property
     def is_echo(self) -> bool:

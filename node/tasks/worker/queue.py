@@ -14,7 +14,7 @@ import trio
 from mesh.base.db import StorageFull
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
-from node.base.messages.tasks import TaskReport
+from node.base.messages.tasks import STATES, TaskReport
 from node.base.system.open_at import inode_of
 from node.base.wakeup import Wakeup
 from node.inbox.inbox import Inbox
@@ -237,9 +237,18 @@ class TaskQueue:
         """Advance a task's state by an event, and carry out the actions that follow."""
         step = await self._context.advance_worked(key, event)
         await self._perform(step)
-        if Action.SETTLE in step.actions or Action.QUEUE in step.actions:
+        if Action.SETTLE in step.actions and self._kept_nothing_waiting(step.task):
+            # Asking the brakes about every other task would make each cancel in a long queue slow.
+            self._note_wait(key, None)
+            self._number_queue(self._context.store.live(WORKED))
+        elif Action.SETTLE in step.actions or Action.QUEUE in step.actions:
             await self._fill_slots()
         return step
+
+    def _kept_nothing_waiting(self, ended: Task) -> bool:
+        """Check that a task has never had a slot, and that no newer attempt has waited for its end."""
+        had_slot = any(STATES[hop.state] == "starting" for hop in ended.hops)
+        return not had_slot and self._context.store.attempts(ended.key)[-1].key == ended.key
 
     async def _perform(self, step: Transition) -> None:
         for action in step.actions:

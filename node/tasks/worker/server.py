@@ -15,7 +15,7 @@ import trio
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.crypto import Context, verify
 from mesh.base.db import StorageFull
-from mesh.base.errors import Damaged, OurFault, PeerFault, Refused
+from mesh.base.errors import Damaged, OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
 from mesh.base.printable import truncate
@@ -33,17 +33,21 @@ from node.base.messages.tasks import (
     TASK_TAGS,
     Cancel,
     Follow,
+    FollowStates,
     Hop,
     Offer,
     OfferBody,
     Output,
     OutputGap,
+    OutputReady,
     TaskReport,
     TaskSpec,
     TaskUnknown,
     Withdraw,
 )
+from node.base.peers.channels import expected, receive_message
 from node.base.peers.purposes import PURPOSE_CANCEL
+from node.base.supervisor import contained
 from node.tasks.agent.config import CONFIG, read_config_untrusted
 from node.tasks.agent.setup import check_agent
 from node.tasks.launcher.executor_handle import prepare_folder
@@ -73,6 +77,8 @@ NEVER_MAX = 100
 """Tasks of one requester that were cancelled before their offer arrived; a further cancel of this kind is refused until
 old ones are deleted.
 """
+FOLLOWED_MAX = 512
+"""Tasks on a requester's shared channel; twice as many as it can have unfinished."""
 CLOCK_SLACK_MS = 60_000
 """Difference between the clocks of two machines that is tolerated when an offer's expiry is checked."""
 NEVER_MS = 2 * (OFFER_LIFE_MS_MAX + CLOCK_SLACK_MS)
@@ -177,6 +183,7 @@ class TaskServer:
         self._delete = delete
         self._queue = queue
         self._receiving: set[str] = set()
+        self._sharing: dict[NodeId, trio.CancelScope] = {}
         self.partial_packs = PartialPacks()
         self._recording = trio.Lock()
         self._trees_of_others = trio.CapacityLimiter(TREES_OF_OTHERS_MAX)
@@ -193,6 +200,8 @@ class TaskServer:
             await self._handle_offer(channel, message)
         elif isinstance(message, Follow):
             await self._send_output(channel, message)
+        elif isinstance(message, FollowStates):
+            await self._send_states(channel)
         elif isinstance(message, Cancel):
             await self._handle_cancel(channel, message)
 
@@ -420,8 +429,35 @@ class TaskServer:
         step = await self._queue.advance(key, WithdrawAsked())
         await channel.send(TASK_MESSAGES.encode(self._queue.report(step.task)))
 
-    async def _send_output(self, channel: Channel, follow: Follow) -> None:
-        """Stream a task's output from an offset on, and its state whenever it changes, until the task has ended."""
+    async def _send_states(self, channel: Channel) -> None:
+        """Report the states of the tasks that a requester names. Its new channel of this kind ends the one before."""
+        followed: set[tuple[bytes, int]] = set()
+
+        async def report(follow: Follow) -> None:
+            # The task's own channel meets the same error, and there it ends no other task's reports.
+            with contained("the reports of a task", but=(Unreachable,)):
+                await self._send_output(channel, follow, only_states=True)
+            followed.remove((follow.task, follow.attempt))
+            await channel.send(TASK_MESSAGES.encode(OutputReady(follow.task, follow.attempt)))
+
+        async with trio.open_nursery() as nursery:
+            if channel.peer in self._sharing:
+                self._sharing[channel.peer].cancel()
+            self._sharing[channel.peer] = nursery.cancel_scope
+            while (message := await receive_message(channel)) is not None:
+                follow = expected(Follow, message)
+                if len(nursery.child_tasks) >= FOLLOWED_MAX:
+                    raise PeerFault("the other machine follows too many tasks")
+                if (follow.task, follow.attempt) not in followed:
+                    followed.add((follow.task, follow.attempt))
+                    nursery.start_soon(report, follow)
+            nursery.cancel_scope.cancel()
+
+    async def _send_output(self, channel: Channel, follow: Follow, *, only_states: bool = False) -> None:
+        """Stream a task's output from an offset on, and its state whenever it changes, until the task has ended.
+
+        With ``only_states``, return as soon as there is more to send than the state of an unfinished task.
+        """
         context = self._context
         key = Key(WORKED, channel.peer, TaskId(follow.task), follow.attempt)
         if (task := context.store.get(key)) is not None and (cluster := context.clusters.named.get(task.spec.cluster)):
@@ -429,19 +465,25 @@ class TaskServer:
 
             await wait_for_folder(context, task, cluster, lambda why: None)
         with context.opened(context.store.get(key)) as at, closing(LogReader(at, follow.offset)) as reader:
-            await self._send_pieces(channel, follow, key, reader, at)
+            await self._send_pieces(channel, follow, key, reader, at, only_states=only_states)
 
-    async def _send_pieces(self, channel: Channel, follow: Follow, key: Key, reader: LogReader, at: int) -> None:
+    async def _send_pieces(
+        self, channel: Channel, follow: Follow, key: Key, reader: LogReader, at: int, *, only_states: bool
+    ) -> None:
         context = self._context
         last_report: TaskReport | None = None
         install_end = OFFSET_MAX
         while True:
             changed, state_changed = context.signals.next_output(key), context.signals.next(key)
             task = context.store.get(key)
+            if only_states and (task is None or task.final):
+                return
             if task is None:
                 await channel.send(TASK_MESSAGES.encode(TaskUnknown(follow.task, follow.attempt)))
                 return
             pieces = reader.read_to(task.output_bytes) if task.final else reader.read()
+            if only_states and pieces:
+                return
             if pieces and install_end == OFFSET_MAX:
                 install_end = find_install_end(at, task.spec)
             for piece in pieces:

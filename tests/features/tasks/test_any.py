@@ -18,9 +18,13 @@ import pytest
 from mesh.replica.replica import Replica
 from node.base.messages.tasks import AskCapacity
 from node.base.operations.protocol import NOTE
+from node.base.operations.task_command import PARTS_MAX
 from node.tasks.requester import given_up, mover
+from node.tasks.several.plan import MACHINES_MAX
 from node.tasks.state.events import CancelAsked
+from node.tasks.worker.admission import WAITING_MAX
 from node.tasks.worker.capacity import CapacityServer
+from node.tasks.worker.runner import TaskRunner
 from node.tasks.worker.server import TaskServer
 from tests.fakes.overlays import until as until_true
 from tests.features.fleet import open_network
@@ -100,8 +104,9 @@ def pool(machines: Pool) -> Iterator[Pool]:
     yield machines
     machines.full.clear()
     for row in machines.laptop.ask("task", "list"):
-        machines.laptop.ask("task", "cancel", row["task"])
-        machines.laptop.run("wait", row["task"], code=None)
+        if row["state"] not in ("done", "cancelled"):
+            machines.laptop.ask("task", "cancel", row["task"])
+            machines.laptop.run("wait", row["task"], code=None)
     until("the inbox is empty", lambda: not machines.laptop.ask("inbox"))
 
 
@@ -250,6 +255,60 @@ def test_a_task_that_is_refused_for_lack_of_room_moves(pool: Pool, monkeypatch: 
     monkeypatch.undo()
     assert pool.laptop.ask("task", "retry", task)["name"] == other
     assert pool.laptop.ask("wait", task)["state"] == "done"
+
+
+def test_a_task_leaves_a_worker_that_lacks_its_program(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    program, launch = tmp_path / "tool", TaskRunner.run
+
+    async def install_on_tower(runner, key):
+        program.unlink(missing_ok=True)
+        if runner._context.directory.me.name == "tower":
+            program.symlink_to(shutil.which("true"))
+        await launch(runner, key)
+
+    blocker = pool.occupy("tower")
+    monkeypatch.setattr(TaskRunner, "run", install_on_tower)
+    first = pool.send("any", "--", str(program))
+    until("it has moved", lambda: pool.listed(first)["name"] == "tower")
+    second = pool.send("any", "--", str(program))
+    assert pool.listed(second)["name"] == "tower", "although mini is idle"
+    pool.laptop.run("run", "mini", "--", str(program), code=127)
+    pool.laptop.ask("task", "cancel", blocker)
+    assert pool.laptop.ask("wait", first)["moved_from"] == [{"name": "mini", "reason": "not_found"}]
+    assert pool.laptop.ask("wait", second)["moved_from"] == []
+
+
+def test_only_a_missing_program_moves_and_the_inbox_offers_it_again(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "(it lacks the program)" in pool.laptop.run("run", "any", "--", "no-such-tool", code=127).err
+    for command in (["sh", "-c", "no-such-tool"], ["./no-such-file"]):
+        assert pool.laptop.lines("run", "any", "--", *command, code=127)[-1]["attempt"] == 1
+    assert pool.reaches(pool.send("any", "--", "no-such-tool"), "failed")["attempt"] == 2
+    assert "retry" in pool.item("did not finish: not started")["options"]
+    monkeypatch.setattr(mover, "LACKING_MAX", 1)
+    assert pool.laptop.lines("run", "any", "--", "no-such-tool", code=127)[-1]["attempt"] == 1
+
+
+def test_control_finds_room_beside_all_tasks_that_a_worker_takes(pool: Pool) -> None:
+    blocker = pool.occupy("mini")
+    send = partial(operate, pool.laptop, "run", node="mini", argv=["true"], detach=True)
+    waiting = [send()["task"] for _ in range(WAITING_MAX - 1)]
+    pool.reaches(waiting[-1], "accepted")
+    assert pool.reaches(send()["task"], "refused")["reason"] == "queue_full"
+    assert pool.laptop.run("session", "search", "anything", code=None).err.count("mini") == 0
+    assert pool.laptop.run("task", "cancel", *waiting).out == "".join(f"{task} is cancelled\n" for task in waiting)
+    said = pool.laptop.run("task", "cancel", blocker).out
+    assert said in (f"{blocker} is being cancelled; mini has confirmed it\n", f"{blocker} is cancelled\n")
+
+
+def test_a_run_has_a_limited_number_of_machines_and_parts(pool: Pool) -> None:
+    refusal = pool.laptop.run("run", ",".join(["mini"] * (MACHINES_MAX + 1)), "--split", "--", "true", code=None)
+    assert f"at most {MACHINES_MAX} machines" in refusal.err
+    refusal = pool.laptop.run("run", "mini,tower", "--split", "--parts", str(PARTS_MAX + 1), "--", "true", code=None)
+    assert str(PARTS_MAX) in refusal.err
 
 
 def test_the_inbox_names_unseen_ends_and_retries_only_what_never_started(pool: Pool, tmp_path: Path) -> None:

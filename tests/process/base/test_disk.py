@@ -114,6 +114,28 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small disk")
+def test_output_and_result_wait_for_room_on_the_requester(network: Network, tmp_path: Path) -> None:
+    node, worker = network.node("cramped"), network.node("roomy").up("--runs", "mine")
+    with private_disk(node):
+        node.up()
+        worker.ask("join", node.ask("invite", "--trust")["link"])
+        until("linked", lambda: node.sees(worker) and worker.sees(node))
+        wait = f"until [ -e {tmp_path}/go ]; do sleep 0.05; done"
+        scripts = (f"{wait}; seq 50000", f"{wait}; head -c 300000 /dev/urandom > made")
+        folder = repository(node)
+        tasks = [node.ask("run", "roomy", "--detach", "--", "sh", "-c", one, cwd=folder)["task"] for one in scripts]
+        until("both run", lambda: [row["state"] for row in node.ask("task", "list")] == ["running"] * 2)
+        ballast = fill(node)
+        (tmp_path / "go").touch()
+        until("both say so", lambda: node.run("task", "list").out.count("running, disk full") == 2)
+        on_disk(node, "rm", str(ballast))
+        printed, changed = (node.ask("wait", task) for task in tasks)
+        assert (printed["state"], changed["state"], changed["result"]["files_changed"]) == ("done", "done", 1)
+        assert node.run("logs", tasks[0]).out.endswith("".join(f"{number}\n" for number in range(1, 50_001)))
+        worker.end()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small disk")
 def test_a_first_start_on_a_full_and_on_a_read_only_disk_says_so_and_a_later_one_is_whole(network: Network) -> None:
     node = network.node("tiny")
     with private_disk(node):

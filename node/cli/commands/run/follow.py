@@ -447,7 +447,9 @@ def print_event(console: Console, event: Mapping[str, object], known: Mapping[st
 def _print_state(console: Console, event: Mapping[str, object], name: str) -> None:
     """Print what a task waits for; with ``-v`` also every other state."""
     state = event.get("state")
-    if state in ("queued", "offered", "accepted", "starting") and event.get("detail"):
+    if event.get("reason") == "disk_full":
+        console.note(shown(event.get("detail")))
+    elif state in ("queued", "offered", "accepted", "starting") and event.get("detail"):
         console.note(f"waiting for {shown(name) or 'that machine'}: {shown(event['detail'])}")
     elif state == "queued" and event.get("linked") is False:
         console.note(f"trying to reach {shown(name) or 'that machine'}, which is not connected")

@@ -17,7 +17,7 @@ from node.cli.names.any_name import with_any_name
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.several_ids import for_each_id
 from node.cli.shared.tasks.task_id import add_task_id, task_id
-from node.cli.shared.tasks.task_report import HEADS, STATES, details, row, state, what
+from node.cli.shared.tasks.task_report import HEADS, STATES, cancel_text, details, row, state, what
 from node.cli.shared.tasks.unclaimed import unclaimed_lines
 from node.cli.table import machine, print_table
 
@@ -131,17 +131,12 @@ def _cancel(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_cancelled(console: Console, found: replies.Task | replies.KilledTerminal) -> None:
-    over = found["state"] in FINAL
     task = found["task"][:12] if console.on_terminal else found["task"]
     if found.get("run_cancelled"):
-        console.line(f"the run of {shown(task)} is being cancelled, with all its parts")
-        return
-    console.line(
-        f"{shown(task)} "
-        + (f"is {shown(found['state'])}" if over else "will be cancelled as soon as its machine gets the request")
-    )
-    if not over and found.get("reason") == "version":
-        console.warn(shown(f"it was not reached: {found.get('detail')}"))
+        waits = "" if found.get("cancel_confirmed") else "; a machine has not confirmed it yet"
+        console.line(f"the run of {shown(task)} is being cancelled, with all its parts{waits}")
+    else:
+        console.line(shown(f"{task} {cancel_text(found)}"))
 
 
 def _retry(arguments: argparse.Namespace, console: Console) -> int:

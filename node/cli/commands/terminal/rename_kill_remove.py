@@ -11,6 +11,7 @@ from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.names.any_name import with_any_name
 from node.cli.set_aside import print_set_aside
+from node.cli.shared.tasks.task_report import cancel_text
 
 ID_HELP = "name or id of a terminal, also as MACHINE:NAME"
 
@@ -68,14 +69,7 @@ def _kill(arguments: argparse.Namespace, console: Console) -> int:
     found = _order(console, "kill", arguments.id)
     if "terminal" in found:
         return _report(console, found, f"ended {found['title']} on {found['name']}")
-    return _report(
-        console,
-        found,
-        f"{found['task']} "
-        + (
-            f"is {found['state']}" if found["ended_at"] else "will be cancelled as soon as its machine gets the request"
-        ),
-    )
+    return _report(console, found, f"{found['task']} {cancel_text(found)}")
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from mesh.base.printable import duration
 from node.base import replies
-from node.base.operations.protocol import NOTE
+from node.base.operations.protocol import FINAL, NOTE
 from node.base.operations.task_command import split_shard, why_moved
 from node.cli.console import age, counted, dollars, size
 from node.cli.shared.tasks.left_output import output_lines
@@ -32,7 +32,7 @@ HEADS = (
 STATES = (
     *("queued", "offered", "asking", "accepted", "starting", "running"),
     *("done", "failed", "cancelled", "timed_out", "refused", "lost"),
-    *("waits for approval", "waits for an answer", "unreachable", "cancelling"),
+    *("waits for approval", "waits for an answer", "unreachable", "cancelling", "disk full"),
 )
 """The states of a task, and the further words of :func:`state`."""
 
@@ -72,11 +72,23 @@ def state(task: replies.Task) -> str:
         return "waits for approval"
     if (unheard_s := task.get("unheard_s")) and unheard_s >= UNHEARD_S:
         return f"{word}, unreachable {age(unheard_s)}"
+    if task.get("reason") == "disk_full" and word not in FINAL:
+        return f"{word}, disk full"
     if word == "accepted" and task.get("ahead"):
         return f"queued behind {task['ahead']}"
     if task.get("asks"):
         return f"{word}, waits for an answer"
     return f"{word}, cancelling" if task.get("cancel_requested") and word in ("starting", "running") else word
+
+
+def cancel_text(task: replies.Task) -> str:
+    """Say what a cancel has done so far; the text follows the task's id."""
+    if task["state"] in FINAL:
+        return f"is {task['state']}"
+    if task.get("cancel_confirmed"):
+        return f"is being cancelled; {task['name']} has confirmed it"
+    why = task["detail"] if task.get("reason") == "version" else "it gets the request as soon as it can be reached"
+    return f"is not cancelled yet: {task['name']} has not confirmed it; {why}"
 
 
 def took(task: replies.Task, now: datetime) -> str | None:

@@ -78,6 +78,7 @@ CHANNELS: dict[str, dict[str, Effect]] = {
     "hole punch": {"hole_punch.Punch": CARRIES},
     "task offer": {"tasks.Offer": STARTS_TASK},
     "task output": {"tasks.Follow": OWN},
+    "task states": {"tasks.FollowStates": OWN, "tasks.Follow": OWN},
     "task cancellation": {"tasks.Cancel": OWN, "tasks.Withdraw": OWN},
     "answer": {"tasks.Answer": Guarded("what the item needs; see ITEMS")},
     "capacity": {"tasks.AskCapacity": READS},
@@ -188,7 +189,7 @@ REPLIES = {
     "start": "OrderFailed StartOffer TerminalStarted",
     "sync": "OfferChunk OfferReply",
     "tasks": """
-        Answered Capacity InputChunk InputTaken Lent Output OutputGap PackChunk PackEnd ResultChunk
+        Answered Capacity InputChunk InputTaken Lent Output OutputGap OutputReady PackChunk PackEnd ResultChunk
         ResultTaken StepFileChunk TaskReport TaskUnknown TtyState Values WantPack WantStepFiles
     """,
     "terminals": "OrderDone OrderFailed ResultChunk ResultTaken",

@@ -172,8 +172,8 @@ async def test_waiting_channels_beyond_the_limit_are_refused() -> None:
 async def test_too_many_channels_are_an_error_of_the_opener_and_closed_ones_free_their_place() -> None:
     async with open_links() as (near, far):
         opened = []
-        for _ in range(CHANNELS_EACH_MAX):
-            opened.append(await near.open_channel(1, b""))
+        for purpose in range(CHANNELS_EACH_MAX):
+            opened.append(await near.open_channel(purpose, b""))
             await far.incoming.receive()
         with pytest.raises(Unreachable, match="too many"):
             await near.open_channel(1, b"")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 
 import pytest
 from hypothesis import given, settings
@@ -34,6 +35,7 @@ from mesh.link.frames import (
 from mesh.link.mux import (
     BULK_WINDOW_BYTES,
     CHANNELS_EACH_MAX,
+    RESERVED_BYTES,
     STREAM_QUEUE_BYTES_MAX,
     WINDOW_BYTES,
     WINDOWS_BYTES_MAX,
@@ -182,10 +184,10 @@ def test_the_queue_of_a_stream_is_limited() -> None:
 
 def test_at_most_half_of_the_channels_belong_to_each_side() -> None:
     a, b = pair()
-    for _ in range(CHANNELS_EACH_MAX):
-        a.open_channel(1, b"")
+    for purpose in range(CHANNELS_EACH_MAX):
+        a.open_channel(purpose, b"")
     with pytest.raises(Refused) as caught:
-        a.open_channel(1, b"")
+        a.open_channel(CHANNELS_EACH_MAX, b"")
     assert caught.value.reason == "limit"
     settle(a, b)
     with pytest.raises(PeerFault, match="too many"):
@@ -194,13 +196,27 @@ def test_at_most_half_of_the_channels_belong_to_each_side() -> None:
 
 def test_windows_together_are_bounded_and_the_next_channel_is_refused() -> None:
     a, b = pair()
-    for _ in range(WINDOWS_BYTES_MAX // BULK_WINDOW_BYTES - 1):
+    for _ in range((WINDOWS_BYTES_MAX - RESERVED_BYTES) // BULK_WINDOW_BYTES - 1):
         b.open_channel(1, b"", bulk=True)
     last = [a.open_channel(1, b"", bulk=True), a.open_channel(1, b"", bulk=True)]
     events = settle(a, b)
     ended = [e for e in events if isinstance(e, ChannelEnded)]
     assert [e.channel for e in ended if e.channel % 2] == last[1:]
     assert "too many" in ended[-1].reason
+
+
+@pytest.mark.parametrize("bulk", [False, True])
+def test_work_of_both_sides_leaves_room_for_a_request_of_another_purpose(bulk: bool) -> None:
+    a, b = pair()
+    work = (64, 65, 81, 94, 97, 122, 170, 180, 190, 252, 482)
+    for purpose in work:
+        for side in (a, b):
+            with suppress(Refused):
+                while True:
+                    side.open_channel(purpose, b"", bulk=bulk)
+            settle(a, b)
+    requests = {a.open_channel(66, b"cancel"), b.open_channel(67, b"answer")}
+    assert {event.channel for event in settle(a, b) if isinstance(event, ChannelOpened)} == requests
 
 
 def test_close_in_order_comes_behind_the_last_message_and_frees_the_number() -> None:
@@ -245,8 +261,8 @@ def test_a_sender_blocked_on_credit_is_not_stuck_when_the_other_side_closes_in_o
     b.consume(channel, FRAME_COST_BYTES)
     settle(a, b)
     assert channel in b.take_writable()
-    for _ in range(CHANNELS_EACH_MAX):
-        a.open_channel(1, b"")
+    for purpose in range(CHANNELS_EACH_MAX):
+        a.open_channel(purpose, b"")
 
 
 def test_data_on_a_channel_we_closed_is_dropped_and_its_credit_returned() -> None:
@@ -311,6 +327,7 @@ class Conversation(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
+        self.opened = 0
         self.sides = pair()
         self.wire: tuple[deque[bytes], deque[bytes]] = (deque(), deque())
         self.sent: dict[tuple[int, int], list[bytes]] = {}
@@ -332,12 +349,14 @@ class Conversation(RuleBasedStateMachine):
         if self.sides[side].send_message(body, control=control):
             self.keep(side, CONTROL_STREAM if control else GOSSIP_STREAM, body)
 
+    @precondition(lambda self: self.opened < (WINDOWS_BYTES_MAX - RESERVED_BYTES) // BULK_WINDOW_BYTES)
     @rule(side=st.integers(0, 1), size=SIZES, bulk=st.booleans())
     def open_channel(self, side: int, size: int, bulk: bool) -> None:
         body = self.body(size)
         number = self.sides[side].open_channel(9, body, bulk=bulk)
         self.keep(side, number, body)
         self.open[side].add(number)
+        self.opened += 1
 
     @precondition(lambda self: any(self.open))
     @rule(pick=st.randoms(use_true_random=False), size=SIZES, count=st.integers(1, 8))
@@ -419,7 +438,8 @@ def test_channels_that_open_and_close_in_any_order_free_their_places(data: st.Da
             sides[data.draw(st.integers(0, 1))].close_channel(number, data.draw(st.sampled_from(["", "why"])))
         else:
             side = data.draw(st.integers(0, 1))
-            opened.append((side, sides[side].open_channel(1, b"x", bulk=data.draw(st.booleans()))))
+            with suppress(Refused):
+                opened.append((side, sides[side].open_channel(1, b"x", bulk=data.draw(st.booleans()))))
         if data.draw(st.booleans()):
             settle(a, b)
     settle(a, b)
@@ -427,6 +447,6 @@ def test_channels_that_open_and_close_in_any_order_free_their_places(data: st.Da
         a.close_channel(number)
     settle(a, b)
     for side in sides:
-        for _ in range(CHANNELS_EACH_MAX // 2):
-            side.open_channel(1, b"")
+        for purpose in range(CHANNELS_EACH_MAX // 2):
+            side.open_channel(purpose, b"")
     settle(a, b)

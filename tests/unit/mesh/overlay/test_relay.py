@@ -14,6 +14,7 @@ from mesh.base.errors import Unreachable
 from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.overlay import relay as relaying
 from mesh.overlay import relay_routes as circuits
+from mesh.overlay.overlay import INCOMING_WAITING_MAX
 from mesh.overlay.relay_routes import RefusalReason, read_answer_untrusted
 from mesh.records.certificates import Expulsion
 from mesh.records.kinds import EXPULSION, LESSON, Role
@@ -141,6 +142,17 @@ async def test_a_relay_has_no_cap_for_its_owner_and_a_mere_relay_none_for_its_in
         relay: [name for name in ("one", "mini", "tower") if circuits.is_uncapped(certificates, ids[relay], ids[name])]
         for relay in ids
     } == {"tower": ["tower"]} | {relay: ["one", "mini"] for relay in ("one", "mini", "vps", "hosted")}
+
+
+async def test_channels_that_no_service_has_taken_are_limited(tmp_path: Path):
+    async with open_line(tmp_path) as (left, between, right):
+        await linked(left, between, right)
+        inbox = between.overlay.incoming(PURPOSES)
+        for count in range(1, INCOMING_WAITING_MAX + 1):
+            await left.overlay.open_channel(between.id, PURPOSES[0], b"")
+            await until(lambda count=count: inbox.statistics().current_buffer_used == count)
+        with pytest.raises(Unreachable, match="busy"):
+            await (await left.overlay.open_channel(between.id, PURPOSES[0], b"")).receive()
 
 
 async def test_a_key_overtakes_an_upload_that_is_stuck_at_the_relay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

@@ -37,9 +37,8 @@ from node.base.peers.purposes import PURPOSE_ANSWER, PURPOSE_CANCEL, PURPOSE_FOL
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.service import Tasks
 from node.tasks.state.approval_request import OPEN_ASKS_MAX
-from node.tasks.state.store import put_tasks
 from node.tasks.state.task import WORKED, Key, Task
-from node.tasks.worker.admission import LEFT_BYTES_MAX, WAITING_MAX
+from node.tasks.worker.admission import KEPT_MAX, LEFT_BYTES_MAX, WAITING_MAX
 from node.tasks.worker.server import NEVER_MAX, NEVER_MS, TREES_OF_OTHERS_MAX, read_offer_untrusted
 from tests.fakes.channels import TASK_PURPOSES
 from tests.fakes.machines import MESH, Fleet, Machine
@@ -244,8 +243,7 @@ async def test_an_unknown_task_is_reported_as_unknown(tmp_path: Path):
         )
 
 
-async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("node.tasks.worker.admission.KEPT_MAX", kept := 300)
+async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path):
     async with rogue(tmp_path) as r:
         spec = TaskSpec(1, (b"true",), "", None, None, 60)
         waiting = [
@@ -266,14 +264,18 @@ async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path, monkeypatc
         assert await r.offer() == ("refused", "queue_full")
         store._database.write_now(lambda c: c.execute("UPDATE task SET state = 'refused', final = 1"))
         assert (await r.offer())[0] in ("starting", "running", "done")
-        many = (
-            dataclasses.replace(
-                waiting[0], state="refused", key=dataclasses.replace(waiting[0].key, task=TaskId(n.to_bytes(16, "big")))
+
+        def fill(connection) -> None:
+            columns = [row[1] for row in connection.execute("PRAGMA table_info(task)") if row[1] != "task"]
+            copy = (
+                f"INSERT INTO task (task, {', '.join(columns)}) SELECT ?, {', '.join(columns)} FROM task WHERE task = ?"
             )
-            for n in range(1_000, 1_000 + kept)
-        )
-        store._database.write_now(lambda c: put_tasks(c, many))
-        assert await r.offer(task=b"u" * 16) == ("refused", "ledger_full")
+            ids = (n.to_bytes(16, "big") for n in range(WAITING_MAX + 2, KEPT_MAX))
+            connection.executemany(copy, [(id_, waiting[0].key.task) for id_ in ids])
+
+        store._database.write_now(fill)
+        assert (await r.offer(task=b"u" * 16))[0] != "refused"
+        assert await r.offer(task=b"v" * 16) == ("refused", "ledger_full")
 
 
 async def test_simultaneous_requests_for_approval_are_limited_too(tmp_path: Path):

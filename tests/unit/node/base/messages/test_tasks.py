@@ -69,6 +69,8 @@ def test_numbers_are_fixed():
         78: "WantStepFiles",
         79: "StepFileChunk",
         80: "Withdraw",
+        81: "FollowStates",
+        82: "OutputReady",
         92: "AskCapacity",
         93: "Capacity",
         94: "Lend",

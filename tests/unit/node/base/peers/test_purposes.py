@@ -31,7 +31,7 @@ from tests.process.nodes import ROOT
 
 NUMBERS = {one.number for one in PURPOSES}
 FROZEN = ("circuit", "observed address", "hole punch", "key rotation", "update")
-FOR_OTHER_PEOPLE = {20, 26, 27, 32, 64, 65, 66, 67, 92, 94, 97, 122, 262, 425}
+FOR_OTHER_PEOPLE = {20, 26, 27, 32, 64, 65, 66, 67, 81, 92, 94, 97, 122, 262, 425}
 """Circuits, new keys, tasks, about which the worker's policy decides, and projects, about which shares or a host do."""
 OF_ANYBODYS_ROLE = {"admin": 40, "relay": 41}
 OF_ANY_ROLE = {199, 245, 250, 420}
