@@ -158,7 +158,7 @@ class Contexts:
             party.project or None,
             party.role or None,
             text,
-            lessons.lessons,
+            list(lessons.lessons),
             last["message"] if last else None,
             pauses,
             [{"claim": one.id, "mode": one.mode, "paths": list(one.paths[:LISTED_MAX])} for one in claims],

@@ -170,14 +170,12 @@ def test_real_sessions_show_that_a_lesson_fails_and_status_counts_the_rest(tmp_p
             return next((request for request in requests if words in request), "")
 
         terminal = agents.terminal("claude", shop)
-        taught = 0
-        for number in range(10):  # A hook does not wait for a busy node, and such a session must not count.
+        for number in range(2):
+            if number:
+                terminal.prompt("/clear")
             terminal.prompt(f"{TYPED} in round {number}")
-            taught += LESSON in until("the model is asked", partial(request_with, f"in round {number}"))
+            assert LESSON in until("the model is asked", partial(request_with, f"in round {number}"))
             terminal.wait_said("done")
-            if taught == 2:
-                break
-            terminal.prompt("/clear")
         terminal.prompt("ASK Which? / This / That", "SAY understood")
         terminal.wait("take That")
         terminal.press_until("3", lambda: "\u276f 3." in terminal.screen())

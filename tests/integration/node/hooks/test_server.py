@@ -254,12 +254,12 @@ async def test_ranks_order_observers_and_texts_whatever_the_order_of_their_addin
     async with serving(home) as (hooks, _):
         for rank in reversed(server.ObserverRank):
             hooks.observe(lambda _, rank=rank: seen.append(rank), rank)
-        for name in ("CHECKPOINT", "LESSONS", "HANDOFF"):
+        for name in ("CHECKPOINT", "MEMORY", "HANDOFF"):
             hooks.add_responder("SessionStart", partial(respond, name), server.ReplyRank[name])
         ours, theirs = trio.socket.socketpair()
         with ours:
             report = {"agent": "claude", "name": "SessionStart", "session": "s", "parents": [], "waits": True}
             await ours.send(json.dumps(report).encode() + b"\n")
             await hooks.serve(trio.SocketStream(theirs))
-            assert json.loads(await ours.recv(1000))["text"] == "HANDOFF\n\nCHECKPOINT\n\nLESSONS"
+            assert json.loads(await ours.recv(1000))["text"] == "HANDOFF\n\nCHECKPOINT\n\nMEMORY"
     assert seen == list(server.ObserverRank)
