@@ -280,6 +280,7 @@ def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     agent.event("UserPromptSubmit", prompt="Go on").wait()
     page.find(".detail .badge", "working")
     page.type(".say textarea", "and the licence")
+    page.click(".say label", "Wait for the turn's end")
     page.click(".say button", "Send")
     page.find(".say", "Queued")
     agent.process.kill()

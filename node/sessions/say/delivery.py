@@ -459,6 +459,10 @@ class SayDelivery:
     async def _submit(self, key: Key, entry: Entry) -> None:
         """Give a message to the mod, or to the running turn of an agent that has its own way for that."""
         try:
+            if not entry.steers:
+                await trio.sleep_until(self.delivery.goes_on_until_s(key))
+            if entry.message.phone:
+                await self.mute_lessons(key)
             if entry.way == BY_MOD:
                 await self._give_to_mod(key, entry)
             else:
@@ -477,10 +481,6 @@ class SayDelivery:
         self.messages.notify()
 
     async def _give_to_mod(self, key: Key, entry: Entry) -> None:
-        if not entry.steers:
-            await trio.sleep_until(self.delivery.goes_on_until_s(key))
-        if entry.message.phone:
-            await self.mute_lessons(key)
         if self.delivery.is_paused(key) or not (entry.steers or self._may_wake(key)):
             entry.way, entry.steers = "", False
             self._finish([entry], "queued")
