@@ -4,6 +4,7 @@ arrived.
 
 from __future__ import annotations
 
+import glob
 import json
 import os
 import re
@@ -46,11 +47,11 @@ def begin(laptop: Machine, agent: str, *steps: str) -> tuple[Path, str, str]:
 
 def wait_written(machine: Machine, session: str, reply: str) -> None:
     """Wait until a running agent has written a reply, which it does a moment after showing it."""
+    # Unlike that of Path, this glob passes over a folder that vanishes, such as a lock of Claude Code.
+    pattern = f"{machine.node.user}/.c*/**/*{session}.jsonl"
     until(
         "the reply is on the disk",
-        lambda: any(
-            f'"text":"{reply}"' in path.read_text() for path in machine.node.user.glob(f".c*/**/*{session}.jsonl")
-        ),
+        lambda: any(f'"text":"{reply}"' in Path(path).read_text() for path in glob.glob(pattern, recursive=True)),
     )
 
 
