@@ -306,3 +306,14 @@ def test_a_tab_in_the_background_notifies_once_and_opens_the_request(page: Page,
     page.find(".request", "make news")
     assert browser.evaluate("shown.map(one => one.title)") == ["Waiting for you on mini"]
     assert browser.evaluate("navigator.serviceWorker.getRegistrations()") == []
+
+
+def test_sessions_that_ended_their_turn_with_a_question_share_one_row(page: Page, machines: list[Node]):
+    for node in machines:
+        Agent(node, node.user, "Mend the log").reply("I changed nothing. Should I drop the broken lines?").write("idle")
+    page.go("inbox")
+    page.find(".row.task", "and 1 more")
+    assert page.count(".row.task[href*=sessions]") == 1
+    assert not page.has(".empty", "Nothing is waiting")
+    page.click(".row.task", "asks you")
+    page.find("main", "Should I drop the broken lines?")
