@@ -34,6 +34,8 @@ _PROMPTS = ("permission", "question")
 """Kinds of items for which an agent stands still; they are listed first."""
 _RUNS = "runs"
 """Key of the one line that stands for the results of all plain runs."""
+_ASKING = "asking"
+"""Key of the one line for all sessions whose turn ended with a question."""
 
 Item = dict[str, Any]
 
@@ -90,6 +92,7 @@ class InboxPane(ListPane):
         self._answers = Answers(client, self, self.draw)
         self._unheard = ""
         self._ready: dict[str, Item] = {}
+        self._asking = 0
         self._lists_runs = False
         self._pinned = LineView(classes="list detail")
         """Repeats the choices below a text that is too long to show them."""
@@ -105,6 +108,10 @@ class InboxPane(ListPane):
                 self._ready = {one["id"]: one for one in await self.client.call("ready", {"all": True})}
                 if self._items is not None:
                     self._take(list(self._items.values()))
+                self._asking = sum(
+                    bool(row.get("asks")) for row in await self.client.call(replies.FLEET, {"own": True})
+                )
+                self.draw()
             await asyncio.sleep(POLL_S)
 
     async def follow(self) -> None:
@@ -170,6 +177,8 @@ class InboxPane(ListPane):
             if runs := self._runs():
                 cells = {key: row for key, row in cells.items() if key not in runs}
                 cells[_RUNS] = "results", "", "", f"{counted(len(runs), 'run')} left changes"
+            if self._asking:
+                cells[_ASKING] = "question", "", "", f"{counted(self._asking, 'session')} asked you a question"
         self.entries.display = bool(cells)
         self.entries.show(self.table(_HEADS, list(cells.values()), cells)[1:])
 
@@ -186,6 +195,8 @@ class InboxPane(ListPane):
             lines = list(map(self._as_answered, lines))
         elif ready := self._chosen_ready():
             lines = _ready_lines(self.with_usual_project(ready), self.machine_name(ready))
+        elif self.entries.item == _ASKING:
+            lines = [Line("Their turns have ended. Any prompt answers; `hivemesh fleet report` shows the questions.")]
         elif self.entries.item == _RUNS:
             lines = [Line("Commands that you ran on other machines changed files there. None of it is applied here.")]
         else:

@@ -9,9 +9,10 @@ export function waitingRow(key, href, title, facts, word, since, said) {
   return h("li", { key },
     h("a.row.task", { href, "data-row": true },
       dot("needs_you"),
-      h("span.what", h("span.line.title", title), meta(...facts), said && h("span.words.dim", said)),
+      h("span.what", h("span.line.title", title), meta(...facts)),
       h("span.toned.number.amber", word),
-      h("span.dim.number", age(since))));
+      h("span.dim.number", age(since)),
+      said && h("span.words.dim", said)));
 }
 
 export const readyRows = () =>
@@ -27,6 +28,6 @@ export const readyRows = () =>
 export function askingRow() {
   const [first, ...more] = state.sessions.filter((row) => row.asks && row.status !== "ended");
   if (!first) return null;
-  const facts = [machineName(first), projectName(first), more.length > 0 && `and ${more.length} more`];
+  const facts = [machineName(first), more.length > 0 && `and ${more.length} more`];
   return waitingRow("asking", sessionLink(first), sessionTitle(first), facts, "asks you", first.since);
 }
