@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import time
 from collections.abc import Callable
 from typing import Any
@@ -19,6 +20,7 @@ ANSWER_BYTES_MAX = 32 << 10
 """Bytes of one answer as JSON; quotes beyond it are left to the next page."""
 UNKNOWN_WORDS_MAX = 1
 """Words of a question that the project may lack; with more, answers are hardly better than the closest passages."""
+_NAME = re.compile(r"\b[a-z]+ ([A-Z][a-z]+)\b")
 _LATE_BYTES = 32
 """Room for the values that are set after an answer was measured."""
 
@@ -54,6 +56,7 @@ def answer(
     closest = [cited(index.meta, quote) for quote in found.closest]
     unknown = found.unknown_words
     is_sure = bool(answers) and len(unknown) <= UNKNOWN_WORDS_MAX
+    is_sure = is_sure and not _mistakes_name(question, found.quotes[0], index.meta.project)
     not_indexed = [] if is_sure else list(index.meta.not_indexed)
     topics = [topic_of(quote) for quote in found.nearest]
     body: dict[str, Any] = {
@@ -86,6 +89,15 @@ def answer(
             dispensable.pop()
     body["took_ms"] = round((time.monotonic() - began_s) * 1000, 1)
     return body if answers else body | {"status": "no_answer", "confidence": "low"}
+
+
+def _mistakes_name(question: Question, best: Quote, project: str) -> bool:
+    """Tell whether a name in the question, such as Windows, is only a common word in the best quote."""
+    text = f"{best.heading} {best.text}"
+    # In code, the name of a program has lower case too.
+    prose = re.sub("`++[^`]*+`*+", "", text)
+    names = [name for name in _NAME.findall(question.text) if name.lower() != project.lower()]
+    return any(name not in text and name.lower().removesuffix("s") in prose for name in names)
 
 
 def topic_of(quote: Quote) -> dict[str, Any]:

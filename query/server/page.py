@@ -34,10 +34,12 @@ a, button { color: var(--link); background: none; border: 0; padding: 0; cursor:
 .row button { flex: none; padding: .55rem 1.1rem; border-radius: 6px; background: var(--link); color: var(--back); text-decoration: none }
 pre { margin: .4rem 0; padding: .75rem; border-radius: 6px; background: var(--card); font: .875rem/1.55 ui-monospace, monospace; white-space: pre-wrap }
 mark { background: #f5c40055; color: inherit }
-.table { margin: .4rem 0; overflow-x: auto; overflow-wrap: normal }
+.scroller { margin: .4rem 0; overflow-x: auto; overflow-wrap: normal }
 table { border-collapse: collapse; font-size: .875rem }
-th, td { padding: .35rem .6rem; border: 1px solid var(--line); text-align: start; vertical-align: top }
-th { background: var(--card) }
+td { padding: .35rem .6rem; border: 1px solid var(--line); text-align: start; vertical-align: top }
+.strong { font-weight: 600 }
+td.strong { background: var(--card) }
+.dim { color: var(--soft) }
 nav { display: flex; gap: 1.25rem; margin: .4rem 0; font-size: .85rem }
 @media (scripting: none) { nav a { display: none } }
 #alert:empty { margin: 0 }
@@ -48,6 +50,12 @@ summary { cursor: pointer }
 code { font: .875em ui-monospace, monospace }
 .text p { margin: 0 }
 .text p.apart { margin-top: .6rem }
+.markdown, .item > div { display: grid; grid-template-columns: minmax(0, 1fr); gap: .5rem; unicode-bidi: plaintext }
+.item { display: flex; gap: .5rem; margin: 0 }
+.item > span { flex: none }
+.item > div { flex: 1; min-width: 0 }
+.markdown :is(pre, hr) { margin: 0 }
+.markdown p.indented { font: .875rem/1.55 ui-monospace, monospace; white-space: pre-wrap }
 #setup { margin-bottom: .5rem }
 #setup summary { color: var(--link) }
 #setup p { margin: .6rem 0 0; color: var(--text) }
@@ -59,8 +67,9 @@ code { font: .875em ui-monospace, monospace }
 .fold[open] > summary::after { content: "\\2212" }
 .fold h2 { margin: 0; font-size: 1rem }
 .fold:not([open]) :is(h2 span, summary small) { overflow: hidden; white-space: pre; text-overflow: ellipsis }
-.fold:not([open]) h2 { display: flex }
-.trail { flex-shrink: 9999; font-weight: normal }
+/* A trail that does not fit beside its heading wraps into a hidden line. */
+.fold:not([open]) h2 { display: flex; flex-flow: row-reverse wrap; justify-content: flex-end; height: 1.5em; overflow: hidden }
+.trail { order: 1; font-weight: normal }
 .best { display: -webkit-box; -webkit-box-orient: vertical; -webkit-line-clamp: 3; overflow: hidden; font-size: .95rem; line-height: 1.35 }
 .fold[open] > summary :is(.best, small) { display: none }
 footer { margin-top: 2rem }
@@ -170,13 +179,7 @@ def agent_setup(steps: dict[str, str], url: str) -> str:
 
 def error_page(project: str, form: Submission, message: str) -> str:
     """Tell the holder of a valid token what went wrong."""
-    return _frame(
-        project,
-        form,
-        _notice(f"{message[:1].upper()}{message[1:]}."),
-        "",
-        may_ask=form.operation == "ask" or bool(form.question),
-    )
+    return _frame(project, form, _notice(f"{message[:1].upper()}{message[1:]}."), "", may_ask=True)
 
 
 def _frame(project: str, form: Submission, content: str, footer: str, *, may_ask: bool, setup: str = "") -> str:
@@ -224,9 +227,11 @@ def _quote(quote: Result, opens: str, words: re.Pattern[str] | None, operation: 
         f'<h2 dir="auto"{language}><span class="trail">{escaped(trail + mark, words)}</span>'
         f"<span>{escaped(own, words)}</span></h2>"
     )
+    # The heading is shown above the text.
+    text = re.sub(rf"\A#+ {re.escape(own)}\s*\n", "", quote["text"])
     whole = (
         f"<small>{_button(cited['path'], do=opens, path=cited['path'])}, {lines}{rest}</small>"
-        f'<div class="text"{language}>{quoted(quote["text"], cited["path"], words, is_code=is_code)}</div>'
+        f'<div class="text"{language}>{quoted(text, cited["path"], words, is_code=is_code)}</div>'
         f'<nav>{around}<a href="#{link}">Link</a></nav>'
         f"<details><summary>Citation</summary>{'<br>'.join(map(escaped, proof))}</details>"
     )

@@ -1,4 +1,7 @@
-"""A project's text as HTML. All of it is escaped; only fonts, the grid of a table and marks on words are added."""
+"""A project's text as HTML. All of it is escaped; only fonts and marks on words are added.
+
+Markdown is left as it is written, for the page's script to render.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +26,8 @@ _INVISIBLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066
 _ENDING = "(?:ing|ie[sd]|e[sd]?|s|y)"
 _LETTER = "[A-Za-z\u00c0-\u052f]"
 _FENCE = re.compile(r"\s*(`{3,}+(?!.*`)|~{3,})")
-_BORDER = re.compile(r"(?<!\\)\|")
-_DASHES = re.compile(":?-+:?")
+_BLOCK_MARKS = re.compile(r"^(?:#{1,6} +|> ?|\|[ |:-]*$)", re.MULTILINE)
+_CELL_BORDER = re.compile(r"(`[^`]*+`)|(?<!\\)\|")
 _OWN_LINE = re.compile(r"\s*(?:[-*+>#=~^|<]|```|:[\w ]+:\s|\.\. |\d+[.)] )")
 """Beginning of a line that continues no sentence: an item of a list, a heading, an underline or a directive."""
 _PROSE_DIRECTIVES = (
@@ -69,12 +72,12 @@ def escaped(text: str, words: re.Pattern[str] | None = None) -> str:
 
 
 def quoted(text: str, path: str, words: re.Pattern[str] | None, *, is_code: bool = False) -> str:
-    """Show a quote with all its characters: code as it is laid out, prose in paragraphs, Markdown's tables as grids."""
+    """Show a quote with all its characters: code as it is laid out, prose in paragraphs."""
+    if _is_markdown(path, is_code=is_code):
+        return f'<pre class="source" dir="auto">{escaped(text, words)}</pre>'
     parts = []
     for kind, block in _blocks(text, path, is_code=is_code):
-        if kind == "table":
-            parts.append(_table(block, words))
-        elif kind == "prose":
+        if kind == "prose":
             parts.append(_prose(block, words))
         elif code := "\n".join(block).strip("\r\n"):
             parts.append(f'<pre dir="auto">{escaped(code, words)}</pre>')
@@ -101,10 +104,14 @@ def best_lines(text: str, path: str, words: re.Pattern[str] | None, *, is_code: 
         # The middle of an example says less than the sentence above it.
         return len(stems) - 0.5 * pieces[start].is_code, bool(words.search(pieces[start].text))
 
+    best = pieces[max(range(len(pieces)), key=rank, default=0) :]
+    if _is_markdown(path, is_code=is_code):
+        line = " ".join(map(_as_inline_markdown, best))
+        return f'<span class="source">{escaped(line[:EXCERPT_CHARS], words)}</span>'
     shown = ""
     follows_code = False
     room = EXCERPT_CHARS
-    for piece in pieces[max(range(len(pieces)), key=rank, default=0) :]:
+    for piece in best:
         if room <= 0:
             break
         part = piece.text[:room]
@@ -113,6 +120,20 @@ def best_lines(text: str, path: str, words: re.Pattern[str] | None, *, is_code: 
         follows_code = piece.is_code
         room -= len(piece.text)
     return shown.lstrip()
+
+
+def _is_markdown(path: str, *, is_code: bool) -> bool:
+    return not is_code and path.lower().endswith((".md", ".mdx", ".markdown", ".ipynb"))
+
+
+def _as_inline_markdown(piece: _Piece) -> str:
+    if piece.is_code:
+        return piece.text if "`" in piece.text else f"`{piece.text}`"
+    text = _BLOCK_MARKS.sub("", piece.text)
+    if text.startswith("|") or text.endswith("|"):
+        text = _CELL_BORDER.sub(lambda found: found[1] or "\u00b7", text.removeprefix("|"))
+    # Without a mark, a heading would run into its text.
+    return f"**{text}**:" if piece.text.startswith("#") else " ".join(text.split())
 
 
 def _pieces(text: str, path: str, *, is_code: bool) -> list[_Piece]:
@@ -132,21 +153,12 @@ def _blocks(text: str, path: str, *, is_code: bool) -> Iterator[tuple[str, list[
 
 
 def _line_kinds(lines: list[str], path: str, *, is_code: bool) -> list[str]:
-    """Tell for each line of a quote whether it is ``code``, ``prose``, or a row of a ``table``."""
+    """Tell for each line of a quote whether it is ``code`` or ``prose``."""
     if is_code or path.lower().endswith((".json", ".yaml", ".yml")):
         return ["code"] * len(lines)
     if path.lower().endswith(_ASCIIDOC):
         return list(_find_listings(lines))
-    kinds = list(_find_code(lines, is_rst=path.lower().endswith(".rst")))
-    if not path.lower().endswith((".md", ".mdx", ".markdown", ".ipynb")):
-        return kinds
-    # A quote may begin in a long table, below its header.
-    is_row = lines[0].startswith("|") and lines[0].rstrip().endswith("|")
-    for at, below in enumerate([*lines[1:], ""]):
-        is_row = kinds[at] == "prose" and "|" in lines[at] and (is_row or _is_delimiter(below))
-        if is_row:
-            kinds[at] = "table"
-    return kinds
+    return list(_find_code(lines, is_rst=path.lower().endswith(".rst")))
 
 
 def _with_inline_code(prose: str, words: re.Pattern[str] | None) -> str:
@@ -213,26 +225,3 @@ def _prose(lines: list[str], words: re.Pattern[str] | None) -> str:
             apart = "" if number else ' class="apart"'
             shown += f'<p dir="auto"{apart}>{_with_inline_code(item, words)}</p>'
     return shown
-
-
-def _is_delimiter(line: str) -> bool:
-    return "|" in line and all(map(_DASHES.fullmatch, _cells(line)))
-
-
-def _cells(line: str) -> list[str]:
-    cells = _BORDER.split(line.strip().removeprefix("|"))
-    return [cell.strip().replace("\\|", "|") for cell in (cells if cells[-1] else cells[:-1])] or [""]
-
-
-def _table(lines: list[str], words: re.Pattern[str] | None) -> str:
-    rows = [("td", line) for line in lines]
-    if len(lines) > 1 and _is_delimiter(lines[1]):
-        rows[:2] = [("th", lines[0])]
-    columns, body = len(_cells(lines[0])), ""
-    for tag, line in rows:
-        cells = _cells(line)
-        if len(cells) > columns or any(cell.count("`") % 2 for cell in cells):  # A pipe belongs to a cell's text.
-            body += f'<tr><{tag} colspan="{columns}">{escaped(line, words)}</{tag}></tr>'
-        else:
-            body += f"<tr>{''.join(f'<{tag}>{escaped(cell, words)}</{tag}>' for cell in cells)}</tr>"
-    return f'<div class="table"><table dir="auto">{body}</table></div>'

@@ -26,6 +26,7 @@ ALSO_TESTED_BY = {
     "node/base/git/": {"tasks"},
     "node/base/projects/": {"hooks"},
     "node/undo/": {"hooks"},
+    "node/web/page/": {"query"},
 }
 """Rooms, or folders of them, with the further rooms whose tests a change to them must run."""
 COMMAND_ROOMS = {

@@ -6,7 +6,7 @@ const SYMBOL_BEFORE = /\p{Extended_Pictographic}$/u;
 const PICTURE_AFTER = /^\p{Extended_Pictographic}/u;
 
 /** Bold text in Markdown. The stars count only at the edges of words, and not around a path, so that x**2 and globs keep theirs. */
-export const BOLD = /(?<=^|[\s(["']|[^\0-\x7f])\*\*(?![\s/.*])((?:(?!\*\*).){1,500})(?<![\s/])\*\*(?=$|[\s,:;!?)\]"'-]|\.(?!\w)|[^\0-\x7f])/g;
+export const BOLD = /(?<=^|[\s(["']|[^\0-\x7f])\*\*(?![\s/.*])((?:(?!\*\*)[^]){1,500})(?<![\s/])\*\*(?=$|[\s,:;!?)\]"'-]|\.(?!\w)|[^\0-\x7f])/g;
 
 /** Replace control, bidirectional and invisible characters by their code points. Line ends, tabs and joined emoji stay. */
 export function visible(text) {

@@ -18,6 +18,7 @@ from mesh.base.clock import read_clock
 from query.server.address import read_address, with_token
 from tests.fakes.browser import ENTER, open_browser
 from tests.fakes.query_server import PATH, index_files, request, running
+from tests.fakes.replies import PIPES, TABLE_WITH_PIPES
 
 NAME = "docs.example.test"
 FILES = {
@@ -109,6 +110,7 @@ def use_the_page(browser, server, link: str) -> None:
     assert "It talks" in browser.click("README.md")
     browser.call("/back")
     browser.wait_text("These quotes match")
+    assert browser.evaluate("document.querySelector('.fold').open")
     assert browser.call("/url", "GET") == link.partition("#")[0] + "#question=how+do+I+boil+water%3F"
     browser.call("/refresh")
     browser.wait_text("red lever")
@@ -148,7 +150,7 @@ def test_a_link_outlives_the_sign_in_and_the_page_explains_refusals(browser, ser
     assert browser.call("/url", "GET") == f"{link}#"
     assert shown.index("docs/") < shown.index("Changes\nCHANGELOG.md")
     server.register.revoke(grant, read_clock())
-    assert "Your sign-in has ended" in browser.click("Documents")
+    assert "Your link was revoked or has expired" in browser.click("Documents")
     browser.keys(token + ENTER)
     browser.wait_text("This token is wrong, expired or revoked")
 
@@ -218,6 +220,30 @@ def test_five_long_quotes_fit_on_a_phone_and_open_in_place(browser, server):
     assert browser.evaluate("[...document.querySelectorAll('article')].at(4).getBoundingClientRect().bottom") < 844
     unfold(browser)
     assert browser.evaluate("document.body.innerText").count("The start.") == 1
+    browser.evaluate("sessionStorage.clear()")
+    browser.call("/url", url="about:blank")
+
+
+def test_markdown_is_rendered_and_stays_text(browser, server):
+    text = (
+        "# Pot\n\nWarm it **first**, see [sizes](sizes.md#all) and [site](https://example.com/a), "
+        "not [this](javascript:x) or `<img src=x>` a\u200bb.\n\n"
+        f"```sh\nwarm **it**\n```\n\n{TABLE_WITH_PIPES}\n"
+    )
+    index_files(server.home / "pot", {"README.md": text}, server.home / "index", "pot")
+    browser.call("/url", url=with_token(read_address(server.home).page("pot"), server.grant(project="pot")[1]))
+    browser.wait_text("Use in your agent")
+    assert "Warm it first, see sizes (sizes.md#all)" in browser.enter("question", "warm")
+    unfold(browser)
+
+    def texts(selector: str) -> list[str]:
+        return browser.evaluate(f"[...document.querySelectorAll('.text {selector}')].map(one => one.textContent)")
+
+    assert (texts("strong"), texts("pre"), texts("a")) == (["first"], ["warm **it**"], ["https://example.com/a"])
+    assert (texts("mark"), texts("img"), texts("td.strong")) == (["Warm", "warm"], [], ["what", "how"])
+    assert all(
+        kept in "".join(texts("> div")) for kept in (*PIPES, "[this](javascript:x)", "<img src=x>", r"a\u{200b}b")
+    )
     browser.evaluate("sessionStorage.clear()")
     browser.call("/url", url="about:blank")
 

@@ -1,5 +1,6 @@
 // The Markdown of an agent's reply, as text that stays text: there are no pictures or HTML, and a link shows its own address.
 // A mark that could be part of a command or a formula stays, as in node/cli/tui/panes/markdown.py.
+// The outsiders' page includes this file, dom.js and text.js, and has its own codeBlock and scroller: query/server/page_script.py.
 
 import { h } from "../dom.js";
 import { BOLD } from "../text.js";
@@ -16,7 +17,7 @@ const TABLE_RULE = /^(?=.*\|)(?=.*-)[ |:-]+$/;
 // Each span has a bound, so that marks which are never closed take little time.
 const CODE = /(`{1,3})(?!`)(.{1,500}?)\1/;
 const EMPHASIS = /(?<![\w*])(\*(?=[^\s*])[^*\n]{1,300}(?<=\S)\*|_(?=[^\s_])[^_\n]{1,300}(?<=\S)_)(?![\w*])/;
-const LINK = /(?<![\w)\]])\[([^[\]\n]{1,300})\]\((https?:\/\/[^()\s]{1,2000})\)/;
+const LINK = /(?<![\w)\]])\[([^[\]]{1,300})\]\((https?:\/\/[^()\s]{1,2000}|[\w./-]{0,300}(?:\.md|#[\w-]{1,200}))\)/;
 // A letter of another script may look like a Latin one, so an address that goes on with one is no link.
 const ADDRESS = /(?<![\w/=])(https?:\/\/(?:[\w~:/?#@!$&+,;=%.-]|\([\w%.,-]{0,200}\)){1,2000})/;
 const OTHER_SCRIPT = /^[\p{L}\p{M}\p{N}\p{Cf}]/u;
@@ -48,7 +49,7 @@ function emphasis(typed, before, after, inner) {
   return isPattern ? [typed[0], inner, typed[0]] : h("em", inner);
 }
 
-function inline(text, depth = 0) {
+export function inline(text, depth = 0) {
   const parts = [];
   let end = 0;
   for (const found of depth < DEPTH_MAX ? text.matchAll(SPAN) : []) {

@@ -51,6 +51,12 @@ async def test_quotes_that_are_no_answer_are_labelled_and_given(outsider):
     assert answer_untrusted(json.dumps(found).encode(), outsider.project, 5) == found | {"budget": None}
 
 
+async def test_a_name_that_is_only_a_common_word_in_the_quote_has_low_confidence(outsider):
+    for question, confidence in (("are hidden Files skipped?", "low"), ("are Hidden files skipped?", "high")):
+        found = await outsider(question=question)
+        assert (found["status"], found["confidence"]) == ("ok", confidence)
+
+
 async def test_an_answer_that_lacks_two_words_has_low_confidence(outsider):
     found = await outsider(question="set HTTPS_PROXY to use a proxy, quickly and safely")
     assert (found["status"], found["confidence"]) == ("ok", "low")

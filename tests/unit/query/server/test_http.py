@@ -105,3 +105,5 @@ async def test_the_page_says_how_long_to_wait():
     _, response, body = await call(TryLater(30_000, "used up"), path="/p/p", data=b"token=t&question=boil")
     assert (response.status_code, response.headers["retry-after"]) == (429, "30000")
     assert b"Used up; try again in 8h20m." in body
+    _, _, body = await call(TryLater(30_000, "used up"), path="/p/p", data=b"token=t")
+    assert b"Ask a question" in body

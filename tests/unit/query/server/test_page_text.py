@@ -23,32 +23,22 @@ def test_searched_words_are_marked_and_the_text_stays(question, text, marked):
     assert re.sub("</?mark>", "", shown) == escaped(text)
 
 
-@pytest.mark.parametrize("head", ["Before\n\n| a | b |\n|:--|--:|\n", "a | b\r\n-|-\r\n", ""])
-def test_cells_are_text_and_none_is_lost(head):
-    shown = quoted(head + "| <i> | [x](y) \\| z | extra |\n\nAfter | it", "a.md", None)
-    assert ("<tr><th>a</th><th>b</th></tr>" in shown) == bool(head)
-    if head:
-        # A pipe too many may belong to a command, so that row stays as it was written.
-        assert r'<tr><td colspan="2">| &lt;i&gt; | [x](y) \| z | extra |</td></tr>' in shown
-    else:
-        assert "<tr><td>&lt;i&gt;</td><td>[x](y) | z</td><td>extra</td></tr>" in shown
-    assert shown.endswith(">After | it</p>")
+def test_markdown_is_left_to_the_script_as_text():
+    shown = quoted("| <i> | [x](y) |", "a.md", None)
+    assert shown == '<pre class="source" dir="auto">| &lt;i&gt; | [x](y) |</pre>'
 
 
-@pytest.mark.parametrize(
-    ("text", "path"), [("````\n```\na|b\n-|-\n````", "a.md"), ("ls | wc\n---", "a.md"), ("a|b\n-|-", "a.py")]
-)
-def test_other_bars_make_no_table(text, path):
-    shown = quoted(text, path, None)
-    assert "<table" not in shown
-    assert re.sub("<[^>]+>", "", shown.replace("</p><p", "\n<")) == text
+def test_a_folded_quote_of_markdown_has_only_inline_marks():
+    text = "Pots.\n\n### Sizes\n\n| a | b |\n|---|---|\n| 1 | `ls | wc` |\n"
+    shown = re.sub("</?span[^>]*>", "", best_lines(text, "a.md", None, is_code=False))
+    assert shown == "Pots. **Sizes**: a \u00b7 b \u00b7 1 \u00b7 `ls | wc` \u00b7"
 
 
 @pytest.mark.parametrize(
     ("path", "text", "code"),
     [
-        ("a.md", "Run it:\n\n```sh\nmake <all>\n```\n\n- then\n\n    - rest", ["```sh\nmake <all>\n```"]),
-        ("a.md", "Run it:\n\n    make\n\nDone.", ["    make"]),
+        ("a.txt", "Run it:\n\n```sh\nmake <all>\n```\n\n- then\n\n    - rest", ["```sh\nmake <all>\n```"]),
+        ("a.txt", "Run it:\n\n    make\n\nDone.", ["    make"]),
         ("a.rst", "Title\n`````\n\nRun::\n\n  make\n\n.. note::\n\n    Slow.", ["  make"]),
         ("a.rst", ".. code-block:: sh\n\n    make\n\nDone.", ["    make"]),
         ("a.rst", ".. plot::\n\n    x = 1\n    draw(x)\n\nDone.", ["    x = 1\n    draw(x)"]),
@@ -75,7 +65,7 @@ def test_a_folded_quote_keeps_the_lines_of_code(path, text):
     assert best_lines(text, path, None, is_code=False).endswith("<code>fill()</code><br><code>heat()</code> Done.")
 
 
-@pytest.mark.parametrize("path", ["a.md", "a.rst", "a.txt", "a.adoc"])
+@pytest.mark.parametrize("path", ["a.rst", "a.txt", "a.adoc"])
 def test_every_character_stays_and_none_becomes_markup(path):
     chance = random.Random(1)
     parts = ["\n", "\n\n", "    ", "`", "```", "<b>", "&amp;", "# ", "- ", "::", "boil ", ". ", "\r\n", "[a](b)"]
@@ -93,5 +83,5 @@ def test_every_character_stays_and_none_becomes_markup(path):
 def test_a_folded_quote_begins_at_the_words_of_the_question():
     text = "## Items\n\nLists them. " + "More on lists. " * 30 + "\n\nCreate an item:\n\n```\nPOST /items\n```\n"
     shown = best_lines(text, "a.md", searched_words("how do I create an item?"), is_code=False)
-    assert re.sub("</?mark>", "", shown) == "Create an item: <code>POST /items</code>"
-    assert best_lines(text, "a.md", None, is_code=False).startswith("Lists them. More")
+    assert re.sub("<[^>]+>", "", shown) == "Create an item: `POST /items`"
+    assert best_lines(text, "a.txt", None, is_code=False).startswith("Lists them. More")

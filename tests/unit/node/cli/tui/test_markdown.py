@@ -7,7 +7,6 @@ from rich.cells import cell_len
 
 from node.cli.tui.panes.line_view import styled_rows
 from node.cli.tui.panes.markdown import MARGIN, markdown_lines
-from query.server.page_text import quoted
 from tests.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
 
 TABLE = "| file | state |\n|---|---|\n| 日本.py | **new** |"
@@ -61,7 +60,6 @@ def test_commands_and_formulas_keep_every_character(text):
 
 def test_a_pipe_in_a_table_s_cell_stays():
     assert all(pipe in "\n".join(plain(TABLE_WITH_PIPES)) for pipe in PIPES)
-    assert "ls | wc -l" in quoted(TABLE_WITH_PIPES, "a.md", None)
 
 
 @given(st.lists(st.sampled_from(PIECES), max_size=60).map("".join))
