@@ -246,6 +246,7 @@ class Tasks:
         if task.left:
             copies = tuple(with_live_task(self.context, copy) for copy in task.left.set_aside)
             task = dataclasses.replace(task, left=dataclasses.replace(task.left, set_aside=copies))
+        changed = self.results.named_by(task)
         return task_json(self.with_wait(task), self.machine_name) | {
             "result": result_json(task.result, found),
             "ahead": (self.tracker if ours else self.queue).ahead(task.key) if waits else None,
@@ -255,8 +256,8 @@ class Tasks:
             "cancel_confirmed": task.cancel_asked and (not ours or self.tracker.has_confirmed_cancel(task)),
             **self._cancelled_there(task),
             **self._moved_from(task),
-            "applied_in": self.results.applied_in(task),
-            **({"has_earlier_changes": True} if self.results.named_by(task) is not task else {}),
+            "applied_in": self.results.applied_in(changed),
+            **({"has_earlier_changes": True} if changed is not task else {}),
             "asks": next((item["id"] for item in self.questions(task.key)), None) if task.state == "running" else None,
             "unheard_s": int(self.tracker.unreachable_s(task.key))
             if ours and not task.final and task.state != "queued"

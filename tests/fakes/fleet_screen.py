@@ -251,6 +251,8 @@ class Exchange:
             while (found := await queue.get()) is not None:
                 yield {"kind": self._verb, self._verb: found}, b""
             raise NodeGone("the node stopped")
+        for event in self._client.events.get(self._verb, ()):
+            yield event, b""
         answer = self._client.answers.get(self._verb, [])
         self.result = answer(self._args) if callable(answer) else answer
 
@@ -264,6 +266,7 @@ class RecordingClient(NodeClient):
     def __init__(self, state: FleetState) -> None:
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.streams: list[tuple[str, asyncio.Queue[Any]]] = []
+        self.events: dict[str, list[dict[str, Any]]] = {}
         self.endless = {"terminal.view", "logs", "move"}
         self.answers: dict[str, Any] = {
             "answer": {"line": None, "note": None},

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.ref_stores import result_git
+from tests.fakes.windows import open_window
 from tests.process import shapes
-from tests.process.nodes import Node, git, open_network, until
+from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.shapes import check
 
 TEXT = "".join(f"line {n}\n" for n in range(1, 21))
@@ -77,6 +78,19 @@ def test_edit_run_look_apply_and_take_back(pair: tuple[Node, Node, Path]) -> Non
     assert git(laptop, shop, "rev-parse", "from-mini").strip() == branch["commit"]
     assert laptop.fault("diff", mini.ask("task", "list")[0]["task"][:5] + "zzz", code=2)["kind"] == "usage"
     assert "requested on another machine" in mini.fault("diff", task["task"], code=2)["message"]
+
+
+def test_markers_are_written_only_after_a_yes(pair: tuple[Node, Node, Path]) -> None:
+    laptop = pair[0]
+    top = repository(laptop, "clashing")
+    task = laptop.ask("--yes", "run", "mini", "--", "sh", "-c", "echo theirs > both", cwd=top)["task"]
+    (top / "both").write_text("mine\n")
+    for answer, code, start in (("\n", 5, "mine"), ("y\n", 1, "<<<<<<< yours")):
+        with open_window(laptop.words("apply", task), laptop.environ, top) as window:
+            window.wait("[y/N]")
+            window.press(answer)
+            assert window.end() == code
+        assert (top / "both").read_text().startswith(start)
 
 
 def test_it_comes_home_although_no_node_was_there_when_it_ended(pair: tuple[Node, Node, Path], tmp_path: Path) -> None:

@@ -246,7 +246,7 @@ def _offer_markers(console: Console, plan: Mapping[str, Any]) -> bool:
     if not (plan.get("conflicts") and console.asks_person()):
         return False
     _list_plan(console, plan)
-    return console.ask(f"It conflicts with your {some_paths(plan['conflicts'])}. Apply it with conflict markers?")
+    return console.ask(f"Your edits conflict in {some_paths(plan['conflicts'])}. Apply it with conflict markers?")
 
 
 def _list_plan(console: Console, plan: Mapping[str, Any]) -> None:

@@ -182,6 +182,29 @@ async def test_an_old_result_stays_listed_after_it_was_applied_so_that_it_can_be
 
 
 @on_asyncio
+async def test_a_conflict_gets_markers_only_after_a_yes():
+    done = task("fmt", "done", result=RESULT, ended_at=ago(200_000))
+    state = state_of()
+    state.ready = [ready("result", done["task"], "fmt")]
+    plan = {"files": [{"path": "a.py", "change": "M"}], "conflicts": ["a.py"], "top": "/shop"}
+
+    def apply(args: dict[str, Any]) -> dict[str, Any]:
+        if not args.get("markers"):
+            raise refusal("conflict", "the result conflicts with your work tree in a.py")
+        return plan | {"undone": False}
+
+    app = app_of(state)
+    app.client.answers |= {"apply": apply, "task": lambda _: dict(done)}
+    app.client.events["apply"] = [{"kind": "plan", **plan}]
+    async with app.run_test(size=(80, 24)):
+        await press(app, "Y", "y")
+        await shows(app, "markers?")
+        assert len(app.client.asked("apply")) == 1
+        await press(app, "y")
+        await shows(app, "resolve the conflicts in a.py")
+
+
+@on_asyncio
 async def test_forms_offer_no_relay_and_no_folder_that_only_a_sandbox_has(tmp_path):
     state = state_of(row("a", cwd="/tree/shop"), row("b", cwd=str(tmp_path)))
     state.peers[1]["roles"] = ["relay"]

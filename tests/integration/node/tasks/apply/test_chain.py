@@ -141,6 +141,8 @@ async def test_a_branch_has_the_chain_and_none_of_the_unfinished_work(tmp_path: 
         log = git(p.shop, "log", "--format=%an: %s", "--name-only", "HEAD..all")
         assert [line for line in log.splitlines() if line] == ["Ana: turn 1", "one", "Ana: turn 0", "one"]
         assert git(p.shop, "show", "all:one") == "1\n2"
+        await apply(p, turns[2])
+        assert p.asks.json(turns[2])["applied_in"] == str(p.shop)
 
 
 async def test_turns_that_came_by_a_merged_branch_are_not_applied_again(tmp_path: Path):
