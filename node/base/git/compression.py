@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import os
 import zlib
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from node.base.pieces import LARGE_FILE_BYTES
 from node.base.system.files import open_plain
 
 LARGE_BYTES = 1 << 20
 """Size from which a file is sampled."""
+UNCOMPRESSED_BYTES_MAX = 128 << 20
+"""Size of the files that one step of a snapshot stores as they are although they would shrink."""
 NO_COMPRESSION = {"core.looseCompression": "0", "pack.compression": "0"}
 _SAMPLES = 16
 _SAMPLE_BYTES = 8 << 10
@@ -32,8 +36,25 @@ def is_incompressible(path: str | Path) -> bool:
     return False
 
 
+def find_uncompressed(top: Path, paths: Iterable[bytes]) -> set[bytes]:
+    """Choose the files that a snapshot stores as they are. It blocks.
+
+    Those are also the large ones that would shrink: an edit travels as a delta, which needs all their bytes again.
+    """
+    chosen, left_bytes = set(), UNCOMPRESSED_BYTES_MAX
+    for path in paths:
+        with suppress(OSError):
+            size_bytes = os.lstat(file := top / os.fsdecode(path)).st_size
+            if is_incompressible(file):
+                chosen.add(path)
+            elif LARGE_FILE_BYTES <= size_bytes <= left_bytes:
+                chosen.add(path)
+                left_bytes -= size_bytes
+    return chosen
+
+
 def has_mostly_incompressible(repository: Path) -> bool:
-    """Check whether nearly all bytes of a snapshot's new objects were stored as they are. It blocks."""
+    """Check whether nearly all bytes of a snapshot's new objects were stored as they are, and do not shrink. It blocks."""
     all_bytes = stored_bytes = 0
     for file in (repository / "objects").glob("[0-9a-f][0-9a-f]/*"):
         with suppress(OSError):
@@ -41,7 +62,7 @@ def has_mostly_incompressible(repository: Path) -> bool:
             if found.st_nlink > 1:  # An earlier snapshot has it too.
                 continue
             all_bytes += found.st_size
-            if found.st_size >= LARGE_BYTES and _begins_uncompressed(file):
+            if is_incompressible(file) and _begins_uncompressed(file):
                 stored_bytes += found.st_size
     return stored_bytes > _SHARE_MIN * all_bytes
 

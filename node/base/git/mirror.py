@@ -79,11 +79,6 @@ class Mirror:
         """Folder of its objects, which temporary repositories read."""
         return self.folder / "objects"
 
-    @property
-    def is_of_extra_files(self) -> bool:
-        """True if it has the files of ``--with``."""
-        return self.folder.name.endswith(_EXTRA)
-
     def has_tree(self, commit: str) -> bool:
         """Check whether a commit was received completely before and passed all checks."""
         return self._mark(commit).exists()

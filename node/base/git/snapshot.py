@@ -28,7 +28,7 @@ from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
 from node.base.git.broken_links import BrokenLink, find_broken_links
 from node.base.git.command import Git, GitFailed, last_line
-from node.base.git.compression import NO_COMPRESSION, is_incompressible
+from node.base.git.compression import NO_COMPRESSION, find_uncompressed
 from node.base.git.empty_folders import find_empty_folders, find_ignored, folders_above
 from node.base.git.history import History, estimate_history, find_boundary, fits, rest_fits
 from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
@@ -371,13 +371,10 @@ class _Stage:
             await self._run("update-index", "-z", *options, "--stdin", feed=b"\0".join(paths) + b"\0")
 
     async def _store_files(self, paths: Collection[bytes], *options: str) -> None:
-        """Stage files as they are on disk, and compress only those that shrink."""
+        """Stage files as they are on disk."""
         if not paths:
             return
-        top = self._repository.top
-        as_they_are = await trio.to_thread.run_sync(
-            lambda: {path for path in paths if is_incompressible(f"{top}/{os.fsdecode(path)}")}
-        )
+        as_they_are = await trio.to_thread.run_sync(find_uncompressed, self._repository.top, paths)
         await self._update_index([path for path in paths if path not in as_they_are], *options)
         if as_they_are:
             feed = b"\0".join(as_they_are) + b"\0"

@@ -131,9 +131,8 @@ async def take_tree_untrusted(
     try:
         make_bare(repo, sha256=len(commit) == 64, alternates=[mirror.objects] if mirror else [])
         cut_history(repo, boundary)
-        # Git copies the base of each delta into the pack. Such a mirror soon drops it, so it is not worth compressing.
-        config = NO_COMPRESSION if mirror and mirror.is_of_extra_files else {}
-        received = await index_pack(git, repo, chunks, config)
+        # Git copies the base of each delta into the pack. Compressing a large one would cost more than all the rest.
+        received = await index_pack(git, repo, chunks, NO_COMPRESSION)
         if not received and mirror is not None and mirror.has_tree(commit):
             return
         if mirror is not None and mirror.is_intact():
