@@ -54,7 +54,7 @@ def find_uncompressed(top: Path, paths: Iterable[bytes]) -> set[bytes]:
 
 
 def has_mostly_incompressible(repository: Path) -> bool:
-    """Check whether nearly all bytes of a snapshot's new objects were stored as they are, and do not shrink. It blocks."""
+    """Check whether nearly all bytes of a snapshot's new objects are of files that do not shrink. It blocks."""
     all_bytes = stored_bytes = 0
     for file in (repository / "objects").glob("[0-9a-f][0-9a-f]/*"):
         with suppress(OSError):

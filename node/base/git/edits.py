@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import zlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -42,15 +42,17 @@ def parent_of(sent: Path, commit: str) -> bytes | None:
     return bytes.fromhex(own.parents[0]) if own.parents else b""
 
 
-async def list_edits(git: Git, sent: Path, commit: str, last_sent: Path, last: str, env: Mapping[str, str]) -> bytes:
+async def list_edits(
+    git: Git, sent: Path, commit: str, earlier: Sequence[Path], last: str, env: Mapping[str, str]
+) -> bytes:
     """Return the input for ``git pack-objects`` that completes a snapshot for a receiver that has the last one.
 
     Args:
         git: Git without any user's configuration.
         sent: Repository of the snapshot.
         commit: Its commit, or its state commit.
-        last_sent: Repository of the last snapshot.
-        last: The commit that was sent of it.
+        earlier: Repositories of the last few snapshots, the newest first.
+        last: The commit that was sent of the newest.
         env: Lets git read both repositories.
 
     Returns:
@@ -60,7 +62,7 @@ async def list_edits(git: Git, sent: Path, commit: str, last_sent: Path, last: s
     Raises:
         GitFailed: Objects are missing.
     """
-    new, old = read_own_commit(sent, commit), read_own_commit(last_sent, last)
+    new, old = read_own_commit(sent, commit), read_own_commit(earlier[0], last)
     if new is None:
         return b""
     known = {last, *(old.parents if old else ())}
@@ -77,6 +79,8 @@ async def list_edits(git: Git, sent: Path, commit: str, last_sent: Path, last: s
         if kind == "D":
             continue
         if kind != "M" or "\n" in path or not (mode == "040000" or _loose(sent, object_id).exists()):
+            return b""
+        if mode != "040000" and any(_loose(one, object_id).exists() for one in earlier[1:]):
             return b""
         lines.append(f"{object_id} {path}")
     return os.fsencode("".join(f"{line}\n" for line in lines))

@@ -25,8 +25,9 @@ from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.git.bare import add_alternate, cut_history, make_bare
 from node.base.git.command import GitFailed, last_line
 from node.base.git.parallel import run_both
+from node.base.git.stored_files import StoredFiles, write_stored
 from node.base.git.tree_check import refuse_clashes
-from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive, read_chunks
+from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive, list_tree, read_chunks
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
@@ -327,13 +328,9 @@ class _Import:
         fresh = self._folder / NEW_ARTIFACTS
         await remove_parts(self._folder, (NEW_ARTIFACTS, ARTIFACTS), self._task.inode)
         fresh.mkdir(mode=0o700)
-        env = {"GIT_DIR": str(self._back), "GIT_INDEX_FILE": str(self._back / "artifacts"), "GIT_WORK_TREE": str(fresh)}
-        await self._run("read-tree", self._head.artifacts, **env)
-        entries = [entry for entry in (await self._run("ls-files", "-s", "-z", **env)).split(b"\0") if entry]
-        links = [entry.partition(b"\t")[2] for entry in entries if entry.startswith(b"120000 ")]
-        if links:
+        entries = await list_tree(self._git, self._back, self._head.artifacts, ["."])
+        files = {path: entry for path, entry in entries.items() if not entry.startswith("120000 ")}
+        if len(files) < len(entries):
             self._notes.append("symbolic links among the artifacts were left out")
-            paths = b"\0".join(links) + b"\0"
-            await self._git.run(["update-index", "-z", "--force-remove", "--stdin"], cwd=fresh, env=env, feed=paths)
-        await self._git.run(["checkout-index", "-q", "-a"], cwd=fresh, env=env, config=TAKE_CONFIG)
+        await write_stored(self._git, self._back, StoredFiles(files, {}), fresh)
         fresh.rename(self._folder / ARTIFACTS)

@@ -216,7 +216,8 @@ async def write_pack(
         Refused: Objects are missing, or the pack is larger than PACK_BYTES_MAX.
     """
     recent = _recent_on_same_parent(sent, commit, earlier)
-    borrowed = b":".join(quoted(earlier[one] / "objects") for one in recent or earlier)
+    repos = [earlier[one] for one in recent or earlier]
+    borrowed = b":".join(quoted(repo / "objects") for repo in repos)
     env = {"GIT_DIR": str(sent), "GIT_ALTERNATE_OBJECT_DIRECTORIES": os.fsdecode(borrowed)}
     config = {}
     # Git has one level for the whole pack. With such a snapshot there, only this one's own objects are sent.
@@ -225,7 +226,7 @@ async def write_pack(
     try:
         common = recent or await _find_common(git, sent, env, known)
         try:
-            if recent and (edits := await list_edits(git, sent, commit, earlier[recent[0]], recent[0].hex(), env)):
+            if recent and (edits := await list_edits(git, sent, commit, repos, recent[0].hex(), env)):
                 await _pack_objects(git, sent, env, [], edits, pack, config)
             else:
                 await _pack(git, sent, env, commit, common, pack, config, may_be_large=not recent)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.pieces import LARGE_FILE_BYTES
 from node.tasks.requester import extra_store
 from tests.effort import soak_only
 from tests.fakes.trees import write
@@ -36,6 +37,8 @@ config.status: configure
 _MAIN = '#include <stdio.h>\nextern int a, b, gen;\nint main(void) { printf("%d %d %d\\n", a, b, gen); }\n'
 _WITHHELD = {".env": "CHECKS=%s\n", "local.yml": "password: Walrus7Tusk\nchecks: %s\n", "secrets/flags": "%s\n"}
 """Ignored files that stay at home; the word "no" in one of them makes the tests fail there."""
+_PADDING = " " * LARGE_FILE_BYTES
+"""Makes a tracked file large, and the ignored one that builds at both ends overwrite with it."""
 _TSCONFIG = '{"compilerOptions": {"composite": true, "outDir": "lib", "types": []}, "include": ["*.ts"]%s}'
 
 
@@ -56,7 +59,7 @@ PROJECTS = {
         shutil.which("make"),
         {"Makefile": _MAKEFILE, "main.c": _MAIN, "configure": ""},
         "*.o app gen.c config.status slots",
-        {"a.c": "int a = %d;", "b.c": "int b = %d;", "gen.in": "int gen = %d;"},
+        {"a.c": "int a = %d;", "b.c": "int b = %d;", "gen.in": "int gen = %d;" + _PADDING},
         ("make a.o", "make b.o", "make gen.c", "make app"),
         "make -s test",
     ),

@@ -54,6 +54,17 @@ def test_each_run_gets_the_bytes_that_are_here(person: Person, kind: str):
     check(person, top, "rows.csv", "true", "--fresh", *options)
 
 
+def test_a_stored_task_keeps_its_version(person: Person):
+    top = person.project("stored", {"stored.txt": ""}, "rows.*")
+    (top / "rows.csv").write_bytes(rows(4))
+    sent = person.sh(top, DIGEST % "rows.csv").out
+    task = person.laptop.ask("task", "list")[0]["task"]
+    (top / "rows.csv").write_bytes(rows(4)[1:])
+    check(person, top, "rows.csv")
+    person.laptop.run("task", "retry", task)
+    assert person.laptop.run("logs", "--follow", task).out == sent
+
+
 def test_a_copy_is_not_stored_again_and_a_no_deletes_the_pieces(person: Person):
     top = person.project("copied", {"copied.txt": ""}, "rows.*")
     without = [stored_bytes(node) for node in (person.laptop, person.mini)]

@@ -11,13 +11,17 @@ from typing import Any
 import pytest
 
 from node.base.operations.protocol import STARTS_WITHOUT
+from node.base.pieces import LARGE_FILE_BYTES
 from node.base.system.processes import boot_id
 from tests.fakes.ref_stores import result_git
 from tests.process.matrix import FINAL, ROUND_S, Point, Stage, open_stage
 from tests.process.nodes import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds processes by /proc")
-SCRIPT = "[ a.o -nt a.txt ] || cp a.txt a.o; cat a.o b.txt; ls; echo altered >b.txt; cp a.o made; cp a.o ../../../made"
+SCRIPT = (
+    "[ a.o -nt a.txt ] || cp a.txt a.o; cat a.o b.txt; ls; echo altered >b.txt; cp a.o made; cp a.o ../../../made; "
+    "[ ! -e .large.o ] || tail -n 1 .large.o"
+)
 LAST = Point("worker", "after workspace rename in put_back", 1)
 
 
@@ -36,6 +40,11 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
     stage.watch.arm(point, victim)
     options = dict.fromkeys(("tree", "detach", "yes", "warm"), True)
     args = {"node": "worker", "argv": ["sh", "-c", SCRIPT], "cwd": str(stage.tree), **options}
+    last_line = ""
+    if (large := stage.tree / ".large.o").exists():
+        last_line = text
+        large.write_text("\n" * LARGE_FILE_BYTES + last_line)
+        args["with"] = [large.name]
     name = stage.ask(stage.requester, "run", args)["task"]
 
     until(f"{point or LAST} is reached", lambda: stage.watch.struck if point else LAST in stage.watch.trace, ROUND_S)
@@ -54,7 +63,7 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
     if task["state"] == "done":
         lines = stage.output(name).decode().splitlines(keepends=True)
         output = "".join(line for line in lines if not line.startswith(STARTS_WITHOUT))
-        assert output == f"{text}sent\na.o\na.txt\nb.txt\n", point
+        assert output == f"{text}sent\na.o\na.txt\nb.txt\n{last_line}", point
         assert result_git(stage.requester.home, stage.tree, task["task"], "show", "RESULT:made") == text.strip()
     else:
         assert (task["state"], point is not None) == ("lost", True), task
@@ -72,6 +81,8 @@ def test_a_kill_at_each_step(tmp_path: Path, victim: str) -> None:
         if victim == "machine":
             stage.before_restart = lambda: cut_power(stage)
         (stage.tree / ".gitignore").write_text("*.o\n")
+        if victim == "worker":
+            (stage.tree / ".large.o").touch()
         (stage.tree / "b.txt").write_text("sent\n")
         assert [run(stage, texts)["workspace"] for _ in range(2)] == ["fresh", "warm"]
         # The executor exists only between the taking and the putting back. A second checkout depends on the clock.

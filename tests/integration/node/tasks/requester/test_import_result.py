@@ -15,11 +15,12 @@ import pytest
 import trio
 
 from mesh.base.clock import read_clock
+from mesh.base.errors import Refused
 from node.base.config.run_settings import RunSettings
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.import_result import import_result
-from node.tasks.requester.receive_files import receive_artifacts
+from node.tasks.requester.receive_files import receive_artifacts, receive_files
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.result import result_json
@@ -255,6 +256,17 @@ async def test_an_artifact_with_the_login_stays_and_is_named_and_dependencies_co
         over = await p.run(script, artifacts=("out",), tree=False)
         assert p.asks.json(over)["result"]["artifacts"] == ["out/node_modules/a"]
         assert "out/env; its files and commits stay on the machine that ran it" in over.detail
+
+
+async def test_another_persons_machine_gets_its_artifacts_and_no_other_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    async with pair(tmp_path) as p:
+        over = await p.run("echo 1 | tee asked other", artifacts=("asked",), tree=False)
+        monkeypatch.setattr(type(p.works.context), "is_mine", lambda context, node: False)
+        with pytest.raises(Refused, match="same owner"):
+            await receive_files(p.asks.context, over, ["."], tmp_path)
+        assert list((await receive_files(p.asks.context, over, ["."], tmp_path, of_result=True)).files) == [b"asked"]
 
 
 async def test_a_stored_result_with_a_tree_of_artifacts_is_imported(tmp_path: Path):

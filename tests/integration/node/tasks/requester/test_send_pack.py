@@ -4,6 +4,7 @@ objects.
 
 from __future__ import annotations
 
+import os
 import random
 import shutil
 import subprocess
@@ -99,6 +100,21 @@ async def test_an_edit_of_a_large_uncommitted_file_is_sent_as_a_difference(tmp_p
     assert await edit_and_pack() < 1_000, "an edit needs only the last snapshot"
     (shop / "new").touch()
     assert await edit_and_pack() > len(content), "a snapshot that is deleted meanwhile costs only bytes"
+
+
+async def test_a_switch_back_to_an_uncommitted_version_sends_it_no_second_time(tmp_path: Path):
+    shop, sizes = make(tmp_path / "shop", {"a": "1", "large": ""}), []
+    earlier: dict[bytes, Path] = {}
+    for number, seed in enumerate((1, 2, 1)):
+        (shop / "a").write_text(f"edit {number}")
+        (shop / "large").write_bytes(random.Random(seed).randbytes(100_000))
+        sent = tmp_path / f"sent{number}"
+        commit = (await take_snapshot(own_git(tmp_path), await find(shop), sent, yes=True)).commit
+        with (tmp_path / "pack").open("wb") as pack:
+            await write_pack(GIT, sent, commit, pack.fileno(), earlier, earlier)
+            sizes.append(os.fstat(pack.fileno()).st_size)
+        earlier[bytes.fromhex(commit)] = sent
+    assert sizes[2] < 1_000 < sizes[1]
 
 
 @pytest.mark.parametrize("keep_dirty", [False, True])
