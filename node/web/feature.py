@@ -31,6 +31,7 @@ from node.base.supervisor import Supervisor
 from node.base.system.port_owner import port_taken
 from node.machines.feature import MACHINES
 from node.sessions.feature import CALLERS, FLEET
+from node.tasks.feature import TASKS
 from node.web.handlers import TokenHandlers
 from node.web.left_orders import LeftOrders
 from node.web.listener_rules import Entrance
@@ -208,7 +209,7 @@ WEB: Feature[Web] = Feature(
 )
 MACHINE_VIEWS: Feature[MachineViews] = Feature(
     "the HTTP interface",
-    lambda node, _: MachineViews(node.get(MACHINES), node.get(FLEET)),
+    lambda node, _: MachineViews(node.get(MACHINES), node.get(FLEET), node.get(TASKS).context),
     operations=(
         Operation(replies.WORKERS, "workers", agents="allowed"),
         Operation("topology", "topology", agents="allowed"),

@@ -13,6 +13,9 @@ from node.base import replies
 from node.base.operations.call import Call
 from node.machines.handlers import MachineHandlers
 from node.sessions.fleet.handlers import FleetHandlers
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import WORKED
+from node.tasks.worker.queue import busy_slots
 from node.terminals.rows import action
 
 MACHINES_DRAWN_MAX = 200
@@ -25,6 +28,7 @@ class MachineViews:
 
     machines: MachineHandlers
     fleet: FleetHandlers
+    tasks: TaskContext
 
     def _members(self) -> list[Member]:
         replica = self.machines.replica
@@ -66,6 +70,10 @@ class MachineViews:
                     "actions": [action("run", "Start a task", "text", refused)],
                 }
             )
+        if "worker" in replica.me.roles:
+            rows[0]["slots"] = self.tasks.settings.slots
+            rows[0]["running"] = busy_slots(self.tasks.store.live(WORKED))
+            rows[0]["disk_free_mb"] = self.tasks.free_bytes(self.tasks.folder) // 1_000_000
         return rows
 
     async def topology(self, call: Call) -> object:

@@ -10,6 +10,14 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from socketserver import BaseRequestHandler, ThreadingTCPServer
+from urllib.parse import urlsplit
+
+from tests.browser.page import Page
+from tests.process.nodes import Node
+from tests.process.prompts import verb
+
+HAS_RESULT = "import('/page/widgets.js').then(({ action }) => 'result' in action(arguments[0]))"
+"""Whether the page has the reply to a press, by the name of its action."""
 
 
 class BadLine(ThreadingTCPServer):
@@ -75,11 +83,17 @@ class _Forward(BaseRequestHandler):
 
 
 @contextmanager
-def open_bad_line(target_port: int) -> Iterator[BadLine]:
-    with BadLine(target_port) as line:
+def open_bad_line(page: Page, node: Node) -> Iterator[BadLine]:
+    """Log in through a new line, so that the login's own reply is lost too."""
+    url = urlsplit(verb(node, "dashboard")["url"])
+    assert url.port is not None
+    with BadLine(url.port) as line:
         threading.Thread(target=line.serve_forever, args=(0.05,)).start()
         try:
+            page.open(f"{line.url}#{url.fragment}")
+            page.find(".live .heading")
             yield line
+            page.leave(line.url)
         finally:
             line.ended.set()
             line.shutdown()

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import pytest
 
-from tests.browser.bad_line import BadLine, open_bad_line
+from tests.browser.bad_line import HAS_RESULT, BadLine, open_bad_line
 from tests.browser.fleet import Agent, wait_task
 from tests.browser.page import Page
 from tests.browser.test_first_use import name_folder
@@ -20,21 +19,14 @@ from tests.process.terminals import needs_tmux, power_off
 
 pytestmark = needs_browser
 MESSAGE = "document.querySelector('.say textarea').value"
-HAS_RESULT = "import('/page/widgets.js').then(({ action }) => 'result' in action(arguments[0]))"
 
 
 @pytest.fixture
 def line(page: Page, machines: list[Node]) -> Iterator[BadLine]:
-    """Log in through the line, so that the login's own reply is lost too."""
     before = pages(machines[0])
-    url = urlsplit(verb(machines[0], "dashboard")["url"])
-    assert url.port is not None
-    with open_bad_line(url.port) as opened:
-        page.open(f"{opened.url}#{url.fragment}")
-        page.find(".live .heading")
+    with open_bad_line(page, machines[0]) as opened:
         assert (lost(opened), pages(machines[0])) == (["login"], before + 1)
         yield opened
-        page.leave(opened.url)
 
 
 def lost(line: BadLine) -> list[str]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import date
+
 from tests.browser.fleet import Agent, run_task
 from tests.browser.page import Page
 from tests.fakes.browser import ENTER, ESCAPE, needs_browser
@@ -94,6 +96,21 @@ def test_an_open_spend_view_is_at_most_five_seconds_old(page: Page, machines: li
     spent = until("it is booked", lambda: verb(machines[0], "spend")["total_usd"])
     page.browser.evaluate("void (performance.now = (at => () => at)(performance.now() + 5001))")
     page.find(".figures", f"${spent:.2f}")
+
+
+def test_today_is_the_nodes_day_also_if_the_browser_is_ahead(page: Page, machines: list[Node]):
+    Agent(machines[0], "/srv/spent", "Use more tokens", age_s=1).reply("Done.").write()
+    spend = until("it is booked", lambda: (found := verb(machines[0], "spend", by="day"))["total_usd"] and found)
+    assert spend["rows"][-1]["key"] <= spend["today"] <= str(date.today())
+    last_day = """import('/page/views/plot.js').then(({ days }) => days(arguments[0], 7).at(-1).key)"""
+    assert page.browser.evaluate(last_day, {"today": "2020-02-03", "rows": []}) == "2020-02-03"
+
+
+def test_this_machine_has_its_slots_and_free_disk(page: Page):
+    page.go("machines")
+    page.find("tbody tr:first-child", "this machine")
+    page.find("tbody tr:first-child td:nth-last-child(2)", "0/")
+    page.find("tbody tr:first-child td:last-child", "B")
 
 
 def test_a_silent_task_does_not_seem_to_load(page: Page, machines: list[Node]):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.browser.bad_line import HAS_RESULT, BadLine, open_bad_line
 from tests.browser.page import AXE, Page
 from tests.fakes.browser import Browser, needs_browser
 from tests.fakes.forges import open_github
@@ -15,6 +16,7 @@ from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
 from tests.process.jobs import WRITER, Fleet, done, open_job_fleet
 from tests.process.jobs.test_job_update import FILES, UPDATER, commit, ready_job
 from tests.process.jobs.test_pull_requests import Scene, settings_for
+from tests.process.nodes import until
 
 pytestmark = needs_browser
 
@@ -25,10 +27,15 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         yield opened
 
 
-def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fleet: Fleet):
-    page = Page(browser)
+@pytest.fixture
+def line(browser: Browser, fleet: Fleet) -> Iterator[BadLine]:
     browser.emulate(1440, 900)
-    url = page.log_in(fleet.home)
+    with open_bad_line(Page(browser), fleet.home) as opened:
+        yield opened
+
+
+def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fleet: Fleet, line: BadLine):
+    page = Page(browser)
     browser.keys("7")
     page.find(".empty", "No jobs yet")
     fleet.run(STUCK)
@@ -50,6 +57,7 @@ def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fl
     page.click(".detail button.primary", "Accept")
     page.confirm()
     page.find(".detail .badge", "accepted")
+    until("the page has the reply", lambda: browser.evaluate(HAS_RESULT, f"job {job} "))
     page.click(".detail a", "Diff")
     page.find(".code.added", "six")
     assert fleet.show(job)["state"] == "accepted"
@@ -65,8 +73,8 @@ def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fl
     page.find(".empty", "No tasks")
     page.click("button", "Older")
     page.find("a.row.task")
-    page.leave(url)
-    assert [line for line in browser.console() if "Failed to load resource" not in line] == []
+    assert {"accept", "override"} <= {path.rpartition("/")[2] for path in line.lost}
+    assert [said for said in browser.console() if "Failed to load resource" not in said] == []
 
 
 def test_the_address_of_a_jobs_pull_request_is_written_out(browser: Browser, tmp_path: Path):

@@ -5,7 +5,8 @@ from __future__ import annotations
 from tests.browser.page import Page
 from tests.fakes.browser import needs_browser
 from tests.process.lessons import in_prompt, propose_rules
-from tests.process.nodes import Node, repository
+from tests.process.nodes import Node, repository, until
+from tests.process.prompts import proposals
 
 pytestmark = needs_browser
 RULES = ("Never commit without signing.", "Never use <b>tabs</b> here.", "Always lint before a push.")
@@ -28,3 +29,17 @@ def test_only_ticked_lessons_are_accepted_and_one_in_other_words(page: Page, mac
     page.find(".outcome", "accepted 2 of 3")
     assert in_prompt(laptop, "ticks", first[:12], second[:12], "Really.") == [first[:12], "Really."]
     assert third[:12] in in_prompt(laptop, "ticks", third[:12])
+
+
+def test_ticked_lessons_are_rejected_and_the_others_stay(page: Page, machines: list[Node]):
+    mini = machines[1]  # A machine proposes only a few lessons a week.
+    rules = ("Never push on a Friday.", "Never edit the lock file by hand.", "Always run the migrations first.")
+    item = propose_rules(mini, repository(mini, "rejects"), *rules)
+    first, second, third = (choice["label"] for choice in item["asked"][0]["choices"])
+    page.go("inbox")
+    page.click(".ticks label", second)
+    page.click(".request button", "Reject 1")
+    page.confirm()
+    page.find(".outcome", "Rejected")
+    [rest] = until("the others are proposed", lambda: proposals(mini, "rejects"))
+    assert [choice["label"] for choice in rest["asked"][0]["choices"]] == [first, third]

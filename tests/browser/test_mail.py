@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
+from tests.browser.bad_line import open_bad_line
 from tests.browser.page import AXE, Page
 from tests.fakes.browser import Browser, needs_browser
 from tests.process.coordination import Fleet
@@ -16,6 +17,7 @@ def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
     page: Page, browser: Browser, machines: list[Node], network: Network
 ):
     with ExitStack() as stack:
+        stack.enter_context(open_bad_line(page, machines[0]))
         fleet = Fleet(network, stack)
         fleet.nodes = machines
         session = fleet.session(machines[1], repository(machines[1], "mailed"), role="planner")
@@ -37,6 +39,7 @@ def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
         page.click("td button", "Free")
         page.confirm()
         page.find(".empty", "No claims")
+        assert len(session.call("mail.read", peek=True)["messages"]) == 1, "the repeats have sent no more"
         page.click(".heading a", "Roles")
         page.find("td", "planner@mailed")
         assert not AXE.exists() or page.violations() == []

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from hive.shell import pattern
 from node.base.home.paths import find_home
 from node.machines.doctor.lapses.record import AgentRecord, Lapse, open_records
@@ -39,6 +41,27 @@ def test_a_long_request_is_docked_and_can_be_allowed_only_at_its_end(page: Page,
     page.browser.evaluate("document.querySelector('.docked .asked').scrollBy(0, 1e4)")
     page.click(".docked button", "Allow")
     assert reply(hook)["behavior"] == "allow"
+
+
+@pytest.mark.parametrize(("width", "height", "in_sight"), [(320, 568, 2), (390, 664, 3)])
+def test_the_choices_of_docked_questions_are_in_sight(
+    page: Page, machines: list[Node], width: int, height: int, in_sight: int
+):
+    page.browser.emulate(width, height)
+    options = [
+        {"label": f"{count} minutes", "description": "Prices may be that much out of date."} for count in (1, 5, 9)
+    ]
+    questions = [
+        {"question": f"How long may {what} stay in the cache?", "options": options} for what in ("prices", "stock")
+    ]
+    agent = Agent(machines[1], "/home/ana/src/shop", f"Cache at {width}")
+    open_session(page, agent.step("Two things.", "AskUserQuestion", None, questions=questions).write("busy"))
+    hook = agent.prompt("AskUserQuestion", questions=questions)
+    page.find(".docked .options")
+    choices = page.browser.evaluate("[...document.querySelectorAll('.docked .options button')]")
+    assert None not in page.browser.evaluate(IN_SIGHT, *choices[:in_sight], page.find(".docked button", "Deny"))
+    page.click(".docked button", "Deny")
+    assert reply(hook)["behavior"] == "deny"
 
 
 def test_eight_rows_are_in_sight_and_a_tap_opens_the_request(page: Page, machines: list[Node]):

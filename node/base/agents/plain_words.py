@@ -63,6 +63,11 @@ def plain_refusal(result: str) -> str | None:
     return plain_reason(_END_OF_REASON.split(result[start.start() :], maxsplit=1)[0])
 
 
+def plain_last_words(words: str) -> str:
+    """Replace an agent's last words if they repeat the denial of a pause, since they outlast that pause."""
+    return "It was stopped, and waits for your message." if re.search(f"{_GATE}a pause holds", words) else words
+
+
 def plain_answer(result: str) -> str | None:
     """Say how a question or a plan was answered, from the result of its call."""
     if result.startswith("User has approved"):

@@ -60,6 +60,7 @@ class Worker(_Machine, total=False):
     sessions: int | None
     running: int | None
     slots: int | None
+    disk_free_mb: int
     actions: list[Action]
 
 

@@ -20,6 +20,7 @@ from node.base.messages.tasks import SETUP_PATH
 from node.base.peers.approvals import job_effect
 from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
+from node.inbox.items.choices import Asked, Choice, as_lines
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs.plan.profile import AUTO, ModelRow, Profile
 from node.jobs.plan.profile_keys import KEYS, override, with_value
@@ -525,8 +526,10 @@ class Profiles:
                     SET_SETUP,
                 )
             hints = (f"In {record.top}:", "  hivemesh job profile show", *f"  {mend}".split("\n"))
-            text = "\n".join([text, "", "`detect` tries again.", "`reject` ends the job.", "", *hints])
-            await self._decisions.ask_person(question("problem", what, text, settle, ("detect", "reject"), hints=hints))
+            choices = (Choice("detect", "Look for the setup and the check again."), Choice("reject", "End the job."))
+            text, spans = as_lines([Asked("\n".join([text, "", *hints]), choices)])
+            card = question("problem", what, text, settle, ("detect", "reject"), hints=hints, spans=spans)
+            await self._decisions.ask_person(card)
         elif record.used.lost:
             what = f"The check of the jobs in {record.project} can miss failures"
             text = (

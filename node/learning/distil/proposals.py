@@ -280,6 +280,8 @@ class LessonProposals:
         return "; ".join(filter(None, (note, await self._left_out(unit.topic.project, unit.repository))))
 
     async def _settle_ticks(self, group: Sequence[_Candidate], option: str, words: str) -> str:
+        if option == REJECT and words[:1].isdigit():  # The others stay in the inbox.
+            group = [group[number - 1] for number in read_ticks(words, len(group))]
         ticks = {} if option == REJECT else read_ticks(option or words, len(group))
         if any(0 < len(text.encode()) < EDIT_BYTES_MIN for text in ticks.values()):
             raise Refused("a lesson's new text must be a whole sentence", reason="answers")

@@ -43,7 +43,8 @@ _WHY_TEXT = {
     NOT_STARTABLE: "the phone could not have started this session",
     NOT_READY: "a draft or a menu was in the way",
     NOT_FULL: "this phone does not have full control",
-    NO_CONSENT: "replies as prompts are off on its machine",
+    NO_CONSENT: "replies as prompts are off; to turn them on, type on its machine: "
+    "hivemesh config set sessions.reply_as_user on",
     NO_MOD: "this session has not loaded the part of HiveMesh that submits replies",
 }
 

@@ -13,6 +13,7 @@ from typing import Annotated, TypedDict
 from mesh.base.clock import rfc3339
 from mesh.base.codec import Count, Range, Size, added_later, decode_untrusted, encode
 from node.base import replies
+from node.base.agents.plain_words import plain_last_words
 from node.base.agents.pricing import Cost, ModelTotal, PriceTable, cost_of
 from node.base.agents.service_errors import cause_of
 from node.base.agents.transcript import Kind, fit, one_line
@@ -533,7 +534,7 @@ def fleet_row(
         "since": rfc3339(body.since_ms),
         "waiting_for": _shown(body.waiting_for, "waiting"),
         "doing": _shown(body.doing, "doing"),
-        "last_words": _shown(body.last_words, "words"),
+        "last_words": _shown(body.last_words and plain_last_words(body.last_words), "words"),
         "last_active": rfc3339(body.last_active_ms),
         "subagents": _subagent_rows(body.subagents),
         "subagents_omitted": body.subagents_omitted,

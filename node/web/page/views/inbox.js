@@ -150,6 +150,8 @@ function tickControls(/** @type {InboxItem} */ item, /** @type {ItemAction} */ a
   return [
     guardedButton(item, "accept", `Accept ${picked.length}`, () => send(item, body, "accepted"), { class: "primary", unready: !picked.length, "data-answer": picked.length ? "y" : undefined }),
     button("Select all", () => setPicked(item, 0, all), { "data-answer": picked.length ? undefined : "y" }),
+    takesRewording(item) && picked.length > 0 &&
+      guardedButton(item, "reject", `Reject ${picked.length}`, () => confirm("Reject the ticked ones for good?") && send(item, { answer: `reject: ${picked}` }, "rejected")),
   ];
 }
 

@@ -40,7 +40,6 @@ function says(/** @type {Session & {item?: InboxItem}} */ row) {
   if (row.item) return row.item.kind === "question" ? row.item.summary : row.item.title;
   const call = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing;
   if (call) return row.waiting_for?.startsWith("question") ? call : briefCall(call);
-  // Its last words mostly repeat the denial, which was written for the model.
   if (isPaused(row)) return "Paused";
   return row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
 }
