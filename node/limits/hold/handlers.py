@@ -98,8 +98,6 @@ class HoldHandlers:
             if scope != MACHINE:
                 await self._wait_confirmed()
         status = await self._status(call, scope, target)
-        if call.flag("sessions"):
-            status["sessions"] = True
         if wants_commands:
             status["commands"] = commands
         return status

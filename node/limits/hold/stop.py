@@ -263,12 +263,8 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
     """Hold the fleet, pause its sessions and cancel its delegated agents; a failure at one leaves no other running.
 
     With ``now``, the running commands of the sessions are ended too.
-
-    Raises:
-        Refused: The running node cannot pause all sessions.
     """
     held = await ask("hold.on", {"sessions": True, "reason": reason} | _about_commands(now))
-    require_sessions(held)
     listed = await ask(replies.FLEET, {"own": True, "without_git": True})
     running = [row for row in listed if row["session"] and row["status"] != "ended"]
     delegated = {row["task"]: row for row in running if row["task"] and not row.get("terminal")}
@@ -288,20 +284,6 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
     outcome.warnings += _unheard(held["machines"]) + _without_hooks(paused, bare)
     outcome.summary = _summarize(outcome.stopped, held["machines"])
     return _with_commands(outcome, held, now=now)
-
-
-def require_sessions(held: dict[str, Any]) -> None:
-    """Check the result of ``hold.on`` with ``sessions``, and take that field out.
-
-    Raises:
-        Refused: The running node is from before ``sessions``, and has ignored that argument.
-    """
-    if not held.pop("sessions", False):
-        raise Refused(
-            "the fleet is on hold, but the running node is too old to pause all sessions",
-            reason="version",
-            hint="restart the node: hivemesh down, then hivemesh up -d",
-        )
 
 
 async def resume_session(ask: Ask, row: replies.Session) -> Outcome:

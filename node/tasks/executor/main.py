@@ -85,7 +85,7 @@ class Executor:
         self._job = job
         self._log = LogWriter(folder, job.output_bytes_max)
         self._write: Callable[[int, bytes], None] = self._log.append
-        self._flush = _flush_nothing
+        self._flush: Callable[[], None] = _flush_nothing
         if job.masked:
             from node.tasks.executor.mask import Masker
 

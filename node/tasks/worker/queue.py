@@ -248,7 +248,7 @@ class TaskQueue:
     def _kept_nothing_waiting(self, ended: Task) -> bool:
         """Check that a task has never had a slot, and that no newer attempt has waited for its end."""
         had_slot = any(STATES[hop.state] == "starting" for hop in ended.hops)
-        return not had_slot and self._context.store.attempts(ended.key)[-1].key == ended.key
+        return not had_slot and not any(has_older(task.key, [ended]) for task in self._context.store.live(WORKED))
 
     async def _perform(self, step: Transition) -> None:
         for action in step.actions:

@@ -122,14 +122,15 @@ def test_output_and_result_wait_for_room_on_the_requester(network: Network, tmp_
         until("linked", lambda: node.sees(worker) and worker.sees(node))
         wait = f"until [ -e {tmp_path}/go ]; do sleep 0.05; done"
         scripts = (f"{wait}; seq 50000", f"{wait}; head -c 300000 /dev/urandom > made")
-        folder = repository(node)
-        tasks = [node.ask("run", "roomy", "--detach", "--", "sh", "-c", one, cwd=folder)["task"] for one in scripts]
+        node.prefix += ["env", "-C", str(repository(node))]  # nsenter changes the folder.
+        tasks = [node.ask("run", "roomy", "--detach", "--", "sh", "-c", one)["task"] for one in scripts]
         until("both run", lambda: [row["state"] for row in node.ask("task", "list")] == ["running"] * 2)
         ballast = fill(node)
         (tmp_path / "go").touch()
         until("both say so", lambda: node.run("task", "list").out.count("running, disk full") == 2)
         on_disk(node, "rm", str(ballast))
         printed, changed = (node.ask("wait", task) for task in tasks)
+        assert changed["result"], changed
         assert (printed["state"], changed["state"], changed["result"]["files_changed"]) == ("done", "done", 1)
         assert node.run("logs", tasks[0]).out.endswith("".join(f"{number}\n" for number in range(1, 50_001)))
         worker.end()

@@ -14,7 +14,6 @@ from node.cli.names.labels import known_machines, named_by_label
 from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note
-from node.limits.hold.stop import require_sessions
 from node.sessions.share.named_repositories import note_named
 
 
@@ -47,8 +46,6 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     if word == "on" and arguments.project:
         note_named(console.home.gate_dir, [arguments.project], working_folder())
     found: Any = call(console.home, f"hold.{word}", args)
-    if word == "on" and arguments.sessions:
-        require_sessions(found)
     console.show(found, _print_holds, word)
     if arguments.session and word == "off" and not (found["ended"] or found["resumed"] or console.as_json):
         console.note("if a spending limit has stopped it, allow more in: hivemesh inbox")

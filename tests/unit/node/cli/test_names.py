@@ -100,7 +100,7 @@ def test_an_id_from_another_machine_stays_one_word_in_a_printed_command() -> Non
 @pytest.mark.parametrize("jobs", [{}, {"job.list": {"jobs": [{"job": "of a hostile machine", "steps": 1}]}}])
 def test_stop_all_goes_on_without_a_usable_list_of_jobs(tmp_path: Path, jobs: dict[str, Any]) -> None:
     answers = {
-        "hold.on": {"sessions": True, "holds": [], "machines": []},
+        "hold.on": {"holds": [], "machines": []},
         "fleet": [row(session=SESSION, task=TASK)],
         "tasks": [],
         "mail.send": {"state": "arrived"},

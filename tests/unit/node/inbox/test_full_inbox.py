@@ -13,9 +13,11 @@ from mesh.base.db import Database
 from node.base.journal import store
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import PASS, PERMISSION, PROBLEM, SessionRequest
-from node.inbox.items.call_text import CallText
+from node.hooks.event import HookEvent
+from node.inbox.items.call_text import ASKING_TOOL, CallText
 from node.inbox.items.open_items import OPEN_MAX, OpenItem, OpenItems
 from node.inbox.items.upkeep import SETTLE_MS, Upkeep
+from node.inbox.sources.side_questions import SESSION_MAX, SideQuestions
 from tests.unit.node.sessions.status.test_summary import body
 
 
@@ -50,3 +52,15 @@ async def test_the_sessions_that_find_no_room_are_counted_in_one_item(tmp_path: 
         assert count.dismiss is not None
         await count.dismiss()
         assert counts() == []
+
+
+async def test_a_session_keeps_its_newest_questions_that_it_does_not_wait_for(tmp_path: Path):
+    watcher: Any = SimpleNamespace(listed=list, process_of=lambda *key: None)
+    unused: Any = None
+    with closing(Database(tmp_path / "journal.db", store.SCHEMA, durable=False)) as database:
+        items = OpenItems(watcher, Journal(database, read_clock), {}, read_clock)
+        questions = SideQuestions(items, unused, unused)
+        for number in range(SESSION_MAX + 1):
+            asked = {"questions": [{"question": f"{number}?", "options": [{"label": "yes"}, {"label": "no"}]}]}
+            await questions._open(HookEvent("codex", "PostToolUse", "s", 0, "/", tool=ASKING_TOOL, tool_input=asked))
+        assert [one.item.body.command[0] for one in items] == [str(number + 1) for number in range(SESSION_MAX)]

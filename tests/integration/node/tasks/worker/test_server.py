@@ -266,12 +266,12 @@ async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path):
         assert (await r.offer())[0] in ("starting", "running", "done")
 
         def fill(connection) -> None:
-            columns = [row[1] for row in connection.execute("PRAGMA table_info(task)") if row[1] != "task"]
-            copy = (
-                f"INSERT INTO task (task, {', '.join(columns)}) SELECT ?, {', '.join(columns)} FROM task WHERE task = ?"
+            names = ", ".join(row[1] for row in connection.execute("PRAGMA table_info(task)") if row[1] != "task")
+            connection.execute(
+                "WITH RECURSIVE copy(number) AS (SELECT 1 UNION ALL SELECT number + 1 FROM copy WHERE number < ?)"
+                f" INSERT INTO task (task, {names}) SELECT randomblob(16), {names} FROM task, copy WHERE task = ?",
+                (KEPT_MAX - WAITING_MAX - 2, waiting[0].key.task),
             )
-            ids = (n.to_bytes(16, "big") for n in range(WAITING_MAX + 2, KEPT_MAX))
-            connection.executemany(copy, [(id_, waiting[0].key.task) for id_ in ids])
 
         store._database.write_now(fill)
         assert (await r.offer(task=b"u" * 16))[0] != "refused"
