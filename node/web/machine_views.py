@@ -67,6 +67,7 @@ class MachineViews:
                     "sessions": sessions[base32(member.node)] if member.mine else None,
                     "running": heard.presence.running if heard else None,
                     "slots": heard.presence.slots if heard else None,
+                    "disk_free_mb": None,
                     "actions": [action("run", "Start a task", "text", refused)],
                 }
             )

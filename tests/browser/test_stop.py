@@ -60,6 +60,12 @@ def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: li
     page.lacks(".banners", "no task starts")
 
 
+def test_a_row_does_not_repeat_the_denial_of_a_pause_that_has_ended(page: Page, machines: list[Node]):
+    denial = "HiveMesh denied this call: a pause holds. This session is paused: end your turn."
+    Agent(machines[1], "/srv/shop", "Was stopped").reply(denial).write("idle")
+    page.find("a.session .says", "It was stopped, and waits for your message.")
+
+
 def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_asks_only_once(page: Page, machines: list[Node]):
     laptop, mini = machines
     page.browser.emulate(390, 844)

@@ -60,7 +60,7 @@ class Worker(_Machine, total=False):
     sessions: int | None
     running: int | None
     slots: int | None
-    disk_free_mb: int
+    disk_free_mb: int | None
     actions: list[Action]
 
 
