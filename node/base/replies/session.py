@@ -117,7 +117,9 @@ class Session(TypedDict, total=False):
     background: NotRequired[
         Annotated[bool, "The turn has ended. The status is `working` only for a command in the background."]
     ]
-    asks: NotRequired[Annotated[bool, "The last turn ended with a question to you, and no prompt has followed."]]
+    has_question: NotRequired[
+        Annotated[bool, "The last turn ended with a question to you, and no prompt has followed."]
+    ]
     stopping: NotRequired[
         Annotated[bool, "The session is paused, but its turn or its command has not been seen to end yet."]
     ]

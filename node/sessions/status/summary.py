@@ -559,7 +559,7 @@ def fleet_row(
         **({"overdue": True} if body.overdue else {}),
         **({"background": True} if body.background else {}),
         **({"stopping": True} if body.is_stopping else {}),
-        **({"asks": True} if body.asks else {}),
+        **({"has_question": True} if body.asks else {}),
         **({"opened": True} if body.opened else {}),
         **({"turn_goes_on": True} if body.turn_goes_on else {}),
         **({"guarded_again": True} if body.guarded_again else {}),

@@ -141,7 +141,7 @@ def show_fleet(
 
 def _is_old(row: replies.Session) -> bool:
     """Tell whether a session ended long ago, and left neither a question nor an unfinished turn."""
-    is_over = row["status"] == "ended" and not (row.get("asks") or row.get("cut_short"))
+    is_over = row["status"] == "ended" and not (row.get("has_question") or row.get("cut_short"))
     return is_over and time.time() - (seconds(row["since"] or row["last_active"]) or 0) > ENDED_LISTED_S
 
 

@@ -124,7 +124,7 @@ def _finished(console: Console) -> tuple[Any, int]:
     """List the finished work that waits, and count the sessions that asked a question; an agent gets none."""
     try:
         ready = call(console.home, "ready", {"all": True})
-        return ready, sum(bool(row.get("asks")) for row in call(console.home, replies.FLEET, {"own": True}))
+        return ready, sum(bool(row.get("has_question")) for row in call(console.home, replies.FLEET, {"own": True}))
     except NodeError:
         return [], 0
 

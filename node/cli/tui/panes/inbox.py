@@ -109,7 +109,7 @@ class InboxPane(ListPane):
                 if self._items is not None:
                     self._take(list(self._items.values()))
                 self._asking = sum(
-                    bool(row.get("asks")) for row in await self.client.call(replies.FLEET, {"own": True})
+                    bool(row.get("has_question")) for row in await self.client.call(replies.FLEET, {"own": True})
                 )
                 self.draw()
             await asyncio.sleep(POLL_S)

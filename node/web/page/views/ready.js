@@ -26,7 +26,7 @@ export const readyRows = () =>
 
 /** One row for all sessions whose turn ended with a question. It is in no count, so it notifies nobody. */
 export function askingRow() {
-  const [first, ...more] = state.sessions.filter((row) => row.asks && row.status !== "ended");
+  const [first, ...more] = state.sessions.filter((row) => row.has_question && row.status !== "ended");
   if (!first) return null;
   const facts = [machineName(first), more.length > 0 && `and ${more.length} more`];
   return waitingRow("asking", sessionLink(first), sessionTitle(first), facts, "asks you", first.since);
