@@ -61,6 +61,9 @@ def main() -> None:
         for worker in (*workers * (WAITING_MAX - 2), workers[1]):  # The task that is cancelled is mini's last.
             send(laptop, worker, "accepted")
         crowded = measure(laptop, workers[0], session)
+        newest_first = [row["task"] for row in laptop.ask("task", "list")]
+        laptop.run("task", "cancel", *newest_first, timeout_s=300)
+        laptop.run("wait", *newest_first[-2:], code=None)
     for name, idle_ms in idle.items():
         print(f"{name}: idle {idle_ms:.0f} ms, crowded {crowded[name]:.0f} ms, ratio {crowded[name] / idle_ms:.2f}")
     print(f"load {os.getloadavg()[0]:.1f}")
