@@ -25,6 +25,7 @@ from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
 from node.base.peers.approvals import WORDS_DROPPED, approval_refusal, job_effect, push_effect
 from node.base.peers.asking import ask_all
+from node.base.peers.machine_names import machine_by_id
 from node.base.peers.purposes import PURPOSE_JOBS
 from node.base.peers.remote_calls import (
     REACH_S,
@@ -121,10 +122,8 @@ class FleetJobs:
         return id_
 
     def _member(self, node: str) -> Member:
-        member = next(
-            (one for one in self._node.replica.members() if base32(one.node) == node and one.is_in_fleet), None
-        )
-        if member is None:
+        member = machine_by_id(node, self._node.replica.members())
+        if member is None or not member.is_in_fleet:
             raise Unreachable(
                 "the machine of this job is no longer in the mesh, or has a new key", hint="see hivemesh machine list"
             )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import dataclass
 from itertools import accumulate
 from pathlib import Path
@@ -16,6 +15,7 @@ from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
+from node.base.agents.transcript import encodable
 from node.base.features import Node
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.operations.call import Call
@@ -270,7 +270,7 @@ class JobHandlers:
 
 def _words(call: Call, name: str) -> str:
     text = call.optional_text(name, bytes_max=PROMPT_BYTES_MAX) or ""
-    if any("\ud800" <= char <= "\udfff" for char in text):
+    if encodable(text) != text:
         raise Usage(f"{name} is not valid UTF-8")
     return text
 
@@ -297,11 +297,6 @@ def _budget_usd(call: Call) -> float | None:
     found = call.args.get("budget_usd")
     if found is None:
         return None
-    if (
-        isinstance(found, bool)
-        or not isinstance(found, int | float)
-        or not 0 < found <= 1_000_000
-        or not math.isfinite(found)
-    ):
+    if isinstance(found, bool) or not isinstance(found, int | float) or not 0 < found <= 1_000_000:
         raise Usage("budget_usd must be a number above 0")
     return float(found)

@@ -11,9 +11,9 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError
-from mesh.base.names import base32
 from node.base.features import Node
 from node.base.messages.handoffs import Fetch
+from node.base.peers.machine_names import machine_by_id
 from node.base.storage.checksummed import digest
 from node.base.supervisor import Supervisor
 from node.coordination.handoffs.attachment import Attachment
@@ -101,9 +101,7 @@ class StepMail:
     async def change(self, message: Message) -> bytes:
         """Return the patch that a step was acknowledged with."""
         node = self.node
-        member = next(
-            (one for one in node.replica.members() if message.reader and base32(one.node) == message.reader.node), None
-        )
+        member = machine_by_id(message.reader.node, node.replica.members()) if message.reader else None
         return await (
             read_change(self.node, message.id)
             if member is None

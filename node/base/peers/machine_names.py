@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import NodeId, base32, fingerprint_text, name_key, suffix
@@ -67,6 +67,11 @@ def expiry_of(name: str) -> tuple[str, str]:
         f"the certificate of {name} has expired",
         f"if it is off, start it; if that does not help, on an admin machine: hivemesh machine key renew {name}",
     )
+
+
+def machine_by_id(node: str, members: Iterable[Member]) -> Member | None:
+    """Find a machine by its whole id as text."""
+    return next((member for member in members if base32(member.node) == node), None)
 
 
 def find_machine(text: str, members: Sequence[Member], *, expelled_too: bool = False) -> Member:

@@ -16,6 +16,7 @@ from mesh.replica.replica import Replica
 from node.base.agents.transcript import fit
 from node.base.messages.claims import CLAIM_MESSAGES, ClaimRow, ClaimsEnd, ClaimsRequest
 from node.base.peers.asking import ask_all, closed_with, open_channel
+from node.base.peers.machine_names import machine_by_id
 from node.base.peers.on_demand import link_s
 from node.base.peers.purposes import NO_CLAIMS, PURPOSE_CLAIMS
 from node.base.supervisor import Supervisor, contained
@@ -235,5 +236,5 @@ class Elsewhere:
 
     async def free(self, claim: Claim) -> bool:
         """End a claim on its machine; returns whether that answered."""
-        member = next((one for one in self._members().values() if base32(one.node) == claim.holder.node), None)
+        member = machine_by_id(claim.holder.node, self._members().values())
         return member is not None and await self.ask(member, claim.id) is not None

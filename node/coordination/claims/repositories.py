@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 import trio
@@ -13,6 +13,7 @@ from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
+from node.base.recent import put_newest
 from node.base.supervisor import Supervisor, contained
 
 TREES_MAX = 256
@@ -30,7 +31,7 @@ def repository_key(repository_id: bytes | None, project: str) -> str:
 class _Known:
     key: str = ""
     read_s: float = float("-inf")
-    reading: trio.Event | None = field(default=None)
+    reading: trio.Event | None = None
 
 
 class Repositories:
@@ -47,9 +48,9 @@ class Repositories:
 
     def known(self, top: str, project: str, *, kept_s: float = KEPT_S) -> str:
         """Return the id as it was last read, or empty; has it read in the background if that is due."""
-        if top not in self._known and len(self._known) >= TREES_MAX:
-            del self._known[next(iter(self._known))]
-        known = self._known.setdefault(top, _Known())
+        if top not in self._known:
+            put_newest(self._known, top, _Known(), TREES_MAX)
+        known = self._known[top]
         if known.reading is None and trio.current_time() - known.read_s >= kept_s:
             known.reading = trio.Event()
             self._nursery.start_soon(self._read, known, top, project, known.reading)

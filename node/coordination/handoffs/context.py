@@ -14,11 +14,12 @@ from hive.advice.curriculum import Work
 from hive.knowledge.count_decisions import plain_line
 from hive.unit import TEXT_BYTES_MAX
 from mesh.base.errors import PeerFault, Usage
-from mesh.base.names import base32, project_from
+from mesh.base.names import project_from
 from mesh.base.ports import Incoming
 from node.base.features import Node
 from node.base.messages.handoffs import Fetch
 from node.base.operations.call import Call
+from node.base.peers.machine_names import machine_by_id
 from node.base.peers.serving import check_trusted
 from node.base.supervisor import Supervisor
 from node.coordination.claims.feature import CLAIMS
@@ -107,7 +108,7 @@ class Contexts:
         if holder is None:
             raise Usage(f"no session has the id or role {address}", hint="see hivemesh fleet")
         call.check_read(holder.project, "this session", holder.repository)
-        member = next((one for one in node.replica.members() if base32(one.node) == holder.node), None)
+        member = machine_by_id(holder.node, node.replica.members())
         found = (
             await self._here(holder.session)
             if member is None

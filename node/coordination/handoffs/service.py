@@ -14,11 +14,11 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError, Refused, Usage, mesh_error_in
-from mesh.base.names import base32
 from node.base.agents.registry import DEFAULT
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
+from node.base.peers.machine_names import machine_by_id
 from node.base.storage.checksummed import read_object, write_object
 from node.base.supervisor import Supervisor, contained
 from node.base.system.disk import sync_path
@@ -199,8 +199,8 @@ class Handoffs:
         for task in node.get(TASKS).listed(all_=True):
             if task.key.side == REQUESTED and task.spec.agent is not None and task.spec.agent.prompt.startswith(head):
                 return task.text_id
-        member = next((one for one in node.replica.members() if base32(one.node) == reader.node and one.mine), None)
-        if member is None:
+        member = machine_by_id(reader.node, node.replica.members())
+        if member is None or not member.mine:
             raise Usage(f"{reader.name} is no longer one of your machines")
         if not os.access(data.top, os.X_OK):
             raise Refused(f"its repository is no longer at {data.top}", reason="no_repository")

@@ -13,6 +13,7 @@ from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.replica.replica import Replica
 from node.base.messages.mail import PLACES_MAX
+from node.base.peers.machine_names import machine_by_id
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_MAIL
 from node.base.peers.rights import SPEAK, RightSettings, may
@@ -106,14 +107,8 @@ class MailDirectory:
         )
 
     def _machine_named(self, node: str) -> str | None:
-        return next(
-            (
-                self.machine_of(one.node)
-                for one in (self.replica.me, *self.replica.members())
-                if base32(one.node) == node and one.mine
-            ),
-            None,
-        )
+        member = machine_by_id(node, (self.replica.me, *self.replica.members()))
+        return self.machine_of(member.node) if member and member.mine else None
 
     def resolve(self, text: str, sender: Party) -> Address:
         """Find the address that a sender means; raises Usage or Refused."""

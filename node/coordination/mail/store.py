@@ -124,7 +124,7 @@ def _marks(count: int) -> str:
     return ", ".join("?" * count)
 
 
-def _select(connection: Connection, where: str, values: Sequence[Any] = ()) -> list[Message]:
+def _select(connection: Connection, where: str, values: Sequence[Any]) -> list[Message]:
     return [
         _DECODER.decode(body) for (body,) in connection.execute(f"SELECT body FROM mail WHERE {where}", tuple(values))
     ]

@@ -24,6 +24,7 @@ from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.terminal_names import terminal_row
 from node.base.operations.unheard import unheard_note
 from node.base.peers.asking import ask_all
+from node.base.peers.machine_names import machine_by_id
 from node.base.peers.on_demand import is_reachable
 from node.base.projects.identity import differs
 from node.base.supervisor import Supervisor
@@ -264,7 +265,7 @@ class RoleHandlers:
 
     def _machine(self, node: str) -> Member:
         replica = self.node.replica
-        member = next((one for one in (replica.me, *replica.members()) if base32(one.node) == node), None)
+        member = machine_by_id(node, (replica.me, *replica.members()))
         if member is None:
             raise Usage("that machine is no longer in the mesh")
         return member

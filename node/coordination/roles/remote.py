@@ -51,8 +51,7 @@ async def answer_request(incoming: Incoming, answer: Callable[[RoleRequest], Awa
     try:
         replies: Sequence[BindingRow | RoleRefusal] = [_row(one) for one in await answer(request)]
     except MeshError as fault:
-        reason = fault.cause
-        replies = [RoleRefusal(reason, fit(encodable(fault.message), 600))]
+        replies = [RoleRefusal(fault.cause, fit(encodable(fault.message), 600))]
     await Conversation(incoming.channel, ROLE_MESSAGES).send(*replies)
 
 

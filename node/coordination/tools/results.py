@@ -65,9 +65,10 @@ class Results:
             }
         if one.kind == "job":
             return job_status(one, await self._run(replies.JOB_SHOW, one))
-        task = self.node.get(TASKS).task(one.target)
-        row, agent = self.node.get(TASKS).json(task), task.spec.agent
-        outcome = {} if agent else await command_outcome(self.node.get(TASKS), task)
+        tasks = self.node.get(TASKS)
+        task = tasks.task(one.target)
+        row, agent = tasks.json(task), task.spec.agent
+        outcome = {} if agent else await command_outcome(tasks, task)
         return {
             "id": one.id,
             "kind": "task",

@@ -72,6 +72,7 @@ class Work:
 
     def __init__(self, node: Node, nursery: Supervisor) -> None:
         self._node, self._nursery = node, nursery
+        self._context = node.get(TASKS).context
         self._starter, self._results = Starter(node), Results(node)
         self._store = Submissions(self._node.home.work_file)
         self._changed, self._starting = Wakeup(), trio.Lock()
@@ -84,7 +85,7 @@ class Work:
 
     def holders(self) -> list[Holder]:
         """List the unfinished tasks as readers of mail."""
-        context, found = self._node.get(TASKS).context, []
+        context, found = self._context, []
         for one in (one for one in self._store.untold() if one.target and one.kind == "task"):
             for task in context.store.find(one.target):
                 if not task.final and task.spec.agent and (member := self._node.replica.member(task.worker)):
@@ -122,9 +123,7 @@ class Work:
         """Start a task or job for an agent, at once or after an earlier one."""
         party, order = await party_with_tools(self._node, call), read_order(call)
         caller = call.agent and replace(call.agent, address=party.session or party.task)
-        one = Submission(
-            base32(self._node.get(TASKS).context.entropy(16)), party, caller, self._folder(call, party), order
-        )
+        one = Submission(base32(self._context.entropy(16)), party, caller, self._folder(call, party), order)
         earlier = self._find(call, party, order.after) if order.after else None
         self._starter.machine(order)
         await approve_start(self._node, call, party, one.cwd, "submit_task", [order.verify] if order.verify else [])
@@ -167,7 +166,7 @@ class Work:
         return applied
 
     def _own_task(self, party: Party) -> Task:
-        if (task := running_task(self._node.get(TASKS).context, party.task)) is None:
+        if (task := running_task(self._context, party.task)) is None:
             raise Refused("the calling task does not run on this machine", reason="caller_unknown")
         return task
 
@@ -175,13 +174,13 @@ class Work:
         """Return the folder whose tree is sent: that of the caller's session, never one that it names."""
         if party.kind == "task":
             task = self._own_task(party)
-            if task.request or not self._node.get(TASKS).context.is_mine(task.key.requester):
+            if task.request or not self._context.is_mine(task.key.requester):
                 raise Refused(
                     "a task that needed a person's approval cannot start others",
                     reason="agent_limit",
                     hint="do the work in this task",
                 )
-            return first_tree(self._node.get(TASKS).context, task)
+            return first_tree(self._context, task)
         if party.kind == "session":
             folders = [
                 one.folder for one in self._node.get(WATCHER).running() if one.key == (party.agent, party.session)
@@ -321,7 +320,7 @@ class Work:
         """Send mail to the submitter, once; after the end of its session, to its role."""
         mail, roles, party = await self._node.load(MAIL), await self._node.load(ROLES), one.party
         to = address_of(party)
-        if party.kind == "task" and running_task(self._node.get(TASKS).context, party.task) is None:
+        if party.kind == "task" and running_task(self._context, party.task) is None:
             return
         if party.kind == "session" and roles.holders(RoleAddress(session=party.session)):
             to = Address(session=roles.current(party.session), node=party.node)

@@ -143,7 +143,8 @@ class Starter:
         self, one: Submission, order: Order, member: Member | None, ref: str, notes: list[str]
     ) -> replies.Task:
         def note(event: Mapping[str, Any]) -> None:
-            notes.extend([event["text"]] if event["kind"] == "note" else [])
+            if event["kind"] == "note":
+                notes.append(event["text"])
 
         budget = None if order.budget_usd is None else f"{order.budget_usd:.2f}"
         args: replies.TaskArgs = {
@@ -169,7 +170,8 @@ class Starter:
 
     async def _agents(self, one: Submission, order: Order, member: Member | None) -> list[str]:
         """List the agents to try: one that can keep a budget if there is one, else the caller's own kind first."""
-        context, own = self.node.get(TASKS).context, running_task(self.node.get(TASKS).context, one.party.task)
+        context = self.node.get(TASKS).context
+        own = running_task(context, one.party.task)
         if (
             order.agent
             or order.budget_usd

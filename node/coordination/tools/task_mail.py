@@ -68,6 +68,7 @@ class TaskMail:
 
     def __init__(self, node: Node, mail: Mail) -> None:
         self._node, self._mail = node, mail
+        self._context, self._sockets = node.get(TASKS).context, node.get(AGENT_TOOLS).sockets
         self._changed = Wakeup()
         self._closed: list[tuple[TaskSocket, set[str]]] = []
         mail.before_send.add(_check_draft, DraftRank.SENDER)
@@ -80,8 +81,7 @@ class TaskMail:
     def callers(self) -> list[Holder]:
         """List the sessions that submitted the running tasks, as readers of mail."""
         tasks = [
-            (socket.task, self._node.replica.member(socket.task.key.requester))
-            for socket in self._node.get(AGENT_TOOLS).sockets.values()
+            (socket.task, self._node.replica.member(socket.task.key.requester)) for socket in self._sockets.values()
         ]
         return [
             Holder(base32(there.node), there.name, "", task.spec.agent.caller, task.spec.project)
@@ -96,13 +96,11 @@ class TaskMail:
                 changed = self._changed.next()
                 while self._closed:
                     nursery.start_soon(self._settle, *self._closed.pop())
-                for socket in list(self._node.get(AGENT_TOOLS).sockets.values()):
+                for socket in list(self._sockets.values()):
                     await self._mark_shown(socket, await self._search(socket))
                     self._mark(socket)
                 with trio.move_on_after(
-                    LOOK_S
-                    if any(socket.handed for socket in self._node.get(AGENT_TOOLS).sockets.values())
-                    else float("inf")
+                    LOOK_S if any(socket.handed for socket in self._sockets.values()) else float("inf")
                 ):
                     await changed.wait()
 
@@ -220,14 +218,14 @@ class TaskMail:
                 if self._expects(socket) or self._new(socket, at_stop=True)
                 else {}
             )
-            if wanted != socket.mark and socket.task.text_id in self._node.get(AGENT_TOOLS).sockets:
+            if wanted != socket.mark and socket.task.text_id in self._sockets:
                 store_brakes(f"{socket.folder}/gate", MAIL_MARK, wanted, durable=False)
                 socket.mark = wanted
 
     async def _search(self, socket: TaskSocket) -> set[str]:
         """Return the handed messages that the task's transcript has."""
         return (
-            await trio.to_thread.run_sync(_search, self._node.get(TASKS).context, socket, frozenset(socket.handed))
+            await trio.to_thread.run_sync(_search, self._context, socket, frozenset(socket.handed))
             if socket.handed
             else set()
         )

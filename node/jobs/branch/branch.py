@@ -77,17 +77,13 @@ class JobBranch:
                     return await self._merge(objects, action)
                 if isinstance(action, WriteFiles):
                     return await self._write(objects, action)
-                await self.keep(action.new)
+                await self.refs.keep(action.new)
                 found = await inspect_result(objects, action, self.base.commit)
                 if found.red:
-                    await self.keep(found.red)
+                    await self.refs.keep(found.red)
                 return found
         except (MeshError, OSError) as fault:
             return Failed(id=action.id, reason=as_text(fault.message if isinstance(fault, MeshError) else str(fault)))
-
-    async def keep(self, commit: str) -> None:
-        """Keep a task's result until the job is removed; the task's own ref is then removed too."""
-        await self.refs.keep(commit)
 
     async def diff_text(self, old: str, new: str, bytes_max: int = DIFF_BYTES_MAX) -> str:
         """Return the change between two commits as a unified diff; binary files are only named."""
@@ -218,7 +214,7 @@ class JobBranch:
             if tree == onto.tree
             else await objects.write_commit(tree, [action.onto], "Add the documents", signature)
         )
-        await self.keep(commit)
+        await self.refs.keep(commit)
         return Merged(id=action.id, commit=commit)
 
     async def _merge(self, objects: Objects, action: Merge) -> Merged:

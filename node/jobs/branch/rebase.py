@@ -39,7 +39,7 @@ async def rebase(job_branch: JobBranch, line: str) -> Update | None:
         onto = await _new_base(job_branch, objects, repository, target, order)
         update = await _replay(objects, order, target.tip, onto)
     if update is not None:
-        await job_branch.keep(update.commit)
+        await job_branch.refs.keep(update.commit)
         # Where these steps began, so that ``accept`` can merge them as they were tested.
         head = base.head if order[0] == base.commit else ""
         await job_branch.refs.change([f"update {job_branch.refs.prefix}rebased/{line}/{order[0]}-{head} {line}"])

@@ -23,20 +23,17 @@ class Remaining(NamedTuple):
     Attributes:
         kind: Its class.
         after: Names of the steps that it waits for; finished ones may be among them.
-        platform: That of its machine, if it has one.
     """
 
     name: str
     kind: str
     after: Sequence[str] = ()
     elapsed_s: float = 0
-    platform: str = ""
 
 
 class Sample(NamedTuple):
     """A merged step."""
 
-    platform: str
     took_s: float
     cost_usd: float | None
 
@@ -57,23 +54,21 @@ def estimate(
 ) -> Estimate | None:
     """Estimate the rest of a job; None if a class has too few samples."""
     classes = {}
-    for kind, platform in {(step.kind, step.platform) for step in steps}:
+    for kind in {step.kind for step in steps}:
         if len(found := samples_of(kind)) < SAMPLES_MIN:
             return None
-        alike = [sample for sample in found if sample.platform == platform]
-        chosen = alike if len(alike) >= SAMPLES_MIN else found
-        costs = [sample.cost_usd for sample in chosen if sample.cost_usd is not None]
-        classes[kind, platform] = (
-            statistics.quantiles([sample.took_s for sample in chosen], method="inclusive"),
+        costs = [sample.cost_usd for sample in found if sample.cost_usd is not None]
+        classes[kind] = (
+            statistics.quantiles([sample.took_s for sample in found], method="inclusive"),
             statistics.median(costs) if costs else None,
         )
 
     def duration_s(quartile: int) -> int:
-        usual = {step.name: classes[step.kind, step.platform][0][quartile] for step in steps}
+        usual = {step.name: classes[step.kind][0][quartile] for step in steps}
         left = {step.name: max(usual[step.name] - step.elapsed_s, LEFT_SHARE * usual[step.name]) for step in steps}
         return math.ceil(max(_critical_path_s(steps, left), sum(left.values()) / max(1, parallel)))
 
-    known = [cost for step in steps if (cost := classes[step.kind, step.platform][1]) is not None]
+    known = [cost for step in steps if (cost := classes[step.kind][1]) is not None]
     return Estimate(
         duration_s(0), duration_s(1), duration_s(2), round(sum(known), 2) if len(known) == len(steps) else None
     )

@@ -100,9 +100,9 @@ def rows_of_job(connection: Connection, job: str) -> list[tuple[Any, ...]]:
 
 
 def samples(connection: Connection, repository: str, kind: str, count: int) -> list[tuple[Any, ...]]:
-    """Read platform, seconds and cost of the latest merged steps of a class."""
+    """Read seconds and cost of the latest merged steps of a class."""
     query = (
-        "SELECT platform, took_s, cost_usd FROM step_history WHERE repository = ? AND outcome = 'merged' AND kind = ? "
+        "SELECT took_s, cost_usd FROM step_history WHERE repository = ? AND outcome = 'merged' AND kind = ? "
         "ORDER BY at_ms DESC LIMIT ?"
     )
     return connection.execute(query, (repository, kind, count)).fetchall()

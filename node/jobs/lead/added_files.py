@@ -9,6 +9,7 @@ from node.jobs.plan.file_kinds import BUILD_FILES, TEST_SETTINGS, is_test, lists
 from node.jobs.plan.patterns import is_exact, matches_any, owns_overlap
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job, Step
+from node.jobs.steps.commands import protected_by_steps
 
 OF_STEP_MAX: Final = 3
 OF_JOB_MAX: Final = 6
@@ -48,7 +49,7 @@ def _is_ordinary(job: Job, step: Step, entry: str) -> bool:
     steers = is_manifest or TEST_SETTINGS.fullmatch(name.lower())
     # Only a step's result shows that a test is new.
     is_old_test = is_test(entry) and entry not in step.created
-    guarded = (*profile_of(job).hub, *(pattern for one in job.steps.values() for pattern in one.plan.protect))
+    guarded = (*profile_of(job).hub, *protected_by_steps(job))
     return is_file and not (is_hidden or steers or is_old_test or matches_any(guarded, entry))
 
 

@@ -14,6 +14,7 @@ from node.jobs.state.actions import Quote
 from node.jobs.state.job import Job, Step
 from node.jobs.state.lead import Finding
 from node.jobs.steps import full_check, prompts, review
+from node.jobs.steps.commands import protected_by_steps
 from node.jobs.steps.turn import Turn, brief
 
 
@@ -65,7 +66,7 @@ def on_verdict(turn: Turn, verdict: Verdict, owns: list[str]) -> None:
         prompts.review_fix_brief([prompts.finding_line(one) for one in serious]),
         title="Fix what the review of the whole found",
         owns=None if "**" in owns else tuple(owns),
-        protect=tuple(dict.fromkeys(path for one in job.steps.values() for path in one.plan.protect)),
+        protect=protected_by_steps(job),
         size="M",
         test="check",
     )

@@ -46,11 +46,9 @@ def check_graph(plan: Plan, known: Collection[str] = ()) -> list[str]:
     return [problem.text for problem in find_problems(plan, None, known)]
 
 
-def check_plan(plan: Plan, profile: Profile, known: Collection[str] = (), *, by_agent: bool = False) -> list[str]:
-    """List the problems of :func:`check_graph`, those of coverage and size in a plan with a goal, and an agent's want
-    of rights.
-    """
-    return [problem.text for problem in find_problems(plan, profile, known, by_agent=by_agent)]
+def check_plan(plan: Plan, profile: Profile, known: Collection[str] = ()) -> list[str]:
+    """List the problems of :func:`check_graph`, and those of coverage and size in a plan with a goal."""
+    return [problem.text for problem in find_problems(plan, profile, known)]
 
 
 def find_problems(

@@ -45,7 +45,6 @@ def is_protected(path: str, more: Iterable[str] = ()) -> bool:
     return folded == ".github" or any(matches(pattern.casefold(), folded) for pattern in (*PROTECTED, *more))
 
 
-def protected_in(owns: Iterable[str] | None, more: Iterable[str] = ()) -> list[str]:
+def protected_in(owns: Iterable[str] | None) -> list[str]:
     """List the protected paths that an ``owns`` opens."""
-    added = tuple(more)
-    return [entry for entry in owns or () if is_exact(entry) and is_protected(entry, added)]
+    return [entry for entry in owns or () if is_exact(entry) and is_protected(entry)]

@@ -40,7 +40,6 @@ from node.base.peers.purposes import PURPOSE_JOBS
 from node.base.peers.remote_calls import NoJobs, open_call, receive_parts, receive_reply, send_document, send_parts
 from node.base.system.remove import remove_folder
 from node.jobs.branch.base import Base, updated_base
-from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.inspection import PATHS_MAX
 from node.jobs.branch.refs import JobRefs
 from node.jobs.plan.checks import check_graph
@@ -263,7 +262,7 @@ class Handover:
             )
         await send_document(channel, {"result": {}})
         await self._take_pack(receive_parts(channel), base, update.commit)
-        await JobBranch(self._context, id_, base).keep(update.commit)
+        await JobRefs(self._context, Path(base.top), id_).keep(update.commit)
         return await self.jobs.order(id_, Order(verb="update", update=update))
 
     def may_start_agents(self, sender: Member, base: Base) -> bool:

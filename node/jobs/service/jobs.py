@@ -22,6 +22,7 @@ from node.base import replies
 from node.base.agents.catalog import keeps_budget
 from node.base.journal.journal import Journal
 from node.base.peers.approvals import job_effect
+from node.base.peers.machine_names import machine_by_id
 from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
@@ -468,9 +469,7 @@ class Jobs:
 
     async def _wait_approval(self, run: JobRun) -> None:
         key, done = f"{run.id}/approval", trio.Event()
-        giver = next(
-            (one for one in self.ports.context.directory.members() if base32(one.node) == run.origin.given_by), None
-        )
+        giver = machine_by_id(run.origin.given_by, self.ports.context.directory.members())
 
         async def settle(option: str, _: str) -> str:
             if option == "run":

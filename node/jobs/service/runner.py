@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Protocol
@@ -26,7 +26,7 @@ from node.jobs.service.delta import Delta, delta_of
 from node.jobs.service.store import Change, JobStore, Origin, Stored, copy_job, decode_job
 from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
-from node.jobs.state.job import ENDED, Job
+from node.jobs.state.job import Job
 
 LOOK_S = 5.0
 """Longest time between two looks at a job's conditions and its clock."""
@@ -200,8 +200,8 @@ class JobRun:
         origin: Origin,
         body: bytes,
         *,
-        added: list[Action] | None = None,
-        removed: list[str] | None = None,
+        added: Sequence[Action] = (),
+        removed: Sequence[str] = (),
         task: str = "",
         is_closed: bool = False,
         delta: Delta | None = None,
@@ -213,8 +213,8 @@ class JobRun:
             origin,
             body,
             {} if delta else self._around.summary(job, origin),
-            added or (),
-            removed or (),
+            added,
+            removed,
             task,
             ended_ms,
             delta,
@@ -268,7 +268,7 @@ class JobRun:
         while not self.stop and not self.is_closed:
             self._woken.clear()
             self._follow_outbox(nursery)
-            if self.job.state in ENDED and engine.is_idle(self.job) and not self.outbox:
+            if engine.is_idle(self.job) and not self.outbox:
                 await self.insist(self._close)
                 continue
             due = engine.wake_at(self.job)
@@ -285,7 +285,7 @@ class JobRun:
 
     async def _close(self) -> None:
         async with self._lock:
-            if self.job.state in ENDED and engine.is_idle(self.job) and not self.outbox:
+            if engine.is_idle(self.job) and not self.outbox:
                 await self._around.finish(self)
                 await self._write(self.job, self.origin, self._body, is_closed=True)
                 self.is_closed, self.trouble = True, ""

@@ -292,7 +292,7 @@ class JobStore:
 
     def summary(self, id_: str) -> replies.Job:
         """Read a job's row of lists."""
-        rows = list(self._rows("SELECT summary FROM job WHERE id = ?", id_))
+        rows = self._rows("SELECT summary FROM job WHERE id = ?", id_)
         return _summary(id_, rows[0][0]) if rows else {"job": id_}
 
     def finished(self, count: int) -> list[replies.Job]:

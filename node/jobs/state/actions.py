@@ -13,6 +13,8 @@ from msgspec import Struct
 
 from node.jobs.plan.profile import Choice
 
+Outcome = Literal["merged", "failed", "blocked", "cancelled", "replaced", "flaky"]
+
 
 class _Action(Struct, frozen=True, omit_defaults=True, tag=True, kw_only=True):
     id: str
@@ -264,7 +266,7 @@ class Record(_Action, frozen=True, kw_only=True):
     """
 
     step: str
-    outcome: Literal["merged", "failed", "blocked", "cancelled", "replaced", "flaky"]
+    outcome: Outcome
     kind: str = ""
     attempts: int = 0
     choice: Choice = Choice()

@@ -20,6 +20,8 @@ QUARANTINE_RUNS = 5
 STOPPING = ("pause", "cancel", "reject")
 """The orders and answers that start nothing. Any other needs the right to start the job's agents."""
 
+Outcome = Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
+
 
 class _Result(Struct, frozen=True, kw_only=True):
     id: str
@@ -68,7 +70,7 @@ class Ended(_Result, frozen=True, kw_only=True):
         is_ended_by_cluster: Its cluster has ended it, and ``reason`` has the scheduler's words.
     """
 
-    outcome: Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
+    outcome: Outcome
     task: str = ""
     reason: str = ""
     commit: str = ""

@@ -125,7 +125,7 @@ def choose(turn: Turn, choice: str) -> None:
     if "fix-start" not in job.steps:
         name = "fix-start"
     prompt = prompts.start_fix_brief(job.red_start)
-    protect = tuple(dict.fromkeys(path for one in job.steps.values() for path in one.plan.protect))
+    protect = commands.protected_by_steps(job)
     title = "Fix what failed before the job"
     plan = StepPlan(name, prompt, title=title, size="M", test="check", protect=protect, fixes_tests=True)
     job.steps[name] = Step(plan, is_fix=True)

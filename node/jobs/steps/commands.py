@@ -77,6 +77,11 @@ def profile_commands(job: Job) -> tuple[str, ...]:
     return tuple(filter(None, (profile.check, profile.test_one, profile.affected)))
 
 
+def protected_by_steps(job: Job) -> tuple[str, ...]:
+    """List the patterns that any step of a job must not change."""
+    return tuple(dict.fromkeys(pattern for step in job.steps.values() for pattern in step.plan.protect))
+
+
 def own_paths(job: Job, step: Step) -> tuple[str, ...] | None:
     """List the patterns of the files that a step may change; None for all."""
     return None if step.plan.owns is None else (*step.plan.owns, *profile_of(job).generated)

@@ -10,11 +10,10 @@ from msgspec.structs import replace
 from node.jobs.plan.patterns import is_exact, names
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.size import with_sizes
-from node.jobs.state.actions import Record
+from node.jobs.state.actions import Outcome, Record
 from node.jobs.state.job import STEP_ENDED, Job, Step
 from node.jobs.steps.turn import Turn
 
-Outcome = Literal["merged", "failed", "blocked", "cancelled", "replaced", "flaky"]
 NAMED_MAX = 2_000
 """Files of approved plans that a job remembers; a change to a test among older ones asks again."""
 

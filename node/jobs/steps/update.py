@@ -17,6 +17,7 @@ from node.jobs.state.actions import Rebase
 from node.jobs.state.job import STEP_ENDED, Check, Failure, Job, Step
 from node.jobs.state.update import Update
 from node.jobs.steps import commands, graph
+from node.jobs.steps.commands import protected_by_steps
 from node.jobs.steps.turn import Turn, listed
 
 _BRIEF = """\
@@ -144,7 +145,7 @@ def _last_writer(job: Job) -> StepPlan | None:
 
 def _plan(job: Job, update: Update, owns: Sequence[str]) -> StepPlan:
     writer = _last_writer(job) or StepPlan("")
-    protect = dict.fromkeys(pattern for one in job.steps.values() for pattern in one.plan.protect)
+    protect = protected_by_steps(job)
     return replace(
         own_checks(job),
         name=next(name for number in count(1) if (name := f"update-{number}") not in job.steps),

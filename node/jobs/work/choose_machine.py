@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from mesh.base.names import NodeId, base32
 from node.base.messages.tasks import Capacity
@@ -81,12 +81,7 @@ def find_slot(
         found = _judge(option, offers_of(option), placement, needs)
         if isinstance(found, Slot):
             against = waits or first
-            return Slot(
-                found.node,
-                option,
-                found.capacity,
-                option.note.replace("{why}", against.why if against else "no other can"),
-            )
+            return replace(found, note=option.note.replace("{why}", against.why if against else "no other can"))
         if found.kind == "wait":
             return found
         first = first or found

@@ -6,7 +6,6 @@ import os
 import re
 import shlex
 from pathlib import Path
-from typing import Literal
 
 import trio
 
@@ -20,7 +19,7 @@ from node.base.operations.protocol import NOTE
 from node.jobs.branch.base import named
 from node.jobs.plan.failure_list import read_failures_untrusted
 from node.jobs.plan.profile import Choice
-from node.jobs.state.events import IGNORED, SETUP, Ended, Started
+from node.jobs.state.events import IGNORED, SETUP, Ended, Outcome, Started
 from node.jobs.work.ignored import find_missed, list_unsent, unsent_note
 from node.jobs.work.lacks import find_lack_untrusted
 from node.jobs.work.output import read_output
@@ -37,7 +36,7 @@ TAIL_BYTES_MAX = 4 * 1024
 """Bytes of output in an event."""
 OUTPUT_BYTES_MAX = 64 * 1024
 """Bytes of a failed command's output in which the history looks for tests."""
-Outcome = Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
+
 _BY_CLUSTER: dict[str, Outcome] = {
     clusters.TIMED_OUT: "timed_out",
     clusters.OUT_OF_MEMORY: "failed",

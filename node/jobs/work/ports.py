@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from node.coordination.mail.message import Message
+from node.jobs.state.events import Started
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +88,7 @@ class RoleMail(Protocol):
         """Return the patch that a message was acknowledged with."""
 
 
+OnStarted = Callable[[Started], Awaitable[None]]
 LoadRoleMail = Callable[[], Awaitable[RoleMail]]
 
 

@@ -5,7 +5,7 @@ task's result.
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import trio
@@ -16,7 +16,7 @@ from node.coordination.mail.message import ENDS, Message
 from node.jobs.state.actions import Offer, RunAgent
 from node.jobs.state.events import Ended, Started
 from node.jobs.work.content import mail_text
-from node.jobs.work.ports import JobSite, LoadRoleMail, RoleMail
+from node.jobs.work.ports import JobSite, LoadRoleMail, OnStarted, RoleMail
 from node.jobs.work.run import CANCELLED
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
 from node.tasks.apply.objects import Objects, open_scratch
@@ -50,7 +50,7 @@ class RoleRun:
     context: TaskContext
     site: JobSite
     action: RunAgent
-    started: Callable[[Started], Awaitable[None]]
+    started: OnStarted
     changed: Callable[[], None]
     why: str = ""
     _waiting: trio.CancelScope = field(default_factory=trio.CancelScope)

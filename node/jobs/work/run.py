@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 import trio
@@ -17,13 +17,13 @@ from node.base.messages.tasks import AskCapacity, TaskSpec
 from node.base.peers.on_demand import is_reachable
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import RunAgent, RunCommand
-from node.jobs.state.events import Ended, Started
+from node.jobs.state.events import Ended
 from node.jobs.work.choose_machine import INSTALLS, SANDBOX, NoSlot, Slot
 from node.jobs.work.content import content_of
 from node.jobs.work.ended import ended_of, started_of
 from node.jobs.work.options import COMMAND, Option, options_of
 from node.jobs.work.placer import Demand, Placer
-from node.jobs.work.ports import JobSite
+from node.jobs.work.ports import JobSite, OnStarted
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark, spec_for_slot
 from node.tasks.agent.config import CONFIG
 from node.tasks.requester.placement import read_requirements
@@ -74,15 +74,15 @@ class ActionRun:
     """
 
     def __init__(
-        self, shared: Shared, site: JobSite, action: RunAgent | RunCommand, changed: Callable[[], None]
+        self,
+        shared: Shared,
+        site: JobSite,
+        action: RunAgent | RunCommand,
+        started: OnStarted | None,
+        changed: Callable[[], None],
     ) -> None:
-        self._shared, self._context, self._site, self._action, self._changed = (
-            shared,
-            shared.tasks.context,
-            site,
-            action,
-            changed,
-        )
+        self._shared, self._context, self._site = shared, shared.tasks.context, site
+        self._action, self._started, self._changed = action, started, changed
         self._cancelled = trio.Event()
         self._excluded: dict[NodeId, str] = {}
         self.why = ""
@@ -117,7 +117,7 @@ class ActionRun:
     def _key(self, part: object) -> Key:
         return key_of(self._context, self._action.id, str(part))
 
-    async def run(self, started: Callable[[Started], Awaitable[None]] | None) -> Ended:
+    async def run(self) -> Ended:
         """Find or submit its task and wait for the end.
 
         Raises:
@@ -129,7 +129,7 @@ class ActionRun:
         why = ""
         for number in range(PLACINGS_MAX):
             task = context.store.get(self._key(number))
-            found = await self._submit(number, started) if task is None else await self._resume(task, number, started)
+            found = await self._submit(number) if task is None else await self._resume(task, number)
             if isinstance(found, Ended):
                 return found
             if not self._is_replaced(found, number):
@@ -215,7 +215,7 @@ class ActionRun:
             tell=self._tell,
         )
 
-    async def _submit(self, number: int, started: Callable[[Started], Awaitable[None]] | None) -> Task | Ended:
+    async def _submit(self, number: int) -> Task | Ended:
         shared, action, before = self._shared, self._action, self._conversation()
         if self._cancelled.is_set() or (isinstance(action, RunAgent) and action.continues and before is None):
             return self._without_task("the conversation that it continues was not kept")
@@ -234,7 +234,7 @@ class ActionRun:
                 content,
             )
             await shared.tasks.tracker.track(task.key)
-            return await self._follow(task, number, demand, started)
+            return await self._follow(task, number, demand)
         finally:
             shared.placer.release(demand, slot)
 
@@ -251,14 +251,12 @@ class ActionRun:
             nursery.cancel_scope.cancel()
         return found
 
-    async def _resume(self, task: Task, number: int, started: Callable[[Started], Awaitable[None]] | None) -> Task:
+    async def _resume(self, task: Task, number: int) -> Task:
         demand = self._demand(task.spec)
         with self._shared.placer.occupy(demand, task.worker, asks=task.state == "asking"):
-            return await self._follow(task, number, demand, started)
+            return await self._follow(task, number, demand)
 
-    async def _follow(
-        self, task: Task, number: int, demand: Demand, started: Callable[[Started], Awaitable[None]] | None
-    ) -> Task:
+    async def _follow(self, task: Task, number: int, demand: Demand) -> Task:
         """Wait for the end of a task; meanwhile pass on a cancellation, keep its lease, and take it back if it waits
         for a brake, or for a person in vain.
         """
@@ -284,8 +282,8 @@ class ActionRun:
                     is_told = True
                     if was_asking:
                         self._shared.placer.forget(task.worker)
-                    if started is not None:
-                        await started(started_of(context, self._action.id, task))
+                    if self._started is not None:
+                        await self._started(started_of(context, self._action.id, task))
                 if task.final:
                     break
                 await self._keep_lease(task)

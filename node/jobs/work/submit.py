@@ -29,6 +29,7 @@ from node.base.messages.auto_setup import AutoSetup, Install
 from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.steps import SecondSandbox, StepSpec
 from node.base.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
+from node.base.recent import put_newest
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
@@ -103,7 +104,7 @@ class StepSubmitter:
                 if repository is None:
                     raise Refused(f"the repository of this job is no longer at {site.top}", reason="no_repository")
                 known = _Known(repository)
-            self._known = dict([*self._known.items(), ((site.job, site.top), known)][-KEPT_MAX:])
+            put_newest(self._known, (site.job, site.top), known, KEPT_MAX)
             return known
 
     async def setup_of(self, repository: Repository, commit: str) -> bytes:
@@ -114,7 +115,7 @@ class StepSubmitter:
         """
         if (setup := self._setups.get(commit)) is None:
             setup = await setup_in(self._context.own_git, repository.git_dir, commit)
-            self._setups = dict([*self._setups.items(), (commit, setup)][-KEPT_MAX:])
+            put_newest(self._setups, commit, setup, KEPT_MAX)
         return setup
 
     async def installs_of(self, repository: Repository, commit: str, folder: str) -> tuple[Install, ...]:
@@ -125,7 +126,7 @@ class StepSubmitter:
         """
         if (installs := self._installs.get((commit, folder))) is None:
             installs, _ = await plan_setup(self._context, commit, repository.git_dir, folder, with_linters=True)
-            self._installs = dict([*self._installs.items(), ((commit, folder), installs)][-KEPT_MAX:])
+            put_newest(self._installs, (commit, folder), installs, KEPT_MAX)
         return installs
 
     async def _environment(self, site: JobSite, commit: str, folder: str) -> tuple[bytes, AutoSetup | None]:
@@ -161,9 +162,11 @@ class StepSubmitter:
             commands=site.commands,
         )
         if isinstance(action, RunAgent):
-            step = replace(step, letters=action.letters, read_only=action.read_only, drops_changes=action.read_only)
             step = replace(
                 step,
+                letters=action.letters,
+                read_only=action.read_only,
+                drops_changes=action.read_only,
                 tool_calls=min(action.tool_calls or 0, 1 << 20),
                 polite_s=min(action.polite_s or 0, 1 << 22),
                 stall_s=stall_s,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,10 +19,10 @@ from node.base.messages.steps import StepSpec
 from node.base.messages.tasks import KIND_RUN, STATES, AskCapacity, TaskReport
 from node.base.supervisor import Supervisor
 from node.jobs.state.actions import AskModel, Cancel, RunAgent, RunCommand
-from node.jobs.state.events import Done, Ended, Failed, Judged, Started
+from node.jobs.state.events import Done, Ended, Failed, Judged
 from node.jobs.work.content import diff_text
 from node.jobs.work.placer import Placer
-from node.jobs.work.ports import JobSite, LoadRoleMail, Machine, WorkSettings
+from node.jobs.work.ports import JobSite, LoadRoleMail, Machine, OnStarted, WorkSettings
 from node.jobs.work.role_run import RoleRun
 from node.jobs.work.run import CANCELLED, ActionRun, Shared
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
@@ -69,10 +69,7 @@ class Work:
         self.on_change: Callable[[], None] = lambda: None
 
     async def perform(
-        self,
-        action: RunAgent | RunCommand | AskModel | Cancel,
-        site: JobSite,
-        started: Callable[[Started], Awaitable[None]] | None = None,
+        self, action: RunAgent | RunCommand | AskModel | Cancel, site: JobSite, started: OnStarted | None = None
     ) -> Ended | Judged | Done | Failed:
         """Carry out an action, or go on with it if it was begun before.
 
@@ -104,9 +101,7 @@ class Work:
             )
         return found
 
-    async def _run(
-        self, action: RunAgent | RunCommand, site: JobSite, started: Callable[[Started], Awaitable[None]] | None
-    ) -> Ended:
+    async def _run(self, action: RunAgent | RunCommand, site: JobSite, started: OnStarted | None) -> Ended:
         try:
             if isinstance(action, RunAgent) and action.offer and self.role_mail and started:
                 offered = self._runs[action.id] = RoleRun(
@@ -114,8 +109,8 @@ class Work:
                 )
                 if (ended := await offered.run(self.role_mail)) is not None:
                     return ended
-            run = self._runs[action.id] = ActionRun(self._shared, site, action, lambda: self.on_change())
-            return await run.run(started)
+            run = self._runs[action.id] = ActionRun(self._shared, site, action, started, lambda: self.on_change())
+            return await run.run()
         finally:
             self._runs.pop(action.id, None)
 

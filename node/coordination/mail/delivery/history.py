@@ -13,6 +13,7 @@ from dataclasses import astuple, dataclass
 
 from mesh.base.errors import OurFault
 from node.base.operations.caller import ProcessKey
+from node.base.recent import put_newest
 from node.base.storage.state_file import StateFile
 
 ENTRIES_MAX = 1_000
@@ -44,9 +45,9 @@ class History:
 
     def _changed(self, id_: str) -> _Entry:
         self._is_saved = False
-        if id_ not in self._entries and len(self._entries) >= ENTRIES_MAX:
-            del self._entries[next(iter(self._entries))]
-        return self._entries.setdefault(id_, _Entry())
+        if id_ not in self._entries:
+            put_newest(self._entries, id_, _Entry(), ENTRIES_MAX)
+        return self._entries[id_]
 
     def wake_ups(self, id_: str) -> int:
         """Count the wake-ups for a message."""

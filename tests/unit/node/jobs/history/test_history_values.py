@@ -43,8 +43,8 @@ def test_a_signature_ignores_paths_and_numbers_and_exists_for_a_silent_failure()
 
 def test_time_left_is_the_critical_path_or_the_work_for_each_slot() -> None:
     samples = {
-        "S": [Sample("linux", 10 * n, 0.5) for n in range(1, 6)],
-        "M": [Sample("linux", 100, None)] * 6 + [Sample("macos", 10, None)] * 5,
+        "S": [Sample(10 * n, 0.5) for n in range(1, 6)],
+        "M": [Sample(100, None)] * 6 + [Sample(10, None)] * 5,
         "hub": [],
     }
 
@@ -54,10 +54,7 @@ def test_time_left_is_the_critical_path_or_the_work_for_each_slot() -> None:
     a, b, c = Remaining("a", "S", ["done"]), Remaining("b", "S"), Remaining("c", "S", ["a", "b"])
     assert (left(c, a, b), left(a, b, c, parallel=1)) == (Estimate(40, 60, 80, 1.5), Estimate(60, 90, 120, 1.5))
     assert left(a._replace(elapsed_s=1000)) == Estimate(2, 3, 4, 0.5)
-    assert (left(Remaining("m", "M")), left(Remaining("m", "M", platform="macos"))) == (
-        Estimate(10, 100, 100, None),
-        Estimate(10, 10, 10, None),
-    )
+    assert left(Remaining("m", "M")) == Estimate(10, 100, 100, None)
     assert left(a, Remaining("h", "hub")) is None
     assert left(*(Remaining(str(n), "S", [str(n + 1)]) for n in range(200))) == Estimate(4000, 6000, 8000, 100)
     assert (estimate_text(Estimate(40, 200, 600, 1.5)), estimate_text(None)) == (

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from node.jobs.plan.checks import WISHES, check_graph, check_plan
+from node.jobs.plan.checks import WISHES, check_graph, find_problems
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.fields import TEXT_CHARS_MAX
 from node.jobs.plan.grammar import parse_plan_untrusted
@@ -299,7 +299,7 @@ def test_a_path_out_of_the_tree_is_refused(path):
 def test_an_agents_plan_has_none_of_a_persons_rights(more):
     (found,) = problems(GOAL + more, by_agent=True)
     assert "only a person" in found
-    assert len(check_plan(parse(GOAL + more), Profile(), by_agent=True)) == 1
+    assert len(find_problems(parse(GOAL + more), Profile(), by_agent=True)) == 1
 
 
 def test_a_file_takes_the_wishes_of_the_command_line():

@@ -67,7 +67,8 @@ def test_only_an_exact_entry_opens_a_protected_path():
     )
     assert not any(map(is_protected, ("Cargo.toml", "package.json", ".github/CODEOWNERS", "docs/agents.txt")))
     owns = ("./AGENTS.md", ".github/**", ".husky/", "deploy/key.sh", "a.py")
-    assert protected_in(owns, ["deploy/**"]) == ["./AGENTS.md", "deploy/key.sh"]
+    assert protected_in(owns) == ["./AGENTS.md"]
+    assert is_protected("deploy/key.sh", ["deploy/**"])
     assert [names_exactly(owns, path) for path in ("AGENTS.md", ".github/workflows/ci.yml", ".husky/pre-commit")] == [
         True,
         False,
