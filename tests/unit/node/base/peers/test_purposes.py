@@ -31,10 +31,10 @@ from tests.process.nodes import ROOT
 
 NUMBERS = {one.number for one in PURPOSES}
 FROZEN = ("circuit", "observed address", "hole punch", "key rotation", "update")
-FOR_OTHER_PEOPLE = {20, 26, 27, 32, 64, 65, 66, 67, 81, 92, 94, 97, 122, 262, 425}
+FOR_OTHER_PEOPLE = {20, 26, 27, 32, 64, 65, 66, 67, 81, 92, 94, 97, 122, 262, 420, 425}
 """Circuits, new keys, tasks, about which the worker's policy decides, and projects, about which shares or a host do."""
 OF_ANYBODYS_ROLE = {"admin": 40, "relay": 41}
-OF_ANY_ROLE = {199, 245, 250, 420}
+OF_ANY_ROLE = {199, 245, 250}
 OF_VIEWERS = OF_ANY_ROLE | {100, 102, 215, 220, 230, 240, 252, 265, 500, 680}
 OF_MEMBERS = OF_VIEWERS | {110, 140, 160, 170, 180, 190, 200, 232, 251, 253, 254, 255, 256, 257, 260, 261, 480}
 OF_MEMBERS |= {507, 510, 530}
