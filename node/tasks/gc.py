@@ -31,7 +31,7 @@ from node.tasks.state.lease import UNFETCHED_D_MAX
 from node.tasks.state.ref_store import open_store, tidy_stores
 from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, OUTPUT_ONLY, REQUESTED, WORKED, Task, folder_name
-from node.tasks.worker.left_work import has_files, has_restored_files, has_work
+from node.tasks.worker.left_work import has_artifacts, has_restored_files, has_work
 from node.tasks.worker.listed_paths import move_files
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import clear_work, is_kept, kept_parts, sweep_uncollected
@@ -330,7 +330,7 @@ async def _may_clean(context: TaskContext, folder: Path, known: list[Task]) -> b
         return True
 
     def look() -> tuple[bool, bool]:
-        return is_kept(folder), has_work(folder) or has_files(folder, "artifacts")
+        return is_kept(folder), has_work(folder) or has_artifacts(folder)
 
     with trio.fail_after(ORPHAN_S):
         is_marked, is_work = await trio.to_thread.run_sync(look, abandon_on_cancel=True)

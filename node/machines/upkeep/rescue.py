@@ -21,7 +21,7 @@ from node.tasks.state.ref_store import clone_of, list_stores
 from node.tasks.state.result import REFS
 from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.home_files import find_home_files
-from node.tasks.worker.left_work import bundle_start, has_files, has_work, parts_with_work
+from node.tasks.worker.left_work import bundle_start, has_artifacts, has_files, has_work, parts_with_work
 from node.tasks.worker.standalone import bundle_result, detach_repository
 from node.tasks.worker.workspace.discard import DISCARDED, output_in
 from node.tasks.worker.workspace.state import read_state
@@ -106,7 +106,7 @@ def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
     found = [
         OnlyCopy(folder, f"task-{folder.name}", "the work of a terminal or task")
         for folder in tasks
-        if has_work(folder) or has_files(folder, "artifacts") or _home_files(folder)
+        if has_work(folder) or has_artifacts(folder) or _home_files(folder)
     ]
     workspaces = [path for end in (".ws", DISCARDED) for path in home.repos_dir.glob(f"*/*{end}")]
     workspaces += [folder / WORKSPACE for folder in tasks if has_files(folder, WORKSPACE)]

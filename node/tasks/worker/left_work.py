@@ -32,6 +32,11 @@ def has_files(folder: Path, name: str, inode: int = 0) -> bool:
     return False
 
 
+def has_artifacts(folder: Path) -> bool:
+    """Check for artifacts in a task's directory; a worker's copies count only until they were fetched."""
+    return has_files(folder, ARTIFACTS) and not os.path.lexists(folder / FETCHED)
+
+
 def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
     """Return the header of a result with files that was neither fetched from this machine nor imported on it."""
     return None if os.path.lexists(folder / FETCHED) else stored_result(folder, inode)
