@@ -140,9 +140,7 @@ class Callers:
         sessions = [
             replace(state.body, project=self._first_project(state.body))
             for state in self.watcher.listed()
-            if state.alive
-            and (found := self.watcher.process_of(state.body.agent, state.body.session))
-            and found.pid in pids
+            if state.alive and (found := self.watcher.process_of(*state.body.key)) and found.pid in pids
         ]
         if sessions or agent.server:
             project = project_of_sessions(sessions, agent.session, shared=bool(agent.server))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager
 from functools import partial
 
 from hive.redaction.redact import redact
@@ -72,22 +71,9 @@ DELIVERY: Feature[Delivery] = Feature(
 )
 
 
-def _open_say(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[SayHandlers]:
-    return open_say(
-        node.home,
-        node.live,
-        node.replica,
-        node.channels,
-        node.get(WATCHER),
-        node.get(HOOKS),
-        node.journal,
-        node.get(DELIVERY),
-    )
-
-
 SAY: Feature[SayHandlers] = Feature(
     "messages to sessions",
-    _open_say,
+    lambda node, _: open_say(node, node.get(WATCHER), node.get(HOOKS), node.get(DELIVERY)),
     operations=(
         Operation("session.say", "_say", agents="refused", command="say to a session", shows_presence=True),
         Operation("session.say.list", "_list", agents="refused", command="say list"),

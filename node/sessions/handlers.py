@@ -372,9 +372,9 @@ class SessionHandlers:
 
     def _has_message(self, body: SessionBody) -> bool:
         """Return whether a message of ``say`` waits for a session, or was just delivered and its status is older."""
-        delivered_ms = self.messages.delivered_ms(body.agent, body.session) or 0
+        delivered_ms = self.messages.delivered_ms(*body.key) or 0
         is_fresh = self.fleet.read_clock().wall_ms - delivered_ms < TAKE_UP_MS
-        return self.messages.pending(body.agent, body.session) or (is_fresh and (body.since_ms or 0) <= delivered_ms)
+        return self.messages.pending(*body.key) or (is_fresh and (body.since_ms or 0) <= delivered_ms)
 
 
 def no_session(row: replies.Session) -> Usage:

@@ -123,7 +123,7 @@ class HealthHistory:
     def record(self, listed: Iterable[SessionState]) -> None:
         """Write a row for each check that has changed since the last call."""
         on = {
-            (state.body.agent, state.body.session, one.check): (state.body, one)
+            (*state.body.key, one.check): (state.body, one)
             for state in listed
             for one in state.body.findings
             if not one.hint

@@ -189,10 +189,8 @@ class Watcher:
 
     def refused_ms(self, agent: str, session: str) -> int | None:
         """Return when a session's service refused it for its quota, if that is the last that happened in it."""
-        if not self._listing.knows((agent, session)):
-            return None
-        seen = self._listing.evidence((agent, session)).seen
-        return seen.event_ms if seen.event == Kind.LIMIT.value else None
+        evidence = self.evidence(agent, session)
+        return evidence.seen.event_ms if evidence and evidence.seen.event == Kind.LIMIT.value else None
 
     def missed_call(self, agent: str, session: str) -> MissedCall | None:
         """Return the latest call for which a session is marked ``unguarded``."""
@@ -237,7 +235,7 @@ class Watcher:
         """
         self._moved, self._listing.guard.arrived_ms = moved, arrived_ms
         self._transcripts.arrived_ms = arrived_ms
-        self._readers.wake({SESSION})
+        self.announce()
 
     def state_of(self, key: Key) -> SessionState | None:
         """Return a listed session."""
@@ -431,7 +429,7 @@ class Watcher:
             if look is not None:
                 self.has_looked.set()
             if read.decisions:
-                self._readers.wake({SESSION})
+                self.announce()
             return read
 
     async def wait_due(self) -> None:
@@ -504,13 +502,13 @@ class Watcher:
             reader = self.database.reader
             keys = [(row.agent, row.session) for row in store.sessions_since(reader, oldest_ms, KEPT_MAX)]
             await trio.to_thread.run_sync(shared.judge_all, {key: store.main_path(reader, *key) or "" for key in keys})
-            self._readers.wake({SESSION})
+            self.announce()
         if shared.arrived_ms:
             self._listing.guard.arrived_ms = {**self._transcripts.arrived_ms, **shared.arrived_ms}
 
     def _update(self, only: Key | None = None) -> None:
         if self._listing.update(self._places, self._clock().wall_ms, only, self._unread):
-            self._readers.wake({SESSION})
+            self.announce()
 
     def _load_session(self, key: Key) -> None:
         """Load a session from the database into the list."""

@@ -99,10 +99,9 @@ class OrderHandlers:
         try:
             terminal = self._find(call)
         except NoSuchTerminal as unknown:
-            call.args = {"task": call.text("terminal", bytes_max=4096)}
-            if len(call.text("task", bytes_max=4096)) < 4 or not self.tasks.context.store.find(
-                call.text("task", bytes_max=4096)
-            ):
+            text = call.text("terminal", bytes_max=4096)
+            call.args = {"task": text}
+            if len(text) < 4 or not self.tasks.context.store.find(text):
                 raise unknown from None
             return await self.cancel(self.cancel_task, call)
         return await self._kill(terminal)

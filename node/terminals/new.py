@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import trio
 
@@ -26,7 +27,6 @@ from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.questions import answers_of
-from node.base.peers.machine_names import find_machine
 from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, tty_of
 from node.tasks.requester.folder_notes import not_sent_notes
 from node.tasks.requester.request import RunRequest, SubmittedTask
@@ -34,9 +34,8 @@ from node.tasks.service import Tasks
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import check_terminal
 from node.terminals.host.host import TerminalHost
-from node.terminals.orders import error_of
 from node.terminals.service import Terminals
-from node.terminals.terminal import PREFIX_CHARS_MIN, Terminal
+from node.terminals.terminal import PREFIX_CHARS_MIN, Terminal, error_of
 
 LISTED_S = 10.0
 """Longest wait until a terminal that another machine has opened is listed here, so that the next command finds it."""
@@ -70,7 +69,7 @@ class NewHandler:
             ref: Commit to copy instead of the work tree.
         """
         named, cwd = call.optional_text("node", bytes_max=256), call.optional_text("cwd", bytes_max=_TEXT_BYTES_MAX)
-        node = find_machine(named, [self.replica.me, *self.replica.members()]).node if named else None
+        node = self.terminals.find_machine(named).node if named else None
         spec, node = self._with_session(self._spec(call), node, call.optional_text("agent") or "")
         node = node or self.replica.me.node
         if node == self.replica.me.node and not isolated:
@@ -90,7 +89,7 @@ class NewHandler:
         }
 
     def _spec(self, call: Call) -> TerminalSpec:
-        texts = {
+        texts: dict[str, Any] = {
             name: call.optional_text(name, bytes_max=256) or ""
             for name in ("name", "model", "effort", "resume", "worktree", "start", "login")
         }
@@ -105,22 +104,8 @@ class NewHandler:
         if agent == SHELL and not call.optional_text("agent") and is_for_agent:
             agent = DEFAULT
         folder = os.fsencode(call.optional_text("dir", bytes_max=_TEXT_BYTES_MAX) or "")
-        return TerminalSpec(
-            agent,
-            texts["name"],
-            prompt,
-            texts["model"],
-            texts["effort"],
-            texts["resume"],
-            False,
-            False,
-            folder,
-            texts["worktree"],
-            texts["start"],
-            texts["login"],
-            options,
-            call.flag("no_setup") and bool(texts["worktree"]),
-        )
+        no_setup = call.flag("no_setup") and bool(texts["worktree"])
+        return TerminalSpec(agent, prompt=prompt, path=folder, options=options, no_setup=no_setup, **texts)
 
     def _with_session(self, spec: TerminalSpec, node: NodeId | None, agent: str) -> tuple[TerminalSpec, NodeId | None]:
         """Complete the id of the session to resume, and take its agent and machine from the fleet."""

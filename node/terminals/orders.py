@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 import trio
 
-from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
 from mesh.base.printable import truncate
@@ -19,12 +19,12 @@ from node.base.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, Res
 from node.base.peers.channels import closing
 from node.base.peers.loopback import Loopback
 from node.base.peers.purposes import PURPOSE_TERMINAL
-from node.base.peers.serving import serve
+from node.base.peers.serving import request_of, serve
 from node.terminals.host.changes import open_changes, version_of
 from node.terminals.host.host import TerminalHost
 from node.terminals.rights import END, SEE, TYPE
 from node.terminals.service import Terminals
-from node.terminals.terminal import NoSuchTerminal, Terminal
+from node.terminals.terminal import Terminal, error_of
 
 RIGHTS = {"rename": END, "kill": END, "rm": END, "restart": TYPE, "collect": SEE, "check": SEE}
 """The right that each order needs."""
@@ -61,12 +61,6 @@ def failure_of(fault: MeshError) -> OrderFailed:
     """Convert an error to the reply for another machine."""
     reason = fault.reason if isinstance(fault, Refused) else fault.kind if isinstance(fault, Usage) else ""
     return OrderFailed(truncate(reason, 32), truncate(fault.message, 1024), truncate(fault.hint, 1024))
-
-
-def error_of(reason: str, message: str, hint: str = "") -> MeshError:
-    """Convert the reason and text of another machine's failure to the error that it was there."""
-    family = {"usage": Usage, NoSuchTerminal.kind: NoSuchTerminal, OurFault.kind: OurFault, "": OurFault}.get(reason)
-    return family(message, hint=hint) if family else Refused(message, reason=reason, hint=hint)
 
 
 @asynccontextmanager
@@ -113,9 +107,7 @@ class Orders:
     async def serve(self, incoming: Incoming) -> None:
         """Carry out the order of another machine."""
         channel = incoming.channel
-        order = TERMINAL_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-        if not isinstance(order, TerminalOrder):
-            raise PeerFault("an order for a terminal was expected")
+        order = request_of(incoming, TERMINAL_MESSAGES, TerminalOrder)
         reply: OrderDone | OrderFailed
         try:
             reply = await (

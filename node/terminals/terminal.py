@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from itertools import count
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import NodeId
 from mesh.base.printable import truncate
 from node.base.messages.terminals import NAME_BYTES_MAX, SHELL
@@ -138,3 +138,9 @@ def free_name(wish: str, taken: Collection[str]) -> str:
     return next(
         name for number in count(1) if (name := stem if number == 1 else f"{stem}-{number}").casefold() not in folded
     )
+
+
+def error_of(reason: str, message: str, hint: str = "") -> MeshError:
+    """Convert the reason and text of another machine's failure to the error that it was there."""
+    family = {"usage": Usage, NoSuchTerminal.kind: NoSuchTerminal, OurFault.kind: OurFault, "": OurFault}.get(reason)
+    return family(message, hint=hint) if family else Refused(message, reason=reason, hint=hint)

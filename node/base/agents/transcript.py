@@ -116,6 +116,11 @@ class TokenUsage(msgspec.Struct, frozen=True, gc=False):
     session: str | None = None
 
     @property
+    def counts(self) -> tuple[int, int, int, int, int]:
+        """The five counts, in the order of the fields."""
+        return self.input, self.output, self.cache_read, self.write_5m, self.write_1h
+
+    @property
     def prompt_tokens(self) -> int:
         """Tokens that the model read, cached or not."""
         return self.input + self.cache_read + self.write_5m + self.write_1h

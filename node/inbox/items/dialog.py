@@ -19,7 +19,9 @@ from node.base.agents.registry import find_hook
 from node.base.agents.transcript import ProcessNote
 from node.base.messages.inbox import FIELD_BYTES_MAX
 from node.base.system.files import read_plain
+from node.base.system.process_table import process_table
 from node.base.system.processes import LINUX
+from node.base.system.terminal_input import input_of
 from node.hooks.event import HookEvent
 from node.sessions.processes.process_scan import AgentProcess
 
@@ -88,7 +90,7 @@ def locate(agent: str, session: str, process: AgentProcess | None) -> tuple[str,
     if process is None or process.pid is None or process.served:
         join = hook.join_command if (hook := find_hook(agent)) else ""
         return f"{join} {session}" if join and _SESSION.fullmatch(session) else "", ""
-    variables, terminal = _surroundings(process.pid)
+    variables, terminal = _environment(process.pid), input_of(process.pid)
     socket, pane = variables.get("TMUX", "").rsplit(",", 2)[0], variables.get("TMUX_PANE", "")
     command = shlex.join(["tmux", "-S", socket, "attach", "-t", pane])
     usable = (
@@ -100,19 +102,9 @@ def locate(agent: str, session: str, process: AgentProcess | None) -> tuple[str,
     return command if usable else "", terminal if _TERMINAL.fullmatch(terminal) else ""
 
 
-def _surroundings(pid: int) -> tuple[dict[str, str], str]:
-    """Read a process's environment and terminal; empty if it has ended."""
+def _environment(pid: int) -> dict[str, str]:
+    """Read a process's environment; empty if it has ended."""
     if LINUX:
         entries = os.fsdecode(read_plain(f"/proc/{pid}/environ", ENVIRON_BYTES_MAX) or b"").split("\0")
-        try:
-            return dict(entry.partition("=")[::2] for entry in entries), os.readlink(f"/proc/{pid}/fd/0")
-        except OSError:
-            return {}, ""
-    import psutil
-
-    from node.base.system.process_terminal import tty_of
-
-    try:
-        return psutil.Process(pid).environ(), tty_of(pid)
-    except psutil.Error:
-        return {}, ""
+        return dict(entry.partition("=")[::2] for entry in entries)
+    return {name: process_table().variable(pid, name) for name in ("TMUX", "TMUX_PANE")}

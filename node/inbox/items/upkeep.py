@@ -82,7 +82,7 @@ class Upkeep:
     def _follow_sessions(self) -> None:
         """Keep an item for each session that needs a person, and close those of sessions that moved on."""
         now_ms = self._items.now_ms()
-        sessions = {(state.body.agent, state.body.session): state.body for state in self._watcher.listed()}
+        sessions = {state.body.key: state.body for state in self._watcher.listed()}
         needy = {key for key, body in sessions.items() if body.status == "needs_you"}
         for one in (one for one in self._items if one.mode != SCREEN):  # Those follow their terminal's picture.
             body, settled = sessions.get(one.session), now_ms - one.shown_ms >= SETTLE_MS

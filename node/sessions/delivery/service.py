@@ -21,6 +21,7 @@ from node.base.agents.parts.sessions import IdleSession
 from node.base.config.live import LiveSettings
 from node.base.home.paths import Home
 from node.base.ranked_callbacks import Ranked
+from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.pauses import PAUSES, read_brakes
@@ -109,9 +110,8 @@ class Delivery:
         turn.goes_on_until_s = 0.0
         for sender in self.senders if len(turn.continued_by) < CONTINUED_MAX and not self.is_paused(key) else ():
             if reply := sender.offer(event, sum(one is sender for one in turn.continued_by)):
-                self._turns[key] = _Turn([*turn.continued_by, sender], trio.current_time() + GOES_ON_S)
-                if len(self._turns) > SESSIONS_MAX:
-                    del self._turns[next(iter(self._turns))]
+                turn = _Turn([*turn.continued_by, sender], trio.current_time() + GOES_ON_S)
+                put_newest(self._turns, key, turn, SESSIONS_MAX)
                 return reply
         return HookReply()
 

@@ -17,10 +17,8 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Directory, Incoming, Member
 from node.base.agents.transcript import encodable, fit
-from node.base.config.live import LiveSettings
 from node.base.config.settings import REPLY_AS_USER
-from node.base.home.paths import Home
-from node.base.journal.journal import Journal
+from node.base.features import Node
 from node.base.messages import say as wire
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.operations.call import Call
@@ -267,21 +265,13 @@ def _name(call: Call, argument: str, bytes_max: int) -> str:
 
 
 @asynccontextmanager
-async def open_say(
-    home: Home,
-    live: LiveSettings,
-    directory: Directory,
-    channels: Channels,
-    watcher: Watcher,
-    hooks: Hooks,
-    journal: Journal,
-    to_sessions: Delivery,
-) -> AsyncIterator[SayHandlers]:
+async def open_say(node: Node, watcher: Watcher, hooks: Hooks, to_sessions: Delivery) -> AsyncIterator[SayHandlers]:
     """Open the queue of messages, deliver them, and serve other machines.
 
     Raises:
         Damaged, OurFault: The database cannot be opened.
     """
+    live, directory, channels = node.live, node.replica, node.channels
 
     def refusal(sender: NodeId) -> Refused | None:
         return (
@@ -298,8 +288,8 @@ async def open_say(
     async def mute_lessons(key: Key) -> None:
         await watcher.database.write(partial(mute_corrections, *key, read_clock().wall_ms))
 
-    with closing(open_database(home, "say.db")) as database:
-        queue = MessageQueue(database, journal)
+    with closing(open_database(node.home, "say.db")) as database:
+        queue = MessageQueue(database, node.journal)
         mods = Mods(watcher.process_of, consent)
         live.on_reload(mods.end_if_refused)
         delivery = SayDelivery(queue, watcher, read_clock, refusal, to_sessions, hooks.marks, mute_lessons, mods)

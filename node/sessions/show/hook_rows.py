@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from node.base.agents.calls import tool_call
 from node.base.agents.transcript import NAME_CHARS_MAX, Kind, Row, ToolCall, ToolResult
 from node.base.messages.sessions import ARGUMENTS_MAX
+from node.base.recent import put_newest
 from node.hooks.event import HookEvent
 from node.sessions.show.turns import argument_text
 from node.sessions.transcripts.store import Key
@@ -33,16 +34,15 @@ class HookRows:
     """The rows of this machine's sessions."""
 
     def __init__(self) -> None:
-        self._rows: OrderedDict[Key, deque[Row]] = OrderedDict()
+        self._rows: dict[Key, deque[Row]] = {}
 
     def observe(self, event: HookEvent) -> None:
         """Keep an event if it is part of the conversation."""
         key, row = (event.agent, event.session), _row_of(event)
         if row is not None:
-            self._rows.setdefault(key, deque(maxlen=ROWS_MAX)).append(row)
-            self._rows.move_to_end(key)
-        if len(self._rows) > SESSIONS_MAX:
-            self._rows.popitem(last=False)
+            rows = self._rows.get(key) or deque(maxlen=ROWS_MAX)
+            rows.append(row)
+            put_newest(self._rows, key, rows, SESSIONS_MAX)
 
     def rows(self, agent: str, session: str, subagent: str = "") -> list[Row]:
         """Return the rows of a session itself, or of the sub-agent with this id, oldest first."""

@@ -15,6 +15,7 @@ from node.sessions.status.hook_state import CLOSED, MAIN, Actor, HookCall, HookS
 from node.sessions.status.status_rules import (
     LIMIT_UNKNOWN_MS,
     SETTLE_MS,
+    TURN_ENDS,
     UNKNOWN_MS,
     Life,
     Status,
@@ -32,7 +33,6 @@ HOOK_START_MS = 100
 """Time after a dialog's event in which a new child process may be another hook, and not the approved command."""
 SCRIPT_END_MS = 5_000
 """Time after its turn in which a session that a program started is expected to end; an editor's then waits on."""
-_TURN_ENDS = ("", Kind.ENDED.value, Kind.INTERRUPTED.value, Kind.LIMIT.value)
 _ORDERLY_ENDS = frozenset({"clear", "resume", "logout", "prompt_input_exit"})
 _AGENT_WORDS = {"busy": "working", "idle": "your_turn"}
 _NO_TRANSCRIPT = TranscriptState()
@@ -158,7 +158,7 @@ def _is_stopping(evidence: Evidence) -> bool:
     if (stop := evidence.hooks.last_stop) is None or evidence.life.state != "alive" or _is_only_resumed(evidence):
         return False
     if sessions_of(stop.agent).writes_end_after_stop:
-        return evidence.seen.event not in _TURN_ENDS
+        return evidence.seen.event not in TURN_ENDS
     return evidence.life.word == "busy"
 
 

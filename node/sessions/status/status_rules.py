@@ -25,6 +25,7 @@ times as long."""
 LIMIT_UNKNOWN_MS = 5 * 3_600_000
 """Time in milliseconds during which a used-up quota without a known reset time is assumed to stay used up."""
 
+TURN_ENDS = ("", Kind.ENDED.value, Kind.INTERRUPTED.value, Kind.LIMIT.value)
 STATUSES = ("needs_you", "your_turn", "working", "limited", "stuck", "ended", "unknown")
 
 
@@ -129,7 +130,7 @@ def without_process(seen: TranscriptState, last_active_ms: int, now_ms: int) -> 
 
 def is_mid_turn(seen: TranscriptState) -> bool:
     """Return whether the transcript ends in the middle of a turn."""
-    if seen.event in ("", Kind.ENDED.value, Kind.INTERRUPTED.value, Kind.LIMIT.value):
+    if seen.event in TURN_ENDS:
         return False
     return not (seen.event == Kind.REPLY.value and not seen.open_calls)
 
@@ -165,7 +166,7 @@ def _by_transcript(seen: TranscriptState, life: Life, last_active_ms: int, now_m
     since_ms = seen.event_ms if seen.event_ms is not None else last_active_ms
     if seen.open_calls:
         return _by_pending(seen.open_calls, life, now_ms)
-    if seen.event in ("", Kind.ENDED.value, Kind.INTERRUPTED.value, Kind.LIMIT.value):
+    if seen.event in TURN_ENDS:
         return Status("your_turn", since_ms)
     if seen.event == Kind.REPLY.value and (seen.final or now_ms - last_active_ms > 3 * SETTLE_MS):
         return Status("your_turn", since_ms)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated, TypedDict
+from typing import Annotated, TypedDict, cast
 
 from mesh.base.clock import rfc3339
 from mesh.base.codec import Count, Range, Size, added_later, decode_untrusted, encode
@@ -19,7 +19,7 @@ from node.base.agents.service_errors import cause_of
 from node.base.agents.transcript import Kind, fit, one_line
 from node.sessions.status.health_checks import TEXT_BYTES_MAX, Finding
 from node.sessions.status.status_rules import STATUSES, Status, Subagent
-from node.sessions.transcripts.transcript_state import Quota, Redact, TranscriptState
+from node.sessions.transcripts.transcript_state import TIME, TOKENS, Quota, Redact, TranscriptState
 
 BODY_BYTES_MAX = 2_048
 """Bytes of an encoded session; a larger one from another machine is ignored. Sub-agents get the room that is left."""
@@ -45,8 +45,6 @@ BACKGROUND_WAIT_S = 600
 NO_PROJECT = "-"
 """Published project of a session without a folder; no project has this name."""
 
-_TIME = Range(0, (1 << 47) - 1)
-_TOKENS = Range(0, 1 << 53)
 _BOUNDS = {
     "session": 64,
     "agent": 16,
@@ -79,7 +77,7 @@ class SubagentBody:
     kind: Annotated[str, Size(0, 32)] | None
     title: Annotated[str, Size(0, 60)] | None
     status: Annotated[str, Size(1, 16)]
-    since_ms: Annotated[int, _TIME] | None
+    since_ms: Annotated[int, TIME] | None
     doing: Annotated[str, Size(0, 60)] | None
 
 
@@ -94,7 +92,7 @@ class RoleBody:
 
     name: Annotated[str, Size(1, 32)]
     by_folder: bool
-    since_ms: Annotated[int, _TIME]
+    since_ms: Annotated[int, TIME]
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,24 +152,24 @@ class SessionBody:
     model: Annotated[str, Size(0, 64)] | None
     title: Annotated[str, Size(0, 120)] | None
     status: Annotated[str, Size(1, 16)]
-    since_ms: Annotated[int, _TIME] | None
+    since_ms: Annotated[int, TIME] | None
     waiting_for: Annotated[str, Size(0, 240)] | None
-    input: Annotated[int, _TOKENS] | None
-    output: Annotated[int, _TOKENS] | None
-    cache_read: Annotated[int, _TOKENS] | None
-    cache_write: Annotated[int, _TOKENS] | None
-    cost_micro: Annotated[int, _TOKENS] | None
+    input: Annotated[int, TOKENS] | None
+    output: Annotated[int, TOKENS] | None
+    cache_read: Annotated[int, TOKENS] | None
+    cache_write: Annotated[int, TOKENS] | None
+    cost_micro: Annotated[int, TOKENS] | None
     context_pct: Annotated[int, Range(0, 100)] | None
     limit: Quota | None
     health: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HEALTH_MAX)]
     task: Annotated[str, Size(1, 64)] | None
-    last_active_ms: Annotated[int, _TIME]
+    last_active_ms: Annotated[int, TIME]
     source: Annotated[str, Size(1, 16)] | None = added_later(None)
     doing: Annotated[str, Size(0, 120)] | None = added_later(None)
     last_words: Annotated[str, Size(0, 240)] | None = added_later(None)
     subagents: Annotated[tuple[SubagentBody, ...], Count(SUBAGENTS_MAX)] = added_later(())
-    subagents_omitted: Annotated[int, _TOKENS] = added_later(0)
-    errors: Annotated[int, _TOKENS] | None = added_later(None)
+    subagents_omitted: Annotated[int, TOKENS] = added_later(0)
+    errors: Annotated[int, TOKENS] | None = added_later(None)
     typing: bool = added_later(False)
     overdue: bool = added_later(False)
     findings: Annotated[tuple[Finding, ...], Count(FINDINGS_MAX)] = added_later(())
@@ -294,7 +292,7 @@ def usage_fields(seen: TranscriptState, totals: Sequence[ModelTotal], cost: Cost
         output=_sum(total.output for total in totals) if totals else None,
         cache_read=_sum(total.cache_read for total in totals) if totals else None,
         cache_write=_sum(total.write_5m + total.write_1h for total in totals) if totals else None,
-        cost_micro=None if not totals or cost.micro is None else min(cost.micro, _TOKENS.high),
+        cost_micro=None if not totals or cost.micro is None else min(cost.micro, TOKENS.high),
     )
 
 
@@ -423,11 +421,11 @@ def encode_body(body: SessionBody) -> bytes:
 
 
 def _sum(values: Iterable[int]) -> int:
-    return min(sum(values), _TOKENS.high)
+    return min(sum(values), TOKENS.high)
 
 
 def _time(value_ms: int | None) -> int | None:
-    return None if value_ms is None else max(0, min(value_ms, _TIME.high))
+    return None if value_ms is None else max(0, min(value_ms, TIME.high))
 
 
 def context_pct(seen: TranscriptState, prices: PriceTable) -> int | None:
@@ -483,10 +481,7 @@ def body_untrusted(data: bytes) -> SessionBody:
 
 def newest_first(states: Iterable[SessionState]) -> list[SessionState]:
     """Order the sessions of the list: running ones first, then those that were active or ended last."""
-    return sorted(
-        states,
-        key=lambda s: (not s.alive, -max(s.body.last_active_ms, s.body.since_ms or 0), s.body.agent, s.body.session),
-    )
+    return sorted(states, key=lambda s: (not s.alive, -max(s.body.last_active_ms, s.body.since_ms or 0), s.body.key))
 
 
 def published(listed: Iterable[SessionState]) -> list[SessionState]:
@@ -519,6 +514,19 @@ def fleet_row(
         One row of ``fleet --json``.
     """
     limit = body.limit
+    optional = {
+        "findings": [finding_row(one) for one in body.findings],
+        "overdue": body.overdue,
+        "background": body.background,
+        "stopping": body.is_stopping,
+        "asks": body.asks,
+        "opened": body.opened,
+        "turn_goes_on": body.turn_goes_on,
+        "guarded_again": body.guarded_again,
+        "cut_short": one_line(body.cut_short, 16),
+        "cleared_from": one_line(body.cleared_from, 64),
+        "no_hooks": one_line(body.no_hooks, 16),
+    }
     return {
         "node": node,
         "name": node_name,
@@ -555,17 +563,7 @@ def fleet_row(
         "task": _shown(body.task, "session"),
         "age_s": None if heard_ms is None else max(0, (now_ms - heard_ms) // 1000),
         "stale": stale,
-        **({"findings": [finding_row(one) for one in body.findings]} if body.findings else {}),
-        **({"overdue": True} if body.overdue else {}),
-        **({"background": True} if body.background else {}),
-        **({"stopping": True} if body.is_stopping else {}),
-        **({"has_question": True} if body.asks else {}),
-        **({"opened": True} if body.opened else {}),
-        **({"turn_goes_on": True} if body.turn_goes_on else {}),
-        **({"guarded_again": True} if body.guarded_again else {}),
-        **({"cut_short": one_line(body.cut_short, 16)} if body.cut_short else {}),
-        **({"cleared_from": one_line(body.cleared_from, 64)} if body.cleared_from else {}),
-        **({"no_hooks": one_line(body.no_hooks, 16)} if body.no_hooks else {}),
+        **cast("replies.Session", {name: value for name, value in optional.items() if value}),
         **({"role": one_line(body.role.name, 32)} if body.role else {}),
     }
 

@@ -239,7 +239,7 @@ class _Tokens:
         self.replies = deque(state.last_replies(), REPLIES_MAX)
 
     def add(self, at_ms: int | None, usage: TokenUsage, model: str | None, total: bool) -> None:
-        counts: tuple[int, ...] = usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h
+        counts: tuple[int, ...] = usage.counts
         message, before = checksum(usage.message_id), self.counted
         again = message == self.message and len(before) == len(counts)
         if again and counts == before:

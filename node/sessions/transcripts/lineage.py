@@ -17,6 +17,7 @@ from typing import NamedTuple
 from node.base.agents.formats import sessions_of
 from node.base.agents.parts.sessions import HistoryBase, PromptLink
 from node.base.agents.transcript import BadLine
+from node.base.recent import put_newest
 from node.sessions.transcripts.reader import each_line, time_in
 
 INHERITED_MAX = 32
@@ -59,9 +60,7 @@ class _Scan:
         earlier = self.prompts.pop(prompt.parent, None)
         if earlier is not None and earlier.own != prompt.own:
             self.rewound_ms = [*self.rewound_ms, range(earlier.at_ms, prompt.at_ms)][-PROMPTS_MAX:]
-        self.prompts[prompt.parent] = prompt
-        if len(self.prompts) > PROMPTS_MAX:
-            del self.prompts[next(iter(self.prompts))]
+        put_newest(self.prompts, prompt.parent, prompt, PROMPTS_MAX)
 
 
 def read_lineage(agent: str, paths: Sequence[str], *, in_sandbox: bool) -> Lineage:

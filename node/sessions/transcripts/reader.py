@@ -189,14 +189,12 @@ class _Progress:
         if self.own:
             reducer.turns += usage.message_id != reducer.message_id
             reducer.message_id = usage.message_id
-            reducer.context_tokens = usage.input + usage.cache_read + usage.write_5m + usage.write_1h + usage.output
+            reducer.context_tokens = sum(usage.counts)
 
     def _cost_micro(self) -> int | None:
         """Return the cost of the replies of this reading so far."""
         new = itertools.islice(reversed(self.usages.values()), len(self.usages) - self.priced)
-        cost = cost_of(
-            [ModelTotal(u.model, u.input, u.output, u.cache_read, u.write_5m, u.write_1h) for u in new], PRICES
-        ).micro
+        cost = cost_of([ModelTotal(u.model, *u.counts) for u in new], PRICES).micro
         self.priced = len(self.usages)
         self.cost_micro = (
             None if cost is None or self.cost_micro is None or self.reducer.totals else self.cost_micro + cost

@@ -514,7 +514,7 @@ def _put_file(connection: Connection, reading: FileReading) -> list[_Reply]:
 def _message_row(reply: _Reply) -> tuple[Any, ...]:
     key, file_id, position, usage = reply
     head = (key, file_id, position.agent, usage.session or position.session, usage.model)
-    return (*head, usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
+    return (*head, *usage.counts)
 
 
 def _count_session(connection: Connection, agent: str, session: str, last_ms: int, helpers: int, bad: int) -> None:
@@ -551,7 +551,7 @@ def _put_usage(connection: Connection, key: bytes, file_id: int, position: ReadP
         The session that the reply was counted for until now, if it was another one.
     """
     session = usage.session or position.session
-    new = (usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
+    new = usage.counts
     rows: list[Any] = connection.execute(
         "SELECT agent, session, model, input, output, cache_read, write_5m, write_1h, file FROM messages WHERE id=?",
         (key,),

@@ -13,7 +13,6 @@ from typing import Any
 from mesh.base.db import Connection
 from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import ModelTotal
-from node.base.agents.transcript import TokenUsage
 from node.sessions.transcripts import store
 from node.sessions.transcripts.store import FileReading, Key
 
@@ -47,10 +46,6 @@ class Account:
     tallies: Sequence[tuple[int, ModelTotal]]
     gap_slot: int | None = None
     stated_models: frozenset[str] = frozenset()
-
-
-def _counts(usage: TokenUsage) -> tuple[int, ...]:
-    return usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h
 
 
 def charge(connection: Connection, readings: Sequence[FileReading], arrived_ms: Mapping[Key, int], now_ms: int) -> None:
@@ -89,7 +84,8 @@ def _charge_file(connection: Connection, reading: FileReading, arrived_ms: int, 
     copied = False
     added: dict[tuple[int, int, str], list[Sequence[int]]] = {}
     for usage in reading.usages:
-        key, counts = store.message_key(agent, position.session, usage.message_id), _counts(usage)
+        key = store.message_key(agent, position.session, usage.message_id)
+        counts: tuple[int, ...] = usage.counts
         account = (
             own
             if usage.session in (None, position.session)
@@ -126,7 +122,7 @@ def _has_lost(connection: Connection, file_id: int, reading: FileReading) -> boo
     """Return whether a file that was read again from its start has fewer tokens for any of its replies."""
     position = reading.position
     now = {
-        store.message_key(position.agent, position.session, usage.message_id): sum(_counts(usage))
+        store.message_key(position.agent, position.session, usage.message_id): sum(usage.counts)
         for usage in reading.usages
     }
     before = connection.execute(f"SELECT id, {'+'.join(_KINDS)} FROM messages WHERE file=?", (file_id,)).fetchall()

@@ -10,6 +10,7 @@ from mesh.base.names import base32
 from node.base.features import Feature, Node
 from node.base.projects.work_tree import is_within, resolved
 from node.base.supervisor import Supervisor
+from node.base.system.processes import start_time
 from node.sessions.feature import SESSION_DETAILS, WATCHER
 from node.tasks.feature import TASKS
 from node.tasks.state.task import WORKED
@@ -40,8 +41,13 @@ def _open_worktrees(node: Node, nursery: Supervisor) -> Worktrees:
         running = (
             one for one in node.get(WATCHER).listed() if one.alive and one.pid and one.body.session not in in_terminals
         )
+        # The list of sessions lags by a moment, so each process is checked now.
         return next(
-            (one.body.session for one in running if is_within(resolved(one.cwd), str(path)) and _exists(one.pid or 0)),
+            (
+                one.body.session
+                for one in running
+                if is_within(resolved(one.cwd), str(path)) and start_time(one.pid or 0)
+            ),
             None,
         )
 
@@ -56,15 +62,6 @@ def _open_worktrees(node: Node, nursery: Supervisor) -> Worktrees:
         session_in,
         node.get(TASKS).context,
     )
-
-
-def _exists(pid: int) -> bool:
-    """Check for a process now, since the list of sessions lags by a moment."""
-    try:
-        os.kill(pid, 0)
-    except OSError:
-        return False
-    return True
 
 
 WORKTREES: Feature[Worktrees] = Feature("work trees", _open_worktrees)

@@ -84,7 +84,7 @@ class TerminalSessions:
         alive = [
             (one, state)
             for state in self.watcher.listed()
-            if running and (one := self.watcher.process_of(state.body.agent, state.body.session))
+            if running and (one := self.watcher.process_of(*state.body.key))
         ]
         for process, state in sorted(alive, key=lambda pair: (pair[0].life.started_ms, -pair[1].body.last_active_ms)):
             by_leader.setdefault(_leader_of(_shown_by(process)), state)

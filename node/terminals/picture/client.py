@@ -5,12 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 
 import trio
 
-from mesh.base.codec import Struct
-from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable
+from mesh.base.errors import PeerFault, Unreachable
 from mesh.base.ports import Channels, Member
 from node.base.messages.screen import (
     CELLS_MAX,
@@ -24,44 +22,30 @@ from node.base.messages.screen import (
     NoPicture,
 )
 from node.base.peers.asking import open_with_retries
+from node.base.peers.loopback import channel_pair
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SCREEN
-from node.terminals.picture.server import ChannelPort, PictureServer
+from node.terminals.picture.server import PictureServer
 from node.terminals.picture.styles import harmless_untrusted
 from node.terminals.picture.view import Port
-from node.terminals.terminal import NoSuchTerminal
+from node.terminals.terminal import error_of
 
 ANSWER_S = 25.0
 """Longest wait for the next message of a single picture."""
 
 
-@dataclass(frozen=True, slots=True)
-class _LocalPort:
-    outgoing: trio.MemorySendChannel[Struct | None]
-    incoming: trio.MemoryReceiveChannel[Struct | None]
-
-    async def send(self, message: Struct) -> None:
-        await self.outgoing.send(message)
-
-    async def receive(self) -> object:
-        return await self.incoming.receive()
-
-
 @asynccontextmanager
 async def open_local(server: PictureServer, me: Member, request: AskPicture | AskView) -> AsyncIterator[Port]:
     """Send a request to this machine's own server, which answers as that of another would."""
-    (up, from_viewer), (down, from_server) = (
-        trio.open_memory_channel[Struct | None](1),
-        trio.open_memory_channel[Struct | None](1),
-    )
+    ours, theirs = channel_pair(me.node)
 
     async def serve() -> None:
-        await server.serve(request, me.node, _LocalPort(down, from_viewer))
-        await down.send(None)
+        await server.serve(request, me.node, Port(theirs))
+        theirs.close_nowait("")
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(serve)
-        yield _LocalPort(up, from_server)
+        yield Port(ours)
         nursery.cancel_scope.cancel()
 
 
@@ -76,7 +60,7 @@ async def open_remote(channels: Channels, member: Member, request: AskPicture | 
         raise Unreachable(f"{member.label} cannot be reached", hint="see hivemesh machine list", node=member.node)
     encoded = SCREEN_MESSAGES.encode(request)
     async with open_with_retries(channels, member.node, member.name, PURPOSE_SCREEN, encoded) as channel:
-        yield ChannelPort(channel)
+        yield Port(channel)
 
 
 async def receive_picture(
@@ -95,7 +79,7 @@ async def receive_picture(
             raise PeerFault(f"{machine} sent a picture that is too large")
         lines.update((line.y, harmless_untrusted(line.text)) for line in message.lines)
     if isinstance(message, NoPicture):
-        raise _error_of(message)
+        raise error_of(message.reason, message.message, message.hint)
     if not isinstance(message, Frame | None):
         raise PeerFault(f"{machine} sent an invalid picture")
     return None if message is None else (lines, message)
@@ -108,13 +92,3 @@ async def _receive(port: Port, machine: str, timeout_s: float) -> object:
         except Unreachable:
             raise Unreachable(f"the link to {machine} is lost", hint="see hivemesh machine list") from None
     raise Unreachable(f"{machine} did not answer in time")
-
-
-def _error_of(failure: NoPicture) -> MeshError:
-    if failure.reason == NoSuchTerminal.kind:
-        return NoSuchTerminal(failure.message, hint=failure.hint)
-    return (
-        Refused(failure.message, reason=failure.reason, hint=failure.hint)
-        if failure.reason
-        else OurFault(failure.message, hint=failure.hint)
-    )

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import trio
 
 from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.base.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, AskPicture, AskView, Frame, NoPicture, ViewKeys
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
+from node.base.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, AskPicture, AskView, Frame, NoPicture
 from node.base.supervisor import explain
 from node.base.system.late_keys import BEAT_S
 from node.terminals.keystroke_guard import KeyGuard
@@ -31,30 +31,6 @@ START_S = 2.0
 """Longest wait of a view for a terminal that is starting; then the viewer has to ask again."""
 
 
-@dataclass(frozen=True, slots=True)
-class ChannelPort:
-    """A port to another machine; messages of later versions are skipped."""
-
-    channel: Channel
-
-    async def send(self, message: Struct) -> None:
-        """Send a message."""
-        self._note_keys(message)
-        await self.channel.send(SCREEN_MESSAGES.encode(message))
-
-    async def receive(self) -> object:
-        """Wait for the next message; None at the end."""
-        while (data := await self.channel.receive()) is not None:
-            if (message := SCREEN_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)) is not None:
-                self._note_keys(message)
-                return message
-        return None
-
-    def _note_keys(self, message: object) -> None:
-        if isinstance(message, ViewKeys) and message.typed:
-            self.channel.note_typing()
-
-
 class PictureServer:
     """Serves the pictures of the panes on this machine."""
 
@@ -66,7 +42,7 @@ class PictureServer:
     async def serve_channel(self, incoming: Incoming) -> None:
         """Serve a viewer on another machine."""
         request = SCREEN_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-        await self.serve(request, incoming.channel.peer, ChannelPort(incoming.channel))
+        await self.serve(request, incoming.channel.peer, Port(incoming.channel))
 
     async def serve(self, request: object, peer: NodeId, port: Port) -> None:
         """Send one picture, or a live one until the viewer leaves or the program ends or starts; an error becomes the

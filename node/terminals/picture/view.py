@@ -12,14 +12,14 @@ import secrets
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
-from typing import Protocol
+from dataclasses import dataclass, replace
 
 import trio
 
 from mesh.base.codec import Struct
 from mesh.base.errors import PeerFault, Unreachable
-from node.base.messages.screen import WORDS_CHARS_MAX, Frame, Taken, ViewKeys, ViewPaste, ViewSize
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel
+from node.base.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, Frame, Taken, ViewKeys, ViewPaste, ViewSize
 from node.base.system.late_keys import (
     BEAT_S,
     DRAW_MS,
@@ -58,16 +58,28 @@ _Input = ViewKeys | ViewPaste | ViewSize
 _NOT_PASTED = re.compile(rb"(?:\x1b\[|\xc2\x9b)20[01]~|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\xc2[\x80-\x9f]")
 
 
-class Port(Protocol):
-    """One end of the exchange between a viewer and the machine of a terminal."""
+@dataclass(frozen=True, slots=True)
+class Port:
+    """One end of the exchange between a viewer and the machine of a terminal; unknown messages are skipped."""
+
+    channel: Channel
 
     async def send(self, message: Struct) -> None:
-        """Send a message; waits while the other end has no room."""
-        ...
+        """Send a message."""
+        self._note_keys(message)
+        await self.channel.send(SCREEN_MESSAGES.encode(message))
 
     async def receive(self) -> object:
         """Wait for the next message; None at the end."""
-        ...
+        while (data := await self.channel.receive()) is not None:
+            if (message := SCREEN_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)) is not None:
+                self._note_keys(message)
+                return message
+        return None
+
+    def _note_keys(self, message: object) -> None:
+        if isinstance(message, ViewKeys) and message.typed:
+            self.channel.note_typing()
 
 
 def pasted_untrusted(data: bytes) -> bytes:

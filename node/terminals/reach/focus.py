@@ -13,6 +13,7 @@ import shutil
 import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import trio
@@ -75,8 +76,8 @@ async def focus(pid: int, environ: Mapping[str, str], nested: int = 0) -> str:
     for name, attempt in (
         ("kitty", _focus_kitty),
         ("wezterm", _focus_wezterm),
-        ("iterm2", _focus_iterm),
-        ("terminal", _focus_terminal),
+        ("iterm2", partial(_focus_by_script, "iTerm.app", ITERM_SCRIPT)),
+        ("terminal", partial(_focus_by_script, "Apple_Terminal", TERMINAL_SCRIPT)),
     ):
         if await attempt(pid, tty, environ):
             return name
@@ -170,15 +171,8 @@ async def _focus_wezterm(pid: int, tty: str, environ: Mapping[str, str]) -> bool
     return False
 
 
-async def _focus_iterm(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
+async def _focus_by_script(program: str, script: str, pid: int, tty: str, environ: Mapping[str, str]) -> bool:
     return (
-        "iTerm.app" in _variable("TERM_PROGRAM", pid, environ)
-        and await _run(environ, "osascript", "-e", ITERM_SCRIPT, tty) == b"focused\n"
-    )
-
-
-async def _focus_terminal(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
-    return (
-        "Apple_Terminal" in _variable("TERM_PROGRAM", pid, environ)
-        and await _run(environ, "osascript", "-e", TERMINAL_SCRIPT, tty) == b"focused\n"
+        program in _variable("TERM_PROGRAM", pid, environ)
+        and await _run(environ, "osascript", "-e", script, tty) == b"focused\n"
     )

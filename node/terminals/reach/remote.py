@@ -21,7 +21,7 @@ from node.base.peers.loopback import channel_pair
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_REACH
 from node.base.peers.serving import Handler
-from node.terminals.terminal import NoSuchTerminal
+from node.terminals.terminal import NoSuchTerminal, error_of
 
 REPLY_S = 60.0
 """Longest wait for a reply; then the other machine counts as unreachable."""
@@ -46,9 +46,7 @@ def parse_untrusted(data: bytes, expected: type[T]) -> T:
     message = REACH_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
     if isinstance(message, Declined):
         text, hint = (one_line(words, WORDS_CHARS_MAX - 1) for words in (message.message, message.hint))
-        if message.reason in (NoSuchTerminal.kind, OurFault.kind):
-            raise (NoSuchTerminal if message.reason == NoSuchTerminal.kind else OurFault)(text, hint=hint)
-        raise Refused(text, reason=one_line(message.reason, 32), hint=hint)
+        raise error_of(one_line(message.reason, 32), text, hint)
     if not isinstance(message, expected):
         raise PeerFault("the other machine sent a message that does not belong here")
     return message

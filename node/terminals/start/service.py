@@ -42,11 +42,12 @@ from node.tasks.feature import TASKS
 from node.tasks.state.terminal_spec import check_terminal
 from node.terminals.feature import HOST, NEW_TERMINAL, TERMINALS
 from node.terminals.host.host import TerminalHost
-from node.terminals.orders import REPLY_S, error_of, failure_of
+from node.terminals.orders import REPLY_S, failure_of
 from node.terminals.rights import TYPE
 from node.terminals.service import Terminals
 from node.terminals.start.offer import read_offer
 from node.terminals.start.recent import recent_uses
+from node.terminals.terminal import error_of
 
 OFFER_S = 10.0
 """Time in which a machine must name its agents and projects."""

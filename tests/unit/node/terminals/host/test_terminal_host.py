@@ -20,8 +20,7 @@ from node.terminals.host.changes import version_of
 from node.terminals.host.host import TerminalHost
 from node.terminals.host.sandbox_hooks import SESSIONS_MAX, SandboxHooks, _Served
 from node.terminals.host.start_folder import Places
-from node.terminals.orders import error_of
-from node.terminals.terminal import NoSuchTerminal
+from node.terminals.terminal import NoSuchTerminal, error_of
 
 
 async def test_an_order_outlasts_its_caller_keeps_others_out_and_ends_with_the_node(autojump_clock):

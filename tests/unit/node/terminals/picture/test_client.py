@@ -11,7 +11,7 @@ import pytest
 from mesh.base.errors import PeerFault
 from node.base.messages.screen import LINE_BYTES_MAX, SCREEN_MESSAGES, Frame, Line, Lines, ScreenState, Taken
 from node.terminals.picture.client import receive_picture
-from node.terminals.picture.server import ChannelPort
+from node.terminals.picture.view import Port
 
 FRAME = Frame(ScreenState(80, 24, 0, 0, 0, True, False, "", "x10", False, None, False))
 
@@ -30,7 +30,7 @@ class Recorded:
 
 
 async def picture_of(items: Iterable[Any]) -> Any:
-    return await receive_picture(ChannelPort(Recorded(items)), "mini")
+    return await receive_picture(Port(Recorded(items)), "mini")
 
 
 async def test_another_machine_cannot_send_more_than_text_and_colours():
