@@ -65,7 +65,7 @@ from node.machines.access.publishing.feature import INDEX_HOST, INDEX_SOURCE
 from node.machines.backup.feature import BACKUP, RECOVERY
 from node.machines.doctor.feature import DOCTOR, LAPSES, PROTECTIONS
 from node.machines.doctor.handlers import sandbox_warnings
-from node.machines.feature import EVENTS, INTRODUCTIONS, MACHINE_TRUST, MACHINES, NODE_COMMANDS, POOL
+from node.machines.feature import INTRODUCTIONS, MACHINE_TRUST, MACHINES, NODE_COMMANDS, POOL
 from node.machines.hole_punch import HOLE_PUNCH
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION, UNCLAIMED
 from node.machines.mesh import MESH, open_mesh
@@ -112,7 +112,7 @@ _CORE_WORK: tuple[Feature[Any], ...] = (
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, DEPARTED_LESSONS, ERASING,
 )  # fmt: skip
 _CORE_MACHINES: tuple[Feature[Any], ...] = (
-    MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
+    MACHINES, NODE_COMMANDS, MACHINE_TRUST, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
     INTRODUCTIONS, PROMOTION, UNCLAIMED, HOLE_PUNCH, QUERY_SERVER, SERVER_SETUP, INDEX_HOST, INDEX_SOURCE,
 )  # fmt: skip
 CORE = (*_CORE_WORK, *_CORE_MACHINES)
@@ -166,8 +166,8 @@ class Inside:
         return {
             "name": node.replica.me.name,
             "fingerprint": fingerprint_text(node.replica.me.public_key),
-            "listen": list(machines.listening),
-            "advertise": list(machines.advertised()),
+            "listen": list(machines.mesh.reach.listening),
+            "advertise": list(machines.mesh.reach.addresses()),
             "api": next(iter(machines.api), None),
             "warnings": [
                 *(web.warnings if web else ()),

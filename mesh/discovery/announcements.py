@@ -68,6 +68,11 @@ class Sighting:
     seen_at: float
     pairing: str | None = None
 
+    @property
+    def endpoints(self) -> list[str]:
+        """The addresses as ``HOST:PORT``."""
+        return [f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in self.addresses]
+
 
 @dataclass(frozen=True, slots=True)
 class RawAnnouncement:

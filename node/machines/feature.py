@@ -5,19 +5,15 @@ from __future__ import annotations
 import os
 from functools import partial
 
-from mesh.base.clock import read_clock
 from mesh.records.kinds import INTRODUCTION
 from mesh.replica.forgotten import ForgottenMachines
-from node import VERSION
 from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_CONFIG
-from node.base.projects.clones import read_clones
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.machines.absences import Absences
-from node.machines.events import EventHandlers
 from node.machines.handlers import MachineHandlers
 from node.machines.introductions import Introductions
 from node.machines.invite_answers import InviteAnswers
@@ -39,28 +35,8 @@ def _open(node: Node, nursery: Supervisor) -> MachineHandlers:
     versions = OtherVersions(node.replica, node.get(TASKS).context.store, node.get(INBOX).questions)
     node.warnings.append(versions.warnings)
     nursery.keep_running(MACHINES.name, versions.run)
-    return MachineHandlers(
-        node.identity,
-        node.replica,
-        node.overlay,
-        database,
-        mesh.discovery,
-        mesh.handshakes.knows_tag,
-        mesh.boot,
-        mesh.started,
-        VERSION,
-        mesh.reach.addresses,
-        mesh.reach.listening,
-        lambda: tuple(text for source in node.warnings for text in source()),
-        node.live.runs,
-        node.get(TASKS).worker_json,
-        read_clock,
-        forgotten,
-        node.live.rights,
-        Absences(node.replica, node.overlay, mesh.reach),
-        lambda: read_clones(node.home.gate_dir).usual_names(),
-        lambda: [text for source in node.inbox_warnings for text in source()],
-    )
+    absences = Absences(node.replica, node.overlay, mesh.reach)
+    return MachineHandlers(node, mesh, node.replica, node.overlay, mesh.discovery, forgotten, absences)
 
 
 MACHINES: Feature[MachineHandlers] = Feature(
@@ -82,8 +58,7 @@ MACHINES: Feature[MachineHandlers] = Feature(
 
 def _open_node_commands(node: Node, nursery: Supervisor) -> NodeHandlers:
     node.live.on_reload(node.overlay.speak)
-    count_jobs = node.get(TASKS).context.store.count_jobs
-    return NodeHandlers(node.home, node.get(MACHINES), node.end, node.live, partial(count_jobs, -1))
+    return NodeHandlers(node, node.live)
 
 
 NODE_COMMANDS: Feature[NodeHandlers] = Feature(
@@ -95,6 +70,7 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
         Operation(replies.CONFIG_SET, "config_set", agents="refused"),
         Operation("config.reload", "config_reload", agents="refused"),
         Operation("down", "down", agents="refused"),
+        Operation("events", "events", agents="allowed"),
     ),
 )
 POOL: Feature[object] = Feature(
@@ -141,9 +117,4 @@ INTRODUCTIONS: Feature[Introductions] = Feature(
     "rights",
     _open_introductions,
     operations=(Operation("pair.introduce", "introduce", agents="refused", command="machine pair"),),
-)
-EVENTS: Feature[EventHandlers] = Feature(
-    "events",
-    lambda node, _: EventHandlers(node.journal, node.replica),
-    operations=(Operation("events", "events", agents="allowed"),),
 )

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import trio
 
-from mesh.base.clock import Now, rfc3339
-from mesh.base.db import Database
+from mesh.base.clock import Now, read_clock, rfc3339
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
@@ -23,16 +21,20 @@ from mesh.records.offline_root import FILE_BYTES_MAX, read_file_untrusted
 from mesh.replica import store
 from mesh.replica.directory import is_over
 from mesh.replica.forgotten import ForgottenMachines
-from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
-from node.base.config.addresses import Endpoint, parse_remote
+from node import VERSION
+from node.base.config.addresses import parse_remote
+from node.base.features import Node
 from node.base.operations.call import Call
-from node.base.peers.machine_names import GONE, find_gone, find_other, machine_labels, title
+from node.base.peers.machine_names import GONE, find_gone, machine_labels, named_other, title
 from node.base.peers.rights import RightSettings, explain
 from node.base.peers.versions import awaits_update, way_to_update
+from node.base.projects.clones import read_clones
 from node.machines.absences import Absences
 from node.machines.diagnosis import denial_hint
+from node.machines.mesh import Mesh
 from node.machines.offline_root import apply_records
+from node.tasks.feature import TASKS
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
@@ -49,70 +51,52 @@ class MachineHandlers:
     """Handlers of the commands for machines.
 
     Attributes:
-        knows_tag: Returns whether an announced tag belongs to this mesh.
-        advertised: Returns this machine's announced addresses, ``host:port``.
-        listening: Addresses on which this machine listens.
-        runs: Returns the setting ``runs`` in effect.
-        place: Returns the fields of ``status`` about the sandbox, agents and sleep.
-        rights: Returns the settings that give rights.
-        project_names: Returns the names under which screens show the clones of a repository. It blocks.
         api: Receives the addresses of the HTTP interface.
     """
 
-    identity: Identity
+    node: Node
+    mesh: Mesh
     replica: Replica
     overlay: Overlay
-    database: Database
     discovery: Discovery | None
-    knows_tag: Callable[[str | None], bool]
-    boot: bytes
-    started: Now
-    version: str
-    advertised: Callable[[], tuple[str, ...]]
-    listening: tuple[str, ...]
-    settings_warnings: Callable[[], tuple[str, ...]]
-    runs: Callable[[], str]
-    place: Callable[[], replies.StatusOfWorker]
-    read_clock: Callable[[], Now]
     forgotten: ForgottenMachines
-    rights: Callable[[], RightSettings]
     absences: Absences
-    project_names: Callable[[], dict[str, str]]
-    inbox_warnings: Callable[[], list[str]]
     api: list[str] = field(default_factory=list)
 
     # Reading ---------------------------------------------------------------------------------------------------
 
     async def status(self, call: Call) -> replies.Status:
         """Return the state of the running node."""
-        me, now = self.replica.me, self.read_clock()
+        me, now = self.replica.me, read_clock()
         state: replies.Status = {
             "node": {
                 "id": base32(me.node),
                 "name": me.name,
                 "fingerprint": fingerprint_text(me.public_key),
                 "owner": me.owner_name,
-                "version": self.version,
-                "boot": self.boot.hex(),
-                "uptime_s": int(now.steady_s - self.started.steady_s),
+                "version": VERSION,
+                "boot": self.mesh.boot.hex(),
+                "uptime_s": int(now.steady_s - self.mesh.started.steady_s),
             },
             "mesh": {
-                "id": base32(self.identity.mesh),
+                "id": base32(self.node.identity.mesh),
                 "members": 1 + sum(m.is_in for m in self.replica.members()),
                 "roles": sorted(me.roles),
             },
-            "listen": list(self.listening),
-            "advertise": list(self.advertised()),
+            "listen": list(self.mesh.reach.listening),
+            "advertise": list(self.mesh.reach.addresses()),
             "api": next(iter(self.api), None),
             "discovery": self._discovery_state(),
             "links": self._links(),
-            "runs": self.runs(),
-            **self.place(),  # type: ignore[typeddict-item]  # mypy wants the optional keys in it too.
+            "runs": self.node.live.runs(),
+            **self.node.get(TASKS).worker_json(),  # type: ignore[typeddict-item]  # mypy wants the optional keys in it too.
             "warnings": self.warnings(),
         }
         if call.flag("project_names"):  # Only the screens ask for it.
-            state["project_names"] = await trio.to_thread.run_sync(self.project_names)
-            state["inbox_warnings"] = self.inbox_warnings()
+            state["project_names"] = await trio.to_thread.run_sync(
+                lambda: read_clones(self.node.home.gate_dir).usual_names()
+            )
+            state["inbox_warnings"] = [text for source in self.node.inbox_warnings for text in source()]
         return state
 
     def _discovery_state(self) -> replies.StatusOfDiscovery:
@@ -145,7 +129,7 @@ class MachineHandlers:
 
     def warnings(self) -> list[str]:
         """Return the warnings of ``status``."""
-        found = [*self.settings_warnings(), *self._standing()]
+        found = [text for source in (*self.node.warnings, self._standing) for text in source()]
         if self.discovery is not None and self.discovery.state[0] != "on" and self.discovery.state[1] != "starting":
             found.append(f"discovery is off: {self.discovery.state[1]}")
         found += self._clock_warnings()
@@ -192,7 +176,7 @@ class MachineHandlers:
             by = f" by {title(who)}" if who is not None else ""
             return [f"this machine was expelled from its mesh{by}; it can join again with a new invite"]
         if me.state == "expired":
-            if is_over(self.replica.members_now.certificates[me.node], self.read_clock().wall_ms // 1000):
+            if is_over(self.replica.members_now.certificates[me.node], read_clock().wall_s):
                 return [
                     f"this machine's temporary membership ended at {self._expiry(me)}; "
                     "to join again with a new invite: hivemesh join --leave-current -"
@@ -203,7 +187,7 @@ class MachineHandlers:
             ]
         if "admin" not in me.roles:
             return []
-        now_s = self.read_clock().wall_ms // 1000
+        now_s = read_clock().wall_s
         ended = (m for m in self.replica.members() if m.state == "expired" and self._ended_s(m) + RENEW_GRACE_S < now_s)
         return [
             f"the certificate of {title(m)} expired at {self._expiry(m)}; "
@@ -218,14 +202,14 @@ class MachineHandlers:
         """List the other machines; with ``members``, none that has left. Events say if this machine is no member any
         more, and with ``explain`` why machines are not reached.
         """
-        now = self.read_clock()
+        now = read_clock()
         if self.replica.me.state != "live":
             for warning in self._standing():
                 await call.event({"kind": "warning", "text": warning})
         listed = self._listed()
         for check in self.absences.checks(listed) if call.flag("explain") else ():
             await call.note("; ".join(filter(None, (check.found, check.mend))))
-        settings = self.rights()
+        settings = self.node.live.rights()
         return [
             self._peer(member, now, settings, in_full=call.flag("rights"))
             for member in listed
@@ -294,7 +278,11 @@ class MachineHandlers:
         ]
         if call.flag("labels"):
             self._add_labels(rows)
-        return {"id": base32(self.identity.mesh), "created_at": rfc3339(self._created_ms()), "members": rows}
+        return {
+            "id": base32(self.node.identity.mesh),
+            "created_at": rfc3339(self.replica.members_now.genesis.created_s * 1000),
+            "members": rows,
+        }
 
     def _add_labels(self, rows: list[dict[str, Any]]) -> None:
         # Forgotten machines count too, because commands still find them by name.
@@ -302,9 +290,6 @@ class MachineHandlers:
         by_id = {base32(node): label for node, label in labels.items()}
         for row in rows:
             row["label"] = by_id[row["node"]]
-
-    def _created_ms(self) -> int:
-        return self.replica.members_now.genesis.created_s * 1000
 
     def _expiry(self, member: Member) -> str | None:
         certified = self.replica.members_now.certificates.get(member.node)
@@ -319,15 +304,17 @@ class MachineHandlers:
             "name": me.name,
             "fingerprint": fingerprint_text(me.public_key),
             "owner": me.owner_name,
-            "mesh": base32(self.identity.mesh),
+            "mesh": base32(self.node.identity.mesh),
             "roles": sorted(me.roles),
-            "holds_owner_key": self.identity.owner is not None,
+            "holds_owner_key": self.node.identity.owner is not None,
         }
 
     async def root_apply(self, call: Call) -> object:
         """Apply a file that the root key has signed."""
         members = self.replica.members_now
-        records = read_file_untrusted(call.text("file", bytes_max=FILE_BYTES_MAX), self.identity.mesh, members.root)
+        records = read_file_untrusted(
+            call.text("file", bytes_max=FILE_BYTES_MAX), self.node.identity.mesh, members.root
+        )
         return await apply_records(self.replica, records)
 
     # The network -----------------------------------------------------------------------------------------------
@@ -348,13 +335,12 @@ class MachineHandlers:
         for sighting in sightings:
             newest.setdefault(sighting.addresses or sighting.instance, sighting)
         for sighting in newest.values():
-            addresses = [str(Endpoint(host, port)) for host, port in sighting.addresses]
             rows.append(
                 {
                     "instance": sighting.instance,
-                    "addresses": [a.rpartition(":")[0].strip("[]") for a in addresses],
+                    "addresses": [host for host, _ in sighting.addresses],
                     "port": sighting.addresses[0][1] if sighting.addresses else None,
-                    "known": self._known(addresses, sighting.tag),
+                    "known": self._known(sighting.endpoints, sighting.tag),
                 }
             )
         return rows
@@ -365,18 +351,21 @@ class MachineHandlers:
             if member is not None and (held.address in addresses or set(member.addresses) & set(addresses)):
                 return member.name
         for member in self.replica.members():
-            if set(addresses) & {*member.addresses, *store.addresses(self.database.reader, member.node)}:
+            if set(addresses) & {
+                *member.addresses,
+                *store.addresses(self.node.databases["mesh.db"].reader, member.node),
+            }:
                 return member.name
-        return "member" if self.knows_tag(tag) else None
+        return "member" if self.mesh.handshakes.knows_tag(tag) else None
 
     async def connect_any(self, call: Call) -> object:
         """Connect to a member at one of several addresses, and return the one that has answered."""
-        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        member = named_other(call, self.replica)
         return (await self.overlay.connect(call.texts("addresses", count_max=ADDRESSES_MAX), member.node)).remote
 
     async def connect(self, call: Call) -> object:
         """Connect to a member at a given address."""
-        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        member = named_other(call, self.replica)
         endpoint = parse_remote(call.text("address", bytes_max=256))
         try:
             link = await self.overlay.connect([str(endpoint)], member.node)

@@ -174,7 +174,7 @@ async def _run_sightings(discovery: Discovery | None, handshakes: HandshakeFacto
         return
     async for sighting in discovery.sightings:
         if sighting.instance != discovery.instance and handshakes.knows_tag(sighting.tag):
-            overlay.sighted(sighting.instance, tuple(str(Endpoint(host, port)) for host, port in sighting.addresses))
+            overlay.sighted(sighting.instance, tuple(sighting.endpoints))
 
 
 @contextmanager

@@ -1,13 +1,15 @@
-"""Handlers of ``config`` and ``down`` on the running node."""
+"""Handlers of ``config``, ``down`` and ``events`` on the running node."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
+from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Usage
+from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.base import replies
 from node.base.config.live import LiveSettings
@@ -15,9 +17,10 @@ from node.base.config.people import machines_with_ids, with_ids
 from node.base.config.setting import Setting
 from node.base.config.settings import CHANGES, setting_of, unset_setting
 from node.base.config.settings_form import save_form, without_secrets
-from node.base.home.paths import Home
+from node.base.features import Node
+from node.base.journal.store import Entry
 from node.base.operations.call import AfterReply, Call
-from node.machines.handlers import MachineHandlers
+from node.tasks.feature import TASKS
 
 VALUE_BYTES_MAX = 32 * 1024
 """Bytes of a setting's new value; a longer one is a usage error. A whole policy fits."""
@@ -33,18 +36,10 @@ def _with_ids(members: list[Member], setting: Setting, text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class NodeHandlers:
-    """Handlers of the node's own operations.
+    """Handlers of the node's own operations."""
 
-    Attributes:
-        end: Stops the node.
-        count_jobs: Counts the jobs that a stop interrupts.
-    """
-
-    home: Home
-    machines: MachineHandlers
-    end: Callable[[], None]
+    node: Node
     live: LiveSettings
-    count_jobs: Callable[[], int] = int
 
     async def config_get(self, call: Call) -> object:
         """Return the value in effect of a setting, and whether an option of ``up`` gave it."""
@@ -54,7 +49,7 @@ class NodeHandlers:
     async def config_unset(self, call: Call) -> object:
         """Give a setting its default again."""
         key = call.text("key", bytes_max=64)
-        return self._applied(key, await self.live.edit(partial(unset_setting, self.home, key)))
+        return self._applied(key, await self.live.edit(partial(unset_setting, self.node.home, key)))
 
     async def config_set(self, call: Call) -> replies.Changes:
         """Change a setting, one value of a list, or with ``changes`` several settings, and apply what needs
@@ -68,10 +63,10 @@ class NodeHandlers:
         # A listed machine may have been removed from the fleet, and must still come off the list.
         listed = self.live.in_effect(key) if how == "remove" and setting.kind == "machines" else None
         if not (isinstance(listed, list) and text in listed):
-            text = _with_ids(self._members(), setting, text)
+            text = _with_ids(self.live.members(), setting, text)
         if how not in CHANGES:
             raise Usage(f"how a setting changes must be one of {', '.join(CHANGES)}")
-        value = await self.live.edit(partial(CHANGES[how], self.home, key, text))
+        value = await self.live.edit(partial(CHANGES[how], self.node.home, key, text))
         if key == "answer_from" and how != "remove":
             await self.live.note_filled(named=[entry.rpartition("~")[2].strip() for entry in text.split(",")])
         return self._applied(key, value)
@@ -82,13 +77,10 @@ class NodeHandlers:
     async def _save(self, call: Call) -> list[replies.Fields]:
         if not isinstance(changes := call.args["changes"], dict) or not changes:
             raise Usage("changes must be an object with the new values by their keys")
-        file_hash, with_ids = call.text("file_hash", bytes_max=64), partial(_with_ids, self._members())
-        values = await self.live.edit(partial(save_form, self.home, changes, file_hash, with_ids))
+        file_hash, with_ids = call.text("file_hash", bytes_max=64), partial(_with_ids, self.live.members())
+        values = await self.live.edit(partial(save_form, self.node.home, changes, file_hash, with_ids))
         applied = self.live.reloaded_keys
         return [{"key": key, "value": value, "applied": key in applied} for key, value in values.items()]
-
-    def _members(self) -> list[Member]:
-        return [self.machines.replica.me, *self.machines.replica.members()]
 
     async def config_reload(self, call: Call) -> object:
         """Read the settings file again, after the user has edited it."""
@@ -99,6 +91,27 @@ class NodeHandlers:
         """Stop the node after the reply is sent."""
         result: dict[str, object] = {"stopping": True, "overridden": list(self.live.overridden)}
         with suppress(MeshError):
-            if count := self.count_jobs():
+            if count := self.node.get(TASKS).context.store.count_jobs(-1):
                 result["jobs"] = count
-        return AfterReply(result, self.end)
+        return AfterReply(result, self.node.end)
+
+    async def events(self, call: Call) -> object:
+        """Send the rows of the journal since a time, and with ``follow`` the new ones; an agent gets those of its
+        project.
+        """
+
+        async def send(entries: list[Entry]) -> None:
+            rows = [
+                self._event_row(entry)
+                for entry in entries
+                if call.may_read_entry(entry.fields.get("project"), session=entry.fields.get("session"))
+            ]
+            await call.event({"kind": "events", "events": rows})
+
+        await self.node.journal.read(call.integer("since_ms", low=0, high=1 << 53), send, follow=call.flag("follow"))
+        return {}
+
+    def _event_row(self, entry: Entry) -> dict[str, Any]:
+        me = self.node.replica.me
+        head = {"at": rfc3339(entry.at_ms), "event": entry.event, "node": base32(me.node), "name": me.name}
+        return {**head, "session": None, "task": None, "project": None, **entry.fields, **head}

@@ -91,9 +91,9 @@ _TOOL_SUFFIXES = (".o", ".lo", ".pyc", ".class", ".tsbuildinfo", ".egg-info", ".
 _PROGRAM_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
 
-def is_output_folder(path: str, *, ignored: bool) -> bool:
-    """Return whether a folder without tracked files is a cache, an environment or the output of a build."""
-    return (ignored and _is_output_name(os.path.basename(path))) or is_tool_folder(path)
+def is_output_folder(path: str) -> bool:
+    """Return whether an ignored folder without tracked files is a cache, an environment or the output of a build."""
+    return _is_output_name(os.path.basename(path)) or is_tool_folder(path)
 
 
 def is_named_like_output(name: str) -> bool:

@@ -5,10 +5,14 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import NodeId, base32, fingerprint_text, name_key, suffix
-from mesh.base.ports import Member
+from mesh.base.ports import Directory, Member
+
+if TYPE_CHECKING:
+    from node.base.operations.call import Call
 
 PREFIX_CHARS_MIN = 4
 """Characters of a fingerprint that a command needs to find a machine; fewer match none."""
@@ -129,6 +133,11 @@ def _only_match(text: str, members: Sequence[Member]) -> Member | None:
         listed = ", ".join(f"{title(m)} ({m.state})" for m in named[:CANDIDATES_MAX])
         raise AmbiguousMachine(f"{len(named)} machines are called {text[:80]}", hint=f"use one of: {listed}")
     return named[0] if named else None
+
+
+def named_other(call: Call, directory: Directory) -> Member:
+    """Find the other machine in a call's argument ``node``; raises as :func:`find_other` does."""
+    return find_other(call.text("node", bytes_max=256), directory.me, directory.members())
 
 
 def find_other(text: str, me: Member, others: Sequence[Member], *, prefer_live: bool = False) -> Member:

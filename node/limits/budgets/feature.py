@@ -18,13 +18,12 @@ from node.hooks.protocol import COUNT
 from node.inbox.feature import INBOX
 from node.inbox.notices.feature import NOTICES, announce
 from node.limits.budgets.act_on_sessions import BY_RULE, Acts
-from node.limits.budgets.limit_lines import Standing
 from node.limits.budgets.meter import Meter
 from node.limits.budgets.overspending import Overspending
 from node.limits.budgets.questions import Questions
 from node.limits.budgets.sandboxes import Sandboxes
 from node.limits.budgets.service import Budgets
-from node.limits.budgets.stopped_turns import StoppedTurns, wake_key
+from node.limits.budgets.stopped_turns import StoppedTurns
 from node.limits.budgets.stored_state import Memory
 from node.limits.checkpoints.feature import CHECKPOINTS
 from node.limits.everywhere.feature import EVERYWHERE
@@ -49,23 +48,13 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     ledger, pauses, restarts = node.get(SPEND).ledger, node.get(PAUSES), node.get(CHECKPOINTS)
     gate_dir, context = node.home.gate_dir, node.get(TASKS).context
 
-    everywhere = node.get(EVERYWHERE)
+    everywhere, watcher = node.get(EVERYWHERE), node.get(WATCHER)
     memory = Memory(gate_dir, boot_id(), everywhere.granted)
-
-    async def share_allowance(standing: Standing) -> None:
-        await everywhere.grant(standing.key, memory.allowed(standing.key))
-
-    async def wake_stopped(standing: Standing, is_shared: bool) -> None:
-        bound = memory.allowed(standing.key)
-        await memory.allow(wake_key(standing.key), bound)
-        if is_shared:  # The allowance can close another machine's item before the answer arrives there.
-            await everywhere.grant(wake_key(standing.key), bound)
-        node.get(WATCHER).announce()
 
     meter = Meter(ledger, node.get(QUOTA).used_pct, memory, read_clock)
     meter.names_of = ledger.names_of
     acts = Acts(
-        node.get(WATCHER),
+        watcher,
         node.get(HOST),
         node.get(KEY_GUARD),
         pauses,
@@ -77,30 +66,21 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         nursery,
     )
     questions = Questions(
-        node.get(INBOX).questions,
-        meter,
-        pauses,
-        lambda: budgets.wake(),
-        everywhere.binds_others,
-        share_allowance,
-        context.me,
-        wake_stopped,
+        node.get(INBOX).questions, meter, memory, pauses, everywhere, watcher, context.me, lambda: budgets.wake()
     )
     sandboxes = Sandboxes(context, node.get(TERMINALS), pauses, node.get(TASKS).agent_sessions)
     budgets: Budgets = Budgets(
         gate_dir,
         ledger,
-        node.get(WATCHER),
+        watcher,
         meter,
         memory,
         sandboxes,
         acts,
         questions,
         Overspending(node.get(INBOX).questions, acts.end),
-        read_clock,
         context.brakes.look_again,
-        ledger.is_counted_in_sandbox,
-        StoppedTurns(gate_dir, node.get(WATCHER), memory),
+        StoppedTurns(gate_dir, watcher, memory),
     )
 
     def wait_of(task: Task) -> Wait | None:
@@ -125,13 +105,13 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     def session_left(agent: CallingAgent) -> tuple[int, int] | None:
         left = [
             (int(usd * 100 + 1e-6), key)
-            for key in sessions_of(node.get(WATCHER), agent)
+            for key in sessions_of(watcher, agent)
             if (usd := budgets.session_left_usd(*key)) is not None
         ]
         if not left:
             return None
         cents, key = min(left)
-        state = node.get(WATCHER).state_of(key)
+        state = watcher.state_of(key)
         return cents, state.started_ms if state else 0
 
     def gaps() -> list[Gap]:
@@ -154,7 +134,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     everywhere.on_grant.append(budgets.wake)
     ledger.limits = budgets.listed
     node.get(NOTICES).act_by(acts.act)
-    node.get(WATCHER).extensions.append(budgets.with_halt)
+    watcher.extensions.append(budgets.with_halt)
     restarts.vetoes.append(budgets.veto)
     node.get(SAY).delivery.veto = budgets.veto
     node.get(QUOTA).listeners.append(wake_if_used)

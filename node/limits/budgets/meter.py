@@ -21,7 +21,8 @@ from node.limits.budgets.limit_lines import (
     session_doubt,
 )
 from node.limits.budgets.stored_state import Memory
-from node.limits.spend.use import Ledger, Period, Used
+from node.limits.spend.ledger import FleetLedger
+from node.limits.spend.use import Period, Used
 
 RATE_WINDOWS_S = (900, 3_600, 4 * 3_600)
 """Spans over which the three rates of an estimate are taken."""
@@ -48,7 +49,7 @@ class Meter:
     """
 
     def __init__(
-        self, ledger: Ledger, quota: Callable[[str], Mapping[str, int]], memory: Memory, clock: Callable[[], Now]
+        self, ledger: FleetLedger, quota: Callable[[str], Mapping[str, int]], memory: Memory, clock: Callable[[], Now]
     ) -> None:
         self._ledger, self._quota, self._memory, self._clock = ledger, quota, memory, clock
         self._samples: dict[str, deque[tuple[float, int]]] = {}

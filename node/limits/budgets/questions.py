@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable
+from dataclasses import dataclass, field
 from functools import partial
 
 from mesh.base.names import NodeId
@@ -12,8 +13,12 @@ from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.budgets.act_on_sessions import BY_RULE
 from node.limits.budgets.limit_lines import CLOCK_JUMPED, Line, Standing, Subject
 from node.limits.budgets.meter import Meter
+from node.limits.budgets.stopped_turns import wake_key
+from node.limits.budgets.stored_state import Memory
 from node.limits.everywhere.merge import by_date
+from node.limits.everywhere.service import Everywhere
 from node.limits.pauses import Pauses
+from node.sessions.watcher import Watcher
 
 OPEN_MAX = 8
 """Open items; further ones open as these are answered."""
@@ -29,29 +34,20 @@ def described(scope: dict[str, str | None]) -> str:
 _HINT = "To change the limit, see: hivemesh help spending"
 
 
+@dataclass(slots=True)
 class Questions:
-    """Keeps one item open for each cause. One that was denied comes back at the next call that it stops.
+    """Keeps one item open for each cause. One that was denied comes back at the next call that it stops."""
 
-    ``binds_others`` tells whether a line binds other machines too, and ``share`` passes an allowance on to them.
-    ``wake`` lets the sessions go on that a limit has stopped, given whether those of the others are meant too.
-    """
-
-    def __init__(
-        self,
-        proposals: NodeQuestions,
-        meter: Meter,
-        pauses: Pauses,
-        changed: Callable[[], None],
-        binds_others: Callable[[str], bool],
-        share: Callable[[Standing], Awaitable[None]],
-        me: NodeId,
-        wake: Callable[[Standing, bool], Awaitable[None]],
-    ) -> None:
-        self._wake = wake
-        self._binds_others, self._share, self._me = binds_others, share, me
-        self._proposals, self._meter, self._pauses, self._changed = proposals, meter, pauses, changed
-        self._open: set[str] = set()
-        self._denied: set[str] = set()
+    proposals: NodeQuestions
+    meter: Meter
+    memory: Memory
+    pauses: Pauses
+    everywhere: Everywhere
+    watcher: Watcher
+    me: NodeId
+    changed: Callable[[], None]
+    _open: set[str] = field(default_factory=set)
+    _denied: set[str] = field(default_factory=set)
 
     def ask_again(self, standings: Iterable[Standing]) -> None:
         """Forget the no to some limits."""
@@ -69,10 +65,10 @@ class Questions:
         self._denied &= wanted.keys()
         keys = [key for key in wanted if key not in self._denied][:OPEN_MAX]
         for key in self._open.difference(keys):
-            self._proposals.withdraw(key)
+            self.proposals.withdraw(key)
         self._open = set(keys)
         for key in keys:
-            await self._proposals.ask_person(wanted[key])
+            await self.proposals.ask_person(wanted[key])
 
     def _of_limit(self, subject: Subject, standing: Standing, own: Collection[Line]) -> Proposal:
         line, whom, is_common = standing.line, described(standing.scope), self._is_common(standing)
@@ -113,34 +109,40 @@ class Questions:
             hints=(_HINT,),
             raises_limit=has_amount and any(line.id == other.id for other in own),
             # Another machine's yes is not shared, or it would borrow this machine's right to speak.
-            settle_remote=partial(self._settle, _key(standing), partial(self._meter.go_on, standing)),
+            settle_remote=partial(self._settle, _key(standing), partial(self.meter.go_on, standing)),
             wake=partial(self._wake_stopped, standing)
             if standing.is_reached and line.then in ("pause", "stop")
             else None,
         )
 
     async def _wake_stopped(self, standing: Standing, is_from_here: bool) -> None:
-        await self._wake(standing, is_from_here and self._is_common(standing))
+        """Let the sessions go on that a limit has stopped."""
+        is_shared = is_from_here and self._is_common(standing)
+        key, bound = wake_key(standing.key), self.memory.allowed(standing.key)
+        await self.memory.allow(key, bound)
+        if is_shared:  # The allowance can close another machine's item before the answer arrives there.
+            await self.everywhere.grant(key, bound)
+        self.watcher.announce()
 
     def cause(self, standing: Standing) -> bytes:
         """Hash a count; machines that have reached one limit by the same count get the same hash."""
-        text = by_date(standing.key) if self._is_common(standing) else self._me.hex() + _key(standing)
+        text = by_date(standing.key) if self._is_common(standing) else self.me.hex() + _key(standing)
         return bytes.fromhex(short_hash(text))
 
     def _is_common(self, standing: Standing) -> bool:
         """Tell whether other machines have reached the same limit by the same count."""
         is_of_all = standing.line.measure != "quota" and "session" not in standing.scope
-        return standing.is_reached and is_of_all and self._binds_others(standing.line.text)
+        return standing.is_reached and is_of_all and self.everywhere.binds_others(standing.line.text)
 
     async def _go_on(self, standing: Standing) -> str:
-        note = await self._meter.go_on(standing)
+        note = await self.meter.go_on(standing)
         if self._is_common(standing):
-            await self._share(standing)
+            await self.everywhere.grant(standing.key, self.memory.allowed(standing.key))
             return f"{note}, also on the other machines whose agents you can control from here"
         return note
 
     def _of_pauses(self, listed: Iterable[Subject]) -> Iterable[Proposal]:
-        if self._pauses.damaged:
+        if self.pauses.damaged:
             text = "Allowing writes it again without any pause. Until then every tool call asks."
             yield Proposal(
                 "pauses",
@@ -149,7 +151,7 @@ class Questions:
                 partial(self._settle, "pauses", partial(self._resume, "", "", "")),
             )
         for agent, session, project, _ in listed:
-            for source, pause in self._pauses.of(agent, session).items():
+            for source, pause in self.pauses.of(agent, session).items():
                 if source.startswith(BY_RULE):
                     key, what = (
                         f"{source} {session}",
@@ -160,7 +162,7 @@ class Questions:
                     yield Proposal(key, what, f"{pause['reason']}\nA yes resumes it.", settle, project=project or "")
 
     async def _resume(self, agent: str, session: str, source: str) -> str:
-        await self._pauses.resume(agent, session, source)
+        await self.pauses.resume(agent, session, source)
         return "calls continue; a session whose turn has ended needs a new prompt"
 
     async def _settle(self, key: str, go_on: Callable[[], Awaitable[str]], yes: bool) -> str:
@@ -168,7 +170,7 @@ class Questions:
             self._denied.add(key)
             return "it stays paused"
         note = await go_on()
-        self._changed()
+        self.changed()
         return note
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import trio
 
-from mesh.base.clock import Now
+from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
 from node.base.agents.extras import QUOTAS
 from node.base.agents.formats import sessions_of
@@ -41,7 +41,7 @@ from node.limits.budgets.sandboxes import Sandboxes, subject_of
 from node.limits.budgets.stopped_turns import StoppedTurns
 from node.limits.budgets.stored_state import Memory
 from node.limits.pauses import store_brakes
-from node.limits.spend.use import Ledger
+from node.limits.spend.ledger import FleetLedger
 from node.sessions.status.summary import HEALTH_MAX, SessionState
 from node.sessions.watcher import Watcher
 from node.tasks.state.task import Task
@@ -78,13 +78,12 @@ class Budgets:
 
     Attributes:
         look_at_queue: Has the waiting tasks judged again.
-        is_counted_in_sandbox: Tells whether a sandboxed terminal has a transcript of a session, by agent and id.
         job_projects: Lists the projects of unfinished jobs, which a limit may hold while none of their tasks exists.
         trouble: Reason why a hook's file is not current, or empty.
     """
 
     gate_dir: str
-    ledger: Ledger
+    ledger: FleetLedger
     watcher: Watcher
     meter: Meter
     memory: Memory
@@ -92,9 +91,7 @@ class Budgets:
     acts: Acts
     questions: Questions
     overspending: Overspending
-    clock: Callable[[], Now]
     look_at_queue: Callable[[], None]
-    is_counted_in_sandbox: Callable[[str, str], bool]
     stopped: StoppedTurns
     job_projects: Callable[[], set[str]] = set
     trouble: str = ""
@@ -124,7 +121,7 @@ class Budgets:
         kept = (
             (key, one, tuple(line for line in one.lines if line.text not in gone)) for key, one in self._callers.items()
         )
-        self._callers = {key: _Caller(one.subject, lines, one.size, one.doubt) for key, one, lines in kept if lines}
+        self._callers = {key: replace(one, lines=lines) for key, one, lines in kept if lines}
         self.wake()
 
     def wake(self) -> None:
@@ -153,7 +150,7 @@ class Budgets:
         held = _holding(self.meter.standings(caller.lines, subject, doubt=doubt))
         denying = [limit for limit in held if limit.is_reached and limit.line.then != "ask"]
         if denying:
-            self.stopped.add(key, denying, self.clock().wall_ms, is_certain=True)
+            self.stopped.add(key, denying, read_clock().wall_ms, is_certain=True)
         self.questions.ask_again(held)
         self.wake()
         return HookReply(
@@ -175,7 +172,7 @@ class Budgets:
             if event.agent not in names_with("sessions"):
                 return ""  # It is never counted, so asking before each call would protect nothing.
             key = event.agent, event.session
-            if self.watcher.has_transcript(*key) or (not event.transcript and self.is_counted_in_sandbox(*key)):
+            if self.watcher.has_transcript(*key) or (not event.transcript and self.ledger.is_counted_in_sandbox(*key)):
                 return ""
             if known is not None or trio.current_time() >= until_s:
                 return NO_COUNT
@@ -222,10 +219,7 @@ class Budgets:
 
     def session_left_usd(self, agent: str, session: str) -> float | None:
         """Return the money that a session's own limits leave to it; None without such a line."""
-        subject, lines, _ = next(
-            (one for one in self._subjects() if one[0][:2] == (agent, session)),
-            (Subject(agent, session, None), self._own, None),
-        )
+        subject, lines, _ = self._subject(agent, session)
         if lines := [line for line in lines if line.measure == "usd" and line.per == "session"]:
             self.meter.begin()
         return min(
@@ -237,11 +231,12 @@ class Budgets:
         if self.acts.pauses.of(agent, session):
             return "it is paused"
         self.meter.begin()
-        subject, lines, doubt = next(
-            (one for one in self._subjects() if one[0][:2] == (agent, session)),
-            (Subject(agent, session, None), self._own, None),
-        )
+        subject, lines, doubt = self._subject(agent, session)
         return next((f"its limit {one.why}" for one in _holding(self.meter.standings(lines, subject, doubt=doubt))), "")
+
+    def _subject(self, agent: str, session: str) -> tuple[Subject, Sequence[Line], str | None]:
+        known = (one for one in self._subjects() if one[0][:2] == (agent, session))
+        return next(known, (Subject(agent, session, None), self._own, None))
 
     def _subjects(self) -> list[tuple[Subject, Sequence[Line], str | None]]:
         """List the sessions that made a call, the latest first, and those that run, each with its lines and
@@ -361,7 +356,7 @@ class Budgets:
         """Bring everything up to date; returns the seconds until the next look."""
         if self.sandboxes.outdated:
             self.sandboxes.copy_rules()
-        at_ms, running = self.clock().wall_ms, self.sandboxes.tasks()
+        at_ms, running = read_clock().wall_ms, self.sandboxes.tasks()
         tasks = [
             task for task in running if self._own or self.sandboxes.tree_limits(task) or self.sandboxes.has_count(task)
         ]
@@ -441,7 +436,7 @@ class Budgets:
                 has_goal = self.acts.turns.has_paused_goal(key)
                 is_cut = has_goal or (key not in self._halted and self._will_interrupt(key))
                 if is_cut and self.stopped.of(key) is None:
-                    self.stopped.add(key, [limit], self.clock().wall_ms, is_certain=has_goal)
+                    self.stopped.add(key, [limit], read_clock().wall_ms, is_certain=has_goal)
                 self.stopped.hold(key, limit)
         if halted != self._halted:
             self._halted = halted
@@ -493,7 +488,7 @@ class Budgets:
             "counted": counted,
             "until_ms": self.ledger.bounds_ms("day")[1],
             "spare": list(spare.values()),
-            "spare_ms": self.clock().wall_ms // STAMP_MS * STAMP_MS,
+            "spare_ms": read_clock().wall_ms // STAMP_MS * STAMP_MS,
         }
         fields = fields if self.is_used else {}
         if fields != self._stored:

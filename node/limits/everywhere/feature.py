@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from mesh.base.clock import read_clock
 from node.base.config.shared_rules import read_shared
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
@@ -24,7 +23,6 @@ def _open(node: Node, nursery: Supervisor) -> Everywhere:
         node.live,
         node.journal,
         node.get(HOLDS).holds.others,
-        read_clock,
     )
     node.live.on_reload(everywhere.wake)
     node.warnings.append(everywhere.warnings)

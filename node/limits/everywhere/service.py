@@ -12,7 +12,7 @@ from functools import partial
 
 import trio
 
-from mesh.base.clock import Now
+from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
@@ -57,7 +57,6 @@ class Everywhere:
     live: LiveSettings
     journal: Journal
     others: Callable[[], list[Member]]
-    clock: Callable[[], Now]
     on_grant: list[Callable[[], None]] = field(default_factory=list)
     gap_sources: list[Callable[[], list[Gap]]] = field(default_factory=list)
     check_hooks: Callable[[], Awaitable[object]] = trio.lowlevel.checkpoint
@@ -82,22 +81,19 @@ class Everywhere:
 
     async def run(self) -> None:
         """Follow the records until cancelled."""
-        with self.pages.records.changes(WAKING_KINDS) as news:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._keep_synced)
-                async for _ in news:
-                    self.wake()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._keep_synced)
+            await self._due.follow(self.pages.records.changes(WAKING_KINDS))
 
     async def _keep_synced(self) -> None:
         while True:
             self._due.clear()
             await self._sync()
-            with trio.move_on_after(RETRY_S if self.trouble else LOOK_S if self._published else math.inf):
-                await self._due.wait()
+            await self._due.wait(RETRY_S if self.trouble else LOOK_S if self._published else math.inf)
 
     async def _sync(self) -> None:
         async with self._lock:
-            me, now_ms = self.pages.directory.me, self.clock().wall_ms
+            me, now_ms = self.pages.directory.me, read_clock().wall_ms
             try:
                 self._read()
                 self._note_repositories()
@@ -205,7 +201,7 @@ class Everywhere:
         add, remove = (call.texts(name, count_max=MORE_MAX, bytes_max=LINE_BYTES_MAX) for name in ("add", "remove"))
         async with self._lock:
             ended = [id_ for line in remove for id_ in self.state.ids_of(line)]
-            await self._store(changed(self.state, add, remove, self.clock().wall_ms, self._lifted()), "person")
+            await self._store(changed(self.state, add, remove, read_clock().wall_ms, self._lifted()), "person")
         await self.journal.flush()
         self._checked = b""  # A person who repeats the command may just have fixed something.
         await self._sync()

@@ -5,7 +5,6 @@ continue.
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -16,13 +15,13 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from node.base.agents.extras import QUOTAS
 from node.base.agents.registry import title_of
-from node.base.system.files import open_plain
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.quota.at_limit import LimitQuestions
 from node.limits.quota.state_file import SETTLED_MAX
 from node.limits.quota.tracker import QuotaTracker
 from node.sessions.say.delivery import SayDelivery
 from node.sessions.status.summary import NO_PROJECT, SessionBody, SessionState
+from node.sessions.transcripts.reader import read_end
 from node.sessions.transcripts.store import Key, main_path
 from node.sessions.watcher import Watcher
 from node.terminals.dialogs.watch import DialogWatch
@@ -131,7 +130,8 @@ class Resumer:
 
 async def continues_alone(watcher: Watcher, body: SessionBody) -> bool:
     """Tell whether a session's agent has set itself to continue at the reset; False without a transcript here."""
-    return QUOTAS[body.agent].continues_alone(await trio.to_thread.run_sync(_read_tail, _transcript(watcher, body)))
+    tail = await trio.to_thread.run_sync(read_end, _transcript(watcher, body), TAIL_BYTES)
+    return QUOTAS[body.agent].continues_alone(tail)
 
 
 def _transcript(watcher: Watcher, body: SessionBody) -> str:
@@ -139,15 +139,6 @@ def _transcript(watcher: Watcher, body: SessionBody) -> str:
         return watcher.database.read(main_path, body.agent, body.session) or ""
     except MeshError:
         return ""
-
-
-def _read_tail(path: str) -> bytes:
-    handle = open_plain(path)
-    if handle is None:
-        return b""
-    with open(handle, "rb") as file:
-        file.seek(max(0, os.fstat(handle).st_size - TAIL_BYTES))
-        return file.read(TAIL_BYTES)
 
 
 def _key(stop: bytes) -> str:

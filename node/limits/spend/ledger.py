@@ -57,9 +57,11 @@ _log = logging.getLogger(__name__)
 
 
 class FleetLedger:
-    """Implements :class:`node.limits.spend.use.Ledger`.
+    """Answers from this machine's database, without waiting for any other machine.
 
     Attributes:
+        limits: Returns the ``limits`` of ``spend --json``; it gets the project of a calling agent, or None for a
+            person.
         unheard: Returns the names of the machines whose latest use is not known.
         names_of: Lists the names of a project's clones, whose use counts together.
         announced: The records of the other machines, by the id of each one's first key.

@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+import trio
+
+from mesh.base.clock import read_clock
+from mesh.base.errors import Unreachable
 from mesh.base.ports import Member
+from mesh.link.http_proxy import read_proxy
 from node.base import replies
 from node.base.features import Node
 from node.base.operations.call import Call
@@ -24,11 +30,11 @@ from node.machines.diagnosis import (
     judge_warning,
     unprotected,
 )
-from node.machines.doctor.proxy import check_proxies
 from node.machines.feature import MACHINE_TRUST
 from node.machines.handlers import MachineHandlers
 from node.machines.peer_clocks import measure_leads
 from node.sessions.feature import WATCHER
+from node.tasks.executor.upstream_proxy import connect_to_proxy
 from node.tasks.feature import TASKS
 
 _OF_HOOKS = ("no rule applies to ", "rules may not apply to ")
@@ -94,7 +100,7 @@ class DoctorHandler:
     async def _members(self) -> list[Check]:
         """Check links, clocks and versions."""
         machines, replica = self.machines, self.machines.replica
-        leads = await measure_leads(machines.overlay, replica, machines.read_clock)
+        leads = await measure_leads(machines.overlay, replica, read_clock)
         others = [member for member in replica.members() if member.is_in and not machines.forgotten.hides(member)]
         alike = Counter(member.name for member in (replica.me, *replica.members()))
 
@@ -110,7 +116,7 @@ class DoctorHandler:
         )
         checks += judge_versions(named, replica.me)
         if (own := replica.members_now.certificates.get(replica.me.node)) is not None and replica.me.is_in:
-            checks += judge_certificate(own, name_of(replica.me), machines.read_clock().wall_s)
+            checks += judge_certificate(own, name_of(replica.me), read_clock().wall_s)
         return checks
 
     def _sessions(self) -> Check:
@@ -183,3 +189,21 @@ class DoctorHandler:
             "then pair them again"
         )
         return [Check("root", "warn", found, mend)]
+
+
+async def check_proxies(environ: Mapping[str, str]) -> list[Check]:
+    """Connect to each proxy that the node's variables name. It asks for nothing, so it cannot try a password."""
+    proxies = {one.url: one for scheme in ("http", "https") if (one := read_proxy(environ, scheme=scheme))}
+    checks = []
+    for proxy in proxies.values():
+        try:
+            (await trio.to_thread.run_sync(connect_to_proxy, proxy)).close()
+        except Unreachable as fault:
+            mend = (
+                f"unset {proxy.variable} or set it to http://[USER:PASSWORD@]HOST:PORT, then restart the node; "
+                "for a service: hivemesh self service install"
+            )
+            checks.append(Check("proxy", "warn", fault.message, mend, "proxy"))
+        else:
+            checks.append(Check("proxy", "ok", f"tasks use the proxy {proxy.address}"))
+    return checks

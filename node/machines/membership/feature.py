@@ -99,21 +99,8 @@ PAIRING: Feature[PairHandlers] = Feature(
 
 
 def _open_members(node: Node, nursery: Supervisor) -> MemberHandlers:
-    tasks = node.get(TASKS)
     handlers = MemberHandlers(
-        node.identity,
-        node.replica,
-        node.keyring,
-        node.overlay,
-        node.databases["mesh.db"],
-        tasks,
-        node.home.identity_dir / "root.key",
-        node.get(DEPARTED_LESSONS),
-        read_clock,
-        busy(tasks),
-        _change_mesh(node).move,
-        node.get(MESH).reopen.set,
-        node.get(MESH).issuer,
+        node, node.replica, node.databases["mesh.db"], node.get(DEPARTED_LESSONS), _change_mesh(node)
     )
     nursery.keep_running(MEMBERS.name, handlers.run_fleet_epochs)
     nursery.keep_running(MEMBERS.name, handlers.run_renewals)

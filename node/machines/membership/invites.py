@@ -39,7 +39,6 @@ from mesh.records.invite import (
 from mesh.records.kinds import Role, role_names, roles_named
 from mesh.replica.join_credentials import JoinCredentials
 from mesh.replica.replica import Replica
-from node.base.config.addresses import Endpoint
 from node.base.operations.call import AfterReply, Call
 from node.base.peers.machine_names import may_replace
 from node.machines.diagnosis import denial_hint
@@ -330,7 +329,7 @@ class InviteHandlers:
                 hint="use the invite link",
             )
         sightings = await self.discovery.browse(BROWSE_S)
-        return [[str(Endpoint(host, port)) for host, port in sighting.addresses] for sighting in sightings]
+        return [sighting.endpoints for sighting in sightings]
 
     async def _open_at(self, addresses: list[str], code: Code, failures: list[MeshError]) -> tuple[str, str] | None:
         """Ask one machine at the first address that answers; a wrong code uses one of the code's three attempts."""
@@ -416,7 +415,7 @@ class InviteHandlers:
             await trio.sleep(RETRY_S)
             return []
         sightings = await self.discovery.browse(BROWSE_S)
-        return [str(Endpoint(host, port)) for sighting in sightings for host, port in sighting.addresses]
+        return [address for sighting in sightings for address in sighting.endpoints]
 
     async def _join_at_any(
         self,

@@ -24,7 +24,7 @@ from mesh.replica.keystore import KEYS, has_next_key, read_key
 from mesh.replica.replica import Replica
 from mesh.replica.rotate_key import KeyRotation, only_one, too_soon
 from node.base.operations.call import AfterReply, Call
-from node.base.peers.machine_names import find_other, title
+from node.base.peers.machine_names import named_other, title
 from node.machines.membership.members import require_admin
 
 WAIT_S = 600
@@ -129,11 +129,11 @@ class KeyRotationHandlers:
             if by == "here":
                 await self.rotating.let_in(self._own_asked(new), self._root())
             else:
-                await self._report_asked(call, fingerprint, me.name, by)
+                await call.event({"kind": "asked", "fingerprint": fingerprint, "name": me.name, "let_in_by": by})
             certified = await self._wait_let_in(new, wait_s, by)
         issuer = self._name_of_issuer(certified)
         by_root = certified.issuer == self.replica.members_now.root
-        await self._report_let_in(call, issuer, asks=by_root)
+        await call.event({"kind": "let_in", "by": issuer, "asks": by_root})
         acknowledged = await self._acknowledged(new) if by_root else issuer
         if self.busy():
             raise Refused(
@@ -158,12 +158,6 @@ class KeyRotationHandlers:
             "acknowledged_by": acknowledged,
         }
         return AfterReply(result, self.reopen)
-
-    async def _report_asked(self, call: Call, fingerprint: str, name: str, by: str) -> None:
-        await call.event({"kind": "asked", "fingerprint": fingerprint, "name": name, "let_in_by": by})
-
-    async def _report_let_in(self, call: Call, issuer: str, *, asks: bool) -> None:
-        await call.event({"kind": "let_in", "by": issuer, "asks": asks})
 
     def _own_asked(self, new: SigningKey) -> PendingRotation:
         me = self.replica.me
@@ -234,7 +228,7 @@ class KeyRotationHandlers:
 
     def _asked(self, call: Call) -> PendingRotation:
         require_admin(self.replica, "approve a new key")
-        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        member = named_other(call, self.replica)
         return only_one(self.rotating.asking(member.node), member.name, call.optional_text("key", bytes_max=64) or "")
 
     def _shown(self, asked: PendingRotation, old: Certified) -> dict[str, object]:

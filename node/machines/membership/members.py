@@ -4,36 +4,35 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
 import trio
 
 from hive.unit import SHORT_CHARS
-from mesh.base.clock import Now, rfc3339
+from mesh.base.clock import read_clock, rfc3339
 from mesh.base.codec import encode
 from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
-from mesh.join.invite_issuer import InviteIssuer
 from mesh.link.ticks import next_tick
-from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import KEEP_MAX, Certified, Expulsion, mesh_id, renewal
 from mesh.records.kinds import CERTIFICATE, EXPULSION, Role, rule_of
 from mesh.replica import store
 from mesh.replica.directory import is_over
-from mesh.replica.group_keys import GroupKeys
-from mesh.replica.join_credentials import JoinCredentials, founding
-from mesh.replica.keystore import Identity
+from mesh.replica.join_credentials import founding
 from mesh.replica.promotion import members_to_certify
 from mesh.replica.replica import Replica
 from node.base import replies
+from node.base.features import Node
 from node.base.operations.call import AfterReply, Call
-from node.base.peers.machine_names import find_machine, find_other, title
+from node.base.peers.machine_names import find_machine, named_other, title
 from node.learning.lessons.departed import DepartedLessons
-from node.tasks.service import Tasks
+from node.machines.membership.change_mesh import MeshMove
+from node.machines.mesh import MESH
+from node.tasks.feature import TASKS
+from node.tasks.handlers import busy
 
 FRESH_MS = 24 * 3_600_000
 """A machine that was let in more recently than this is by default expelled too, because an intruder may have invited
@@ -62,24 +61,13 @@ class MemberHandlers:
 
     Attributes:
         lessons: The saved lessons of the other machines.
-        busy: Counts the unfinished tasks that this machine requested or runs.
-        move: Stores a new identity, which is used after ``reopen``, and returns how many machines were notified.
-        reopen: Restarts the parts of the node within the process.
     """
 
-    identity: Identity
+    node: Node
     replica: Replica
-    keyring: GroupKeys
-    overlay: Overlay
     database: Database
-    tasks: Tasks
-    root_key: Path
     lessons: DepartedLessons
-    read_clock: Callable[[], Now]
-    busy: Callable[[], int]
-    move: Callable[[JoinCredentials], Awaitable[int]]
-    reopen: Callable[[], None]
-    issuer: InviteIssuer
+    change_mesh: MeshMove
 
     # Expelling -------------------------------------------------------------------------------------------------
 
@@ -97,7 +85,9 @@ class MemberHandlers:
         plan = self._plan(member, kept)
         lineage = self._certified(member).lineage
         body = Expulsion(lineage, tuple(issued.certified.fingerprint for issued in kept))
-        await self.keyring.publish_with_new_keys([(EXPULSION, lineage, encode(body))], gate=True, fleet=member.mine)
+        await self.node.keyring.publish_with_new_keys(
+            [(EXPULSION, lineage, encode(body))], gate=True, fleet=member.mine
+        )
         # Not checked before: an admin that another admin expelled can still expel that one.
         if (
             self.replica.me.state == "expelled"
@@ -126,7 +116,11 @@ class MemberHandlers:
         """
         me = self.replica.me
         others = [m for m in self.replica.members() if m.is_in]
-        doubts = [f"{busy} tasks or jobs are unfinished (hivemesh task list)"] if (busy := self.busy()) else []
+        doubts = (
+            [f"{count} tasks or jobs are unfinished (hivemesh task list)"]
+            if (count := busy(self.node.get(TASKS))())
+            else []
+        )
         if "admin" in me.roles and others and not self._has_successor(others):
             is_last = not any("admin" in member.roles for member in others)
             doubts.append(
@@ -140,18 +134,21 @@ class MemberHandlers:
                 reason="needs_yes",
                 hint="to leave anyway: hivemesh machine leave --yes",
             )
-        goods = founding(name=me.name, owner_name=me.owner_name, entropy=os.urandom, now=self.read_clock())
-        is_duplicate = me.node in self.overlay.duplicates.known()
+        goods = founding(name=me.name, owner_name=me.owner_name, entropy=os.urandom, now=read_clock())
+        is_duplicate = me.node in self.node.overlay.duplicates.known()
         # Without an admin every machine leaves, and then no other has the lessons of the lost ones.
         is_dissolved = me.is_in and not any("admin" in other.roles and other.state == "live" for other in others)
         await self.lessons.give_up({other.node for other in others if is_dissolved and other.state != "live"})
-        told = await self.move(goods)
-        left = {"left": base32(self.identity.mesh), "told": told, "mesh": base32(mesh_id(goods.genesis))}
-        return AfterReply(left | {"duplicate": is_duplicate}, self.reopen)
+        told = await self.change_mesh.move(goods)
+        left = {"left": base32(self.node.identity.mesh), "told": told, "mesh": base32(mesh_id(goods.genesis))}
+        return AfterReply(left | {"duplicate": is_duplicate}, self.node.get(MESH).reopen.set)
 
     def _has_successor(self, others: list[Member]) -> bool:
         """Tell whether the fleet loses neither its last admin nor its root key with this machine."""
-        return any("admin" in member.roles for member in others) and not self.root_key.exists()
+        return (
+            any("admin" in member.roles for member in others)
+            and not (self.node.home.identity_dir / "root.key").exists()
+        )
 
     # Renewing --------------------------------------------------------------------------------------------------
 
@@ -175,7 +172,7 @@ class MemberHandlers:
         if len(self.replica.members_now.certificates) <= quota // 2:
             return
         current = self._current_certificates()
-        own = store.records_of(self.database.reader, CERTIFICATE, self.read_clock().wall_ms, self.replica.me.node)
+        own = store.records_of(self.database.reader, CERTIFICATE, read_clock().wall_ms, self.replica.me.node)
         # With more members than that, each would push the next one into the older part.
         if sum(record.body in current for record, _ in own) > quota // 2:
             return
@@ -191,7 +188,7 @@ class MemberHandlers:
         time.
         """
         now_s = self.replica.now_ms() // 1000
-        due = [self.replica.members_now.renewable(node, now_s) for node in self.overlay.links]
+        due = [self.replica.members_now.renewable(node, now_s) for node in self.node.overlay.links]
         return [
             *members_to_certify(self.database, self.replica),
             *(certified for certified in due if certified is not None),
@@ -200,7 +197,7 @@ class MemberHandlers:
     async def renew(self, call: Call) -> object:
         """Renew a machine's certificate, even if it expired long ago."""
         require_admin(self.replica, "renew a certificate")
-        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        member = named_other(call, self.replica)
         certified = self._certified(member)
         if not self.replica.members_now.may_renew(certified):
             raise Refused(
@@ -218,7 +215,9 @@ class MemberHandlers:
 
     async def _renew(self, certified: Certified) -> None:
         now_s = self.replica.now_ms() // 1000
-        wire = renewal(certified.wire, self.identity.node, self.identity.mesh, serial=os.urandom(8), now_s=now_s)
+        wire = renewal(
+            certified.wire, self.node.identity.node, self.node.identity.mesh, serial=os.urandom(8), now_s=now_s
+        )
         await self.replica.publish(CERTIFICATE, certified.node, wire)
         log.info("the certificate of %s was renewed", certified.name)
 
@@ -235,12 +234,12 @@ class MemberHandlers:
         while True:
             epochs = self.replica.members_now.fleet_epochs(self.replica.me.owner)
             if (
-                self.identity.owner is not None
+                self.node.identity.owner is not None
                 and self.replica.me.state != "expelled"
                 and self._mine_expelled() > len(epochs)
             ):
                 try:
-                    await self.keyring.publish_with_new_keys([], gate=False, fleet=True)
+                    await self.node.keyring.publish_with_new_keys([], gate=False, fleet=True)
                 except MeshError as fault:
                     log.error("a new group key could not be created: %s", fault.message)
             await changes.receive()
@@ -252,7 +251,7 @@ class MemberHandlers:
 
     def _victim(self, call: Call) -> Member:
         require_admin(self.replica, "expel", "`machine remove`")
-        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        member = named_other(call, self.replica)
         if self._certified(member).lineage == self._certified(self.replica.me).lineage:
             raise Refused("this is an earlier key of this machine", reason="self")
         return member
@@ -264,7 +263,7 @@ class MemberHandlers:
         """List the valid certificates that a machine has issued with any of its keys, as far as this machine knows
         them.
         """
-        members, now_ms = self.replica.members_now, self.read_clock().wall_ms
+        members, now_ms = self.replica.members_now, read_clock().wall_ms
         lineage = self._certified(member).lineage
         current = self._current_certificates()
         found: list[Issued] = []
@@ -281,7 +280,7 @@ class MemberHandlers:
 
     def _current_certificates(self) -> dict[bytes, Certified]:
         """Return the certificates of the memberships that have not ended, by their bytes."""
-        members, now_s = self.replica.members_now, self.read_clock().wall_s
+        members, now_s = self.replica.members_now, read_clock().wall_s
         # A replaced key counts as having left, but the records that it signed still need its certificate.
         left = members.left - members.retired.keys()
         return {
@@ -306,7 +305,7 @@ class MemberHandlers:
                     hint="leave it out: it stays a member anyway",
                 )
         else:
-            fresh_ms = self.read_clock().wall_ms - FRESH_MS
+            fresh_ms = read_clock().wall_ms - FRESH_MS
             kept = [one for one in issued if one.seen_ms <= fresh_ms]
         if len(kept) > KEEP_MAX:
             raise Refused(
@@ -332,7 +331,7 @@ class MemberHandlers:
             "issued": [self._issued_json(issued, keeping) for issued in self._issued(member)],
             "tasks": [
                 base32(task.key.task)
-                for task in self.tasks.listed()
+                for task in self.node.get(TASKS).listed()
                 if not task.final and member.node in (task.key.requester, task.worker)
             ],
             "lessons": [base32(saved.unit.topic.key)[:SHORT_CHARS] for saved in self.lessons.only_from(leaving)],
@@ -341,7 +340,7 @@ class MemberHandlers:
 
     def _revocation(self, member: Member) -> Iterator[str]:
         """Yield the step that revokes the invite with which a machine joined, if that is still open here."""
-        for invite in self.issuer.open():
+        for invite in self.node.get(MESH).issuer.open():
             if invite.body.invite == self._certified(member).invite:
                 id_ = base32(invite.body.invite)[:12]
                 yield f"a removed machine can join again with its invite; revoke that: hivemesh invite revoke {id_}"

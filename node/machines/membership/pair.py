@@ -25,7 +25,6 @@ from mesh.join.pipe import JoinPipe, next_message
 from mesh.join.sas import ROLES, Introduction, KeyAgreement, is_issuer
 from mesh.link.connector import may_be_denied
 from mesh.records.kinds import role_names
-from node.base.config.addresses import Endpoint
 from node.base.operations.call import AfterReply, Call
 from node.base.system.firewall import port_advice
 from node.base.system.launchd import LOCAL_NETWORK_MEND
@@ -84,7 +83,7 @@ class NearbyMachines:
         """Add a machine to the list, or update the addresses of a listed one."""
         if sighting.pairing is None or not is_instance(sighting.instance):
             return
-        addresses = tuple(str(Endpoint(host, port)) for host, port in sighting.addresses)
+        addresses = tuple(sighting.endpoints)
         known = self._candidates.get(sighting.instance)
         if known is None and len(self._candidates) >= SHOWN_MAX:
             if not self._full:

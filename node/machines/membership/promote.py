@@ -20,7 +20,7 @@ from mesh.replica.keystore import KEYS, Identity, read_key
 from mesh.replica.promotion import send_owner_key
 from mesh.replica.replica import Replica
 from node.base.operations.call import Call
-from node.base.peers.machine_names import find_other, title
+from node.base.peers.machine_names import named_other, title
 from node.base.peers.on_demand import is_reachable
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.machines.offline_root import apply_records, sign_for
@@ -44,7 +44,7 @@ class PromoteHandlers:
 
     async def plan(self, call: Call) -> object:
         """Return what a promotion would do; nothing is changed."""
-        member = self._member(call)
+        member = named_other(call, self.replica)
         return self._plan(member) | {"is_second": any(other.node == member.node for other in self._candidates())}
 
     async def decline(self, call: Call) -> dict[str, None]:
@@ -98,7 +98,7 @@ class PromoteHandlers:
         """Send the owner's key, then certify the machine as an admin; a repetition continues where an earlier one
         stopped.
         """
-        member = self._member(call)
+        member = named_other(call, self.replica)
         if call.text("fingerprint", bytes_max=256) != fingerprint_text(member.public_key):
             raise Refused(
                 f"the key of {title(member)} is not the one that was compared",
@@ -128,9 +128,6 @@ class PromoteHandlers:
     @property
     def _root_path(self) -> Path:
         return self.data_dir / KEYS / "root.key"
-
-    def _member(self, call: Call) -> Member:
-        return find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
 
     def _plan(self, member: Member) -> dict[str, object]:
         """Describe the promotion of a machine.

@@ -19,7 +19,7 @@ from mesh.link.handshake import HandshakeRefused
 from mesh.link.link import Link
 from node.base.features import Node
 from node.base.operations.call import Call
-from node.base.peers.machine_names import find_other, title
+from node.base.peers.machine_names import named_other, title
 from node.base.peers.member_changes import PRESENCES_CAME
 from node.base.storage.state_file import Json, StateFile
 from node.base.supervisor import Supervisor, contained, run_supervised
@@ -81,7 +81,7 @@ class SshRoutes:
 
     async def add(self, call: Call) -> object:
         """Connect to a member through ssh, and keep that route if it works."""
-        member = self._named(call)
+        member = named_other(call, self._replica)
         route = _Route(member.node, parse_target(call.text("address")), call.optional_text("agent") or "")
         for _ in range(LOGINS_BURST):
             await self._dial(route, member.node)
@@ -95,7 +95,7 @@ class SshRoutes:
 
     async def remove(self, call: Call) -> object:
         """Forget the route to a member, and end its login."""
-        member = self._named(call)
+        member = named_other(call, self._replica)
         route = self._route_to(member.node)
         if route is None:
             raise Usage(f"there is no ssh route to {title(member)}", hint="list them: hivemesh machine connect")
@@ -133,9 +133,6 @@ class SshRoutes:
             return None
         again = f"hivemesh machine connect {title(member)} {route.target}"
         return Unreachable(route.failure.message, hint="; then: ".join(filter(None, (route.failure.hint, again))))
-
-    def _named(self, call: Call) -> Member:
-        return find_other(call.text("node", bytes_max=256), self._replica.me, self._replica.members())
 
     def _route_to(self, node: NodeId) -> _Route | None:
         keys = self._replica.members_now.lineage_of(node)

@@ -20,7 +20,6 @@ from node.base.peers.serving import serve
 from node.base.supervisor import Supervisor
 from node.base.system.build import BUILD, IS_TRIAL
 from node.inbox.feature import INBOX
-from node.machines.update.handlers import UpdateHandler
 from node.machines.update.receiver import Receiver
 from node.machines.update.remote import answer_request
 from node.machines.update.restart import forget_restart, reap, take_inherited
@@ -34,21 +33,17 @@ WATCH_S = 5.0
 _log = logging.getLogger(__name__)
 
 
-def _open(node: Node, nursery: Supervisor) -> UpdateHandler:
-    return UpdateHandler(node.replica, Sender(node.replica, node.channels, node.journal))
-
-
 def _prepare(node: Node, nursery: Supervisor) -> None:
     if IS_TRIAL:
         _restrict(node, nursery)
         return
     forget_restart(node.home)
-    sender, proposals = node.get(UPDATES).sender, node.get(INBOX).questions
+    sender, proposals = node.get(UPDATES), node.get(INBOX).questions
     receiver = Receiver(node.home, node.live.rights, node.replica, node.channels, proposals, node.journal, node.end)
     node.wrap(replies.STATUS, partial(_status, receiver))
     node.warnings += [receiver.warnings, sender.warnings]
     nursery.keep_running("updates", receiver.run)
-    answer = partial(answer_request, node.replica, receiver, sender.note)
+    answer = partial(answer_request, receiver, sender.note)
     nursery.keep_running("updates", serve, node.channels, node.replica, PURPOSE_UPDATE, answer)
     if BUILD:
         nursery.start_soon(_watch, receiver, take_inherited(node.home))
@@ -92,10 +87,10 @@ async def _watch(receiver: Receiver, children: list[int]) -> None:
                 return _log.error("the installation was updated, but the node cannot restart: %s", error.message)
 
 
-UPDATES: Feature[UpdateHandler] = Feature(
+UPDATES: Feature[Sender] = Feature(
     "updates",
-    _open,
-    operations=(Operation("update", "update", agents="refused"),),
+    lambda node, _: Sender(node.replica, node.channels, node.journal),
+    operations=(Operation("update", "update_machines", agents="refused"),),
     prepare=_prepare,
     wraps=(replies.STATUS,),
 )

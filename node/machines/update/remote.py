@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Directory, Incoming, Member
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Incoming, Member
 from node.base.messages.update import CHUNK_BYTES, UPDATE_MESSAGES, UpdateChunk, UpdateOffer, UpdateReply, UpdateReport
 from node.base.peers.asking import Silent, ask, open_conversation
 from node.base.peers.channels import Conversation, expected
@@ -18,22 +18,13 @@ from node.base.peers.purposes import PURPOSE_UPDATE
 from node.base.peers.rights import INSTALL, roles_for
 from node.machines.update.attempt import short_reason
 
+if TYPE_CHECKING:
+    from node.machines.update.receiver import Receiver
+
 TRANSFER_S = PURPOSE_UPDATE.serve_s
 """Seconds for one offer with its wheel; then the other machine counts as away."""
 REPORT_S = 20.0
 """Seconds for one report; then it is sent again later."""
-
-
-class OfferTaker(Protocol):
-    """The receiving end of offers; both methods refuse by a ``MeshError``."""
-
-    def judge(self, sender: Member, offer: UpdateOffer) -> UpdateReply:
-        """Reply to an announcement."""
-        ...
-
-    async def take(self, sender: Member, offer: UpdateOffer, wheel: bytes) -> UpdateReply:
-        """Reply to the wheel."""
-        ...
 
 
 async def send_offer(channels: Channels, node: NodeId, offer: UpdateOffer, wheel: bytes) -> UpdateReply:
@@ -55,13 +46,13 @@ async def send_report(channels: Channels, node: NodeId, report: UpdateReport) ->
 
 
 async def answer_request(
-    directory: Directory, taker: OfferTaker, note: Callable[[Member, UpdateReport], Awaitable[None]], incoming: Incoming
+    receiver: Receiver, note: Callable[[Member, UpdateReport], Awaitable[None]], incoming: Incoming
 ) -> None:
     """Receive an offer or a report of another machine of the owner."""
     conversation = Conversation(incoming.channel, UPDATE_MESSAGES)
 
     async def reply_to() -> UpdateReply:
-        sender = directory.member(incoming.channel.peer)
+        sender = receiver.directory.member(incoming.channel.peer)
         if sender is None or not sender.is_in_fleet:
             return UpdateReply("refused", "updates are only for machines of the same owner")
         request = UPDATE_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
@@ -71,10 +62,12 @@ async def answer_request(
         if sender.roles.isdisjoint(roles_for(INSTALL)):
             return UpdateReply("refused", "only machines with the role member can offer an update")
         offer = expected(UpdateOffer, request)
-        if (verdict := taker.judge(sender, offer)).state != "ready":
+        if (verdict := receiver.judge(sender, offer)).state != "ready":
             return verdict
         await conversation.send(verdict)
-        return await taker.take(sender, offer, await conversation.receive_bytes(UpdateChunk, offer.size, CHUNK_BYTES))
+        return await receiver.take(
+            sender, offer, await conversation.receive_bytes(UpdateChunk, offer.size, CHUNK_BYTES)
+        )
 
     try:
         reply = await reply_to()

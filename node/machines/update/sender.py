@@ -1,19 +1,22 @@
-"""The machine that offers its version: sends it to one machine, and waits for the report of the end."""
+"""The machine that offers its version: sends it to one machine at a time, and waits for the report of the end."""
 
 from __future__ import annotations
 
 import secrets
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 import trio
 
-from mesh.base.errors import MeshError, Unreachable
-from mesh.base.names import NodeId
+from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channels, Directory, Member
 from node.base.journal.journal import Journal
-from node.base.messages.update import UpdateOffer, UpdateReply, UpdateReport
+from node.base.messages.update import WHEEL_BYTES_MAX, UpdateOffer, UpdateReply, UpdateReport
+from node.base.operations.call import Call
 from node.base.peers.asking import why_missing
+from node.base.peers.machine_names import find_machine
 from node.base.peers.rights import INSTALL, roles_for
 from node.base.system.build import compare, label, takes_updates
 from node.machines.update.attempt import ENDS, short_reason
@@ -80,6 +83,62 @@ class Sender:
             and member.is_in
             and compare(member.version, report.version) not in ("same", "newer")
         ]
+
+    async def update_machines(self, call: Call) -> object:
+        """Update machines one after the other, so that the others keep the mesh together; an event follows each.
+
+        The command sends the wheel as data.
+        """
+        from node.machines.update.package import read_wheel_untrusted
+
+        wheel = bytearray()
+        while piece := await call.data():
+            wheel += piece
+            if len(wheel) > WHEEL_BYTES_MAX:
+                raise Usage(f"the program is larger than {WHEEL_BYTES_MAX >> 20} MiB")
+        members = self._choose(call)
+        left_out = [member for member in members if call.flag("all") and member.state in ("gone", "expired")]
+        members = [member for member in members if member not in left_out]
+        package = await trio.to_thread.run_sync(read_wheel_untrusted, bytes(wheel))
+        release, rows = Release(package.version, package.build, bytes(wheel)), []
+        if members:
+            await call.event({"kind": "offer", "version": package.label, "sha256": package.digest})
+        for member in members:
+            names = {"name": member.name, "label": member.unique_name}
+            on_start = partial(call.event, {"kind": "started", **names})
+            state, detail = await self.update(member, release, older=call.flag("older"), on_start=on_start)
+            row = {
+                "node": base32(member.node),
+                "name": member.name,
+                "from": member.version and member.version.removeprefix("hivemesh "),
+                "state": state,
+            }
+            rows.append(
+                row
+                | {"item": detail if state == "asked" else None, "reason": None if state == "asked" else detail or None}
+            )
+            await call.event({"kind": "machine", **rows[-1], **names})
+        if left_out:
+            labels = ", ".join(f"{member.unique_name} ({member.state})" for member in left_out)
+            await call.warn(f"left out: {labels}")
+        absent = [{"node": base32(member.node), "name": member.name} for member in left_out]
+        return {"version": package.label, "sha256": package.digest, "machines": rows, "left_out": absent}
+
+    def _choose(self, call: Call) -> list[Member]:
+        me, others = self._directory.me, [member for member in self._directory.members() if member.is_in]
+        if call.flag("all"):
+            return sorted((member for member in others if member.mine), key=lambda member: member.name)
+        named = [find_machine(name, [me, *others]) for name in call.texts("nodes", count_max=256, bytes_max=16_384)]
+        for member in named:
+            if member.node == me.node:
+                raise Usage(
+                    f"{me.name} is this machine, whose version the others get", hint="hivemesh machine update --all"
+                )
+            if not member.mine:
+                raise Refused(
+                    f"{member.label} is a machine of {member.owner_name}; only its owner can update it", reason="policy"
+                )
+        return list({member.node: member for member in named}.values())
 
     async def update(
         self, member: Member, release: Release, *, older: bool, on_start: Callable[[], Awaitable[None]]

@@ -175,7 +175,7 @@ class _Search:
         if name.lower() in ("tags", ".tags") and stat.S_ISREG(mode):
             return (read_start(place, 6) or b"").startswith(_TAGS_STARTS)
         if stat.S_ISDIR(mode):
-            is_output = is_output_folder(place, ignored=True) or is_configured_build(Path(place))
+            is_output = is_output_folder(place) or is_configured_build(Path(place))
             return is_output or name.lower().endswith("cache")
         if OF_EDITOR.fullmatch(name):
             return True

@@ -1,4 +1,4 @@
-"""``events`` on real nodes (``node.machines.events``)."""
+"""``events`` on real nodes (``node.machines.node_handlers``)."""
 
 from __future__ import annotations
 

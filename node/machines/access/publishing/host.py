@@ -25,7 +25,7 @@ from node.base.features import Node
 from node.base.messages import publishing as wire
 from node.base.operations.call import Call
 from node.base.peers.channels import Conversation
-from node.base.peers.machine_names import find_other
+from node.base.peers.machine_names import named_other
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.serving import request_of
 from node.base.supervisor import Supervisor
@@ -68,7 +68,7 @@ class Host:
     async def accept(self, call: Call) -> object:
         """Agree to serve one project of one machine."""
         project, replica = typed_project(call.text("project")), self._node.replica
-        source = find_other(call.text("node"), replica.me, replica.members())
+        source = named_other(call, replica)
 
         if not self._hosted(project, source.node):
             await trio.to_thread.run_sync(self._store_agreement, project, source)

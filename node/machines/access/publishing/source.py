@@ -30,7 +30,7 @@ from node.base.messages import publishing as wire
 from node.base.operations.call import Call
 from node.base.peers.asking import open_request
 from node.base.peers.channels import Conversation, expected
-from node.base.peers.machine_names import find_other, title
+from node.base.peers.machine_names import named_other, title
 from node.base.peers.purposes import PURPOSE_PUBLISH
 from node.base.supervisor import Supervisor
 from node.base.wakeup import Wakeup
@@ -103,7 +103,7 @@ class Source:
     async def publish(self, call: Call) -> object:
         """Send an index and its grants to a machine that has agreed, and from then on every change."""
         project, replica = typed_project(call.text("project")), self._node.replica
-        host = find_other(call.text("node"), replica.me, replica.members())
+        host = named_other(call, replica)
         meta = await trio.to_thread.run_sync(read_meta, self._node.home.index_dir, project)
         one = Publication(project, "published", host.node, host.name)
         async with self._storing:
@@ -138,7 +138,7 @@ class Source:
     async def host_server(self, call: Call) -> replies.ServerPlan:
         """Have a host describe its server (``plan``), get a certificate (``order``) or start it (``open``)."""
         replica, step = self._node.replica, call.text("step")
-        host = find_other(call.text("node"), replica.me, replica.members())
+        host = named_other(call, replica)
         if step not in ("plan", "order", "open"):
             raise Usage("step must be plan, order or open")
         if not host.mine:
