@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from functools import partial
 
 from mesh.records.kinds import INTRODUCTION
@@ -92,7 +91,7 @@ async def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
     terminals = node.find(TERMINALS)
     access = dict if terminals is None else terminals.fleet_access
     answers = InviteAnswers(node.replica, node.sealer)
-    return TrustHandlers(node.home, os.environ, node.replica, node.live, access, answers)
+    return TrustHandlers(node.home, node.replica, node.live, access, answers)
 
 
 def _open_introductions(node: Node, nursery: Supervisor) -> Introductions:

@@ -8,13 +8,12 @@ towards the others' clocks.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
 import trio
 
-from mesh.base.clock import Now
+from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.ports import Channels, Incoming
@@ -40,12 +39,12 @@ class Lead(NamedTuple):
     measured: bool
 
 
-async def tell_clock(read_clock: Callable[[], Now], incoming: Incoming) -> None:
+async def tell_clock(incoming: Incoming) -> None:
     """Send this machine's clock to one that asks."""
     await incoming.channel.send(CLOCK_MESSAGES.encode(ClockReading(max(0, read_clock().wall_ms))))
 
 
-async def measure_leads(overlay: Overlay, replica: Replica, read_clock: Callable[[], Now]) -> dict[NodeId, Lead]:
+async def measure_leads(overlay: Overlay, replica: Replica) -> dict[NodeId, Lead]:
     """Compare the clock with every linked machine, within ANSWER_S; one of which nothing is known is left out."""
     leads: dict[NodeId, Lead] = {}
 
@@ -54,7 +53,7 @@ async def measure_leads(overlay: Overlay, replica: Replica, read_clock: Callable
             leads[node] = Lead(dated_ms, measured=False)
         if (member := replica.member(node)) is not None and member.mine:
             with suppress(MeshError), trio.move_on_after(ANSWER_S):
-                leads[node] = Lead(await _ask(overlay, node, read_clock), measured=True)
+                leads[node] = Lead(await _ask(overlay, node), measured=True)
 
     async with trio.open_nursery() as nursery:
         for node, held in overlay.links.items():
@@ -62,7 +61,7 @@ async def measure_leads(overlay: Overlay, replica: Replica, read_clock: Callable
     return leads
 
 
-async def _ask(channels: Channels, node: NodeId, read_clock: Callable[[], Now]) -> int:
+async def _ask(channels: Channels, node: NodeId) -> int:
     async with open_channel(channels, node, PURPOSE_CLOCK, b"") as channel:
         asked = read_clock()
         reading = await Conversation(channel, CLOCK_MESSAGES, MESSAGE_BYTES_MAX).expect(ClockReading)

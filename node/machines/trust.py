@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -55,7 +56,6 @@ class TrustHandlers:
     """
 
     home: Home
-    environ: Mapping[str, str]
     directory: Directory
     live: LiveSettings
     fleet_access: Callable[[], Mapping[NodeId, Access]]
@@ -149,7 +149,7 @@ class TrustHandlers:
             await self._apply(named, words, noes)
 
     async def _apply(self, named: Member | None, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
-        file_hash = read_form(self.home, self.environ).file_hash
+        file_hash = read_form(self.home, os.environ).file_hash
         await self.live.reload()  # The lists are rewritten, so they must be those of the file.
         me = self.directory.me
         now = self.live.current

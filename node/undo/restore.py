@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import difflib
 import filecmp
-import json
 import os
 import shutil
 import stat
@@ -24,6 +23,7 @@ from node.base.system.files import read_plain
 from node.undo.folders import Parents
 from node.undo.loss import BUILD_OUTPUT, DELETED, Deadline, GitError, Loss, NotSaved
 from node.undo.only_copies import SECONDS_MAX
+from node.undo.output_copies import read_manifest
 from node.undo.renames import Renames, followed
 from node.undo.repository import Repository
 from node.undo.save import set_aside
@@ -169,12 +169,8 @@ def plan_of(copy: Copy, renames: Renames | None = None) -> Plan:
     Raises:
         OurFault: The copy is damaged.
     """
-    try:
-        with open(f"{copy.folder}/manifest.json", "rb") as file:
-            manifest = json.load(file)
-    except (OSError, ValueError):
-        manifest = None
-    if not copy.path or not isinstance(manifest, dict):
+    manifest = read_manifest(copy)
+    if not copy.path or not manifest:
         raise OurFault(f"the description of {copy.id} is damaged", hint=f"its files are in {copy.folder}/files")
     place = partial(followed, renames=renames or {})
     return Plan(

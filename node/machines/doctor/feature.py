@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from itertools import chain
 
-from mesh.base.clock import read_clock
 from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
@@ -36,7 +35,7 @@ DOCTOR: Feature[DoctorHandler] = Feature(
     "doctor",
     _open,
     operations=(Operation(replies.DOCTOR, "doctor", agents="allowed"),),
-    serves={PURPOSE_CLOCK: lambda _, incoming: tell_clock(read_clock, incoming)},
+    serves={PURPOSE_CLOCK: lambda _, incoming: tell_clock(incoming)},
 )
 
 

@@ -100,7 +100,7 @@ class DoctorHandler:
     async def _members(self) -> list[Check]:
         """Check links, clocks and versions."""
         machines, replica = self.machines, self.machines.replica
-        leads = await measure_leads(machines.overlay, replica, read_clock)
+        leads = await measure_leads(machines.overlay, replica)
         others = [member for member in replica.members() if member.is_in and not machines.forgotten.hides(member)]
         alike = Counter(member.name for member in (replica.me, *replica.members()))
 

@@ -7,25 +7,30 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
+from pathlib import Path
 
 import trio
 
 from mesh.base.errors import MeshError
 from mesh.link.ticks import next_tick
+from node.base.agents.formats import sessions_of
 from node.base.agents.parts.plugin import Problem
-from node.base.agents.registry import names_with, title_of
+from node.base.agents.registry import get_agent, names_with, title_of
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.messages.everywhere import Gap
+from node.base.projects.work_tree import TreeFinder
+from node.base.system.process_table import process_table
 from node.base.system.processes import start_time
 from node.base.wakeup import Wakeup
 from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
 from node.hooks.plugins.install import Plugin
-from node.limits.everywhere.gaps import SWITCHED_OFF, UNCHECKED, gaps_of
-from node.machines.doctor.hook_gaps import hook_gaps, project_switches
+from node.hooks.plugins.logins import logins_without_hooks
+from node.hooks.plugins.receipts import installed_since_ms, read_receipts
+from node.limits.everywhere.gaps import BROKEN_HOOKS, NO_HOOKS, OTHER_AGENT, SWITCHED_OFF, UNCHECKED, UNGUARDED, gaps_of
 from node.machines.doctor.protections import (
     plugins_here,
     repository_warnings,
@@ -174,3 +179,78 @@ class ProtectionWatch:
                     f"({count}); to fix: restart them"
                 )
         return found
+
+
+def _title(plugin: Plugin) -> str:
+    title, folder = plugin.title, plugin.folder.name
+    return title if folder == os.path.basename(get_agent(plugin.agent).folder) else folder
+
+
+def _unhooked(home: Home, settings: Settings) -> list[Plugin]:
+    """List the logins without hooks; beside one with hooks, only those that were ever used."""
+    without = logins_without_hooks(home, settings, os.environ)
+    if not read_receipts(home):
+        return without
+    return [one for one in without if one.was_used()]
+
+
+def _began_before(pid: int, at_ms: int) -> bool:
+    facts = process_table().facts(pid)
+    return facts is not None and 0 < facts.started_ms < at_ms
+
+
+def project_switches(plugins: Sequence[Plugin], folders: Iterable[tuple[str, str]]) -> list[tuple[Path, Path, str]]:
+    """List project, file and key of the settings that switch hooks off in some folders or their work trees; blocks.
+
+    Args:
+        plugins: The installed plugins.
+        folders: Pairs of an agent and a folder in which it works.
+    """
+    finder, found = TreeFinder(), []
+    parts, logins = {one.agent: one.part for one in plugins}, {one.folder for one in plugins}
+    used = {(agent, folder) for agent, folder in folders if agent in parts}
+    for agent, project in sorted(
+        {(agent, one) for agent, cwd in used for one in (cwd, finder.nearest(cwd).top) if one}
+    ):
+        switch = parts[agent].project_switch(Path(project))
+        if switch and switch[0].parent not in logins:
+            found.append((Path(project), *switch))
+    return list(dict.fromkeys(found))
+
+
+def hook_gaps(
+    home: Home,
+    settings: Settings,
+    broken: Sequence[Plugin],
+    running: Sequence[SessionState],
+    heard: Collection[str],
+    outdated: Collection[SessionState],
+) -> list[Gap]:
+    """List the gaps among the agents that use the home's gate; blocks.
+
+    Args:
+        home: The node's folders.
+        settings: The settings in force.
+        broken: The plugins whose hooks may not run.
+        running: The live sessions.
+        heard: Ids of those of which a hook has reported since the node's start.
+        outdated: Those that began before their hooks were fixed.
+    """
+    installed_ms = installed_since_ms(home)
+
+    def is_unguarded(state: SessionState) -> bool:
+        if state.body.guarded_again:
+            return False
+        if "unguarded" in state.body.health or state in outdated:
+            return True
+        # An agent reads hooks only at its start, and is marked only after a call has escaped.
+        since_ms = installed_ms.get(state.body.agent)
+        return bool(since_ms and state.pid and state.body.session not in heard and _began_before(state.pid, since_ms))
+
+    unguarded = [one.body.session[: sessions_of(one.body.agent).id_chars] for one in running if is_unguarded(one)]
+    return [
+        *gaps_of(NO_HOOKS, [_title(one) for one in _unhooked(home, settings)]),
+        *gaps_of(BROKEN_HOOKS, [_title(one) for one in broken]),
+        *gaps_of(UNGUARDED, sorted(unguarded)),
+        *gaps_of(OTHER_AGENT, sorted({one.body.agent for one in running} - installed_ms.keys())),
+    ]

@@ -129,11 +129,11 @@ class KeyRotationHandlers:
             if by == "here":
                 await self.rotating.let_in(self._own_asked(new), self._root())
             else:
-                await call.event({"kind": "asked", "fingerprint": fingerprint, "name": me.name, "let_in_by": by})
+                await self._report_asked(call, fingerprint, me.name, by)
             certified = await self._wait_let_in(new, wait_s, by)
         issuer = self._name_of_issuer(certified)
         by_root = certified.issuer == self.replica.members_now.root
-        await call.event({"kind": "let_in", "by": issuer, "asks": by_root})
+        await self._report_let_in(call, issuer, asks=by_root)
         acknowledged = await self._acknowledged(new) if by_root else issuer
         if self.busy():
             raise Refused(
@@ -158,6 +158,12 @@ class KeyRotationHandlers:
             "acknowledged_by": acknowledged,
         }
         return AfterReply(result, self.reopen)
+
+    async def _report_asked(self, call: Call, fingerprint: str, name: str, by: str) -> None:
+        await call.event({"kind": "asked", "fingerprint": fingerprint, "name": name, "let_in_by": by})
+
+    async def _report_let_in(self, call: Call, issuer: str, *, asks: bool) -> None:
+        await call.event({"kind": "let_in", "by": issuer, "asks": asks})
 
     def _own_asked(self, new: SigningKey) -> PendingRotation:
         me = self.replica.me

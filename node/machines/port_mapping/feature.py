@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from mesh.base.crypto import derive
 from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
@@ -14,9 +13,7 @@ from node.machines.port_mapping.mapper import PortMapper
 
 def _open(node: Node, nursery: Supervisor) -> PortMapper:
     reach = node.get(MESH).reach
-    # Whoever knows the nonce can remove the mapping (RFC 6887, section 11.1).
-    nonce = derive(node.identity.node.seed, "pcp nonce")[:12]
-    mapper = PortMapper(reach, lambda: node.live.current.port_mapping, node.overlay.speak, nonce)
+    mapper = PortMapper(node, reach)
 
     async def status(handler: HandlerOf[replies.Status], call: Call) -> replies.Status:
         found = await handler(call)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
 import trio
 
+from mesh.base.crypto import derive
 from mesh.base.errors import MeshError, Refused, Unreachable
 from node.base.config.addresses import Endpoint
+from node.base.features import Node
 from node.base.operations.checks import Check
 from node.machines.port_mapping.gateway import Client, Gateway, Lease, find_gateway
 from node.machines.port_mapping.pcp import NO_OUTER_ADDRESS, NatPmp, Pcp
@@ -35,21 +36,13 @@ class _Mapping(NamedTuple):
 
 
 class PortMapper:
-    """Makes, renews and removes the mapping.
+    """Makes, renews and removes the mapping."""
 
-    Args:
-        is_on: Returns the setting.
-        announce: Publishes this machine's addresses.
-        nonce: For PCP. It is the same at each start, so that a node gets its mapping back after a crash.
-    """
-
-    def __init__(
-        self, reach: Reachability, is_on: Callable[[], bool], announce: Callable[[], None], nonce: bytes
-    ) -> None:
-        self._reach = reach
-        self._is_on = is_on
-        self._announce = announce
-        self._nonce = nonce
+    def __init__(self, node: Node, reach: Reachability) -> None:
+        self._node, self._reach = node, reach
+        # Whoever knows PCP's nonce can remove the mapping (RFC 6887, section 11.1). It is the same at each start, so
+        # that a node gets its mapping back after a crash.
+        self._nonce = derive(node.identity.node.seed, "pcp nonce")[:12]
         self._held: _Mapping | None = None
         self._failure: MeshError | None = None
         self._changed = trio.Event()
@@ -60,7 +53,7 @@ class PortMapper:
 
     def state(self) -> dict[str, object] | None:
         """Return the field of ``status``."""
-        if not self._is_on():
+        if not self._node.live.current.port_mapping:
             return None
         if self._held:
             return {"address": str(self._reach.mapped), "protocol": self._held.client.name, "reason": None}
@@ -82,7 +75,7 @@ class PortMapper:
             while True:
                 self._changed = trio.Event()
                 try:
-                    await (self._renew() if self._is_on() else self._release())
+                    await (self._renew() if self._node.live.current.port_mapping else self._release())
                     self._failure, pause_s = None, 0.0
                 except MeshError as error:
                     self._failure, pause_s = error, min(max(2 * pause_s, ASK_S_MIN), ASK_S_MAX)
@@ -99,7 +92,7 @@ class PortMapper:
         address = Endpoint(str(mapping.lease.ip), mapping.lease.port) if mapping else None
         if address != self._reach.mapped:
             self._reach.mapped = address
-            self._announce()
+            self._node.overlay.speak()
 
     async def _release(self) -> None:
         held = self._held

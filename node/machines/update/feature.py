@@ -39,7 +39,7 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
         return
     forget_restart(node.home)
     sender, proposals = node.get(UPDATES), node.get(INBOX).questions
-    receiver = Receiver(node.home, node.live.rights, node.replica, node.channels, proposals, node.journal, node.end)
+    receiver = Receiver(node, node.home, node.replica, proposals)
     node.wrap(replies.STATUS, partial(_status, receiver))
     node.warnings += [receiver.warnings, sender.warnings]
     nursery.keep_running("updates", receiver.run)

@@ -8,7 +8,6 @@ import logging
 import math
 import os
 import shutil
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -19,12 +18,12 @@ import trio
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId, fingerprint_text
-from mesh.base.ports import Channels, Directory, Member
+from mesh.base.ports import Directory, Member
 from node import VERSION
+from node.base.features import Node
 from node.base.home.paths import Home
-from node.base.journal.journal import Journal
 from node.base.messages.update import WHEEL_BYTES_MAX, UpdateOffer, UpdateReply, UpdateReport
-from node.base.peers.rights import INSTALL, RightSettings, may
+from node.base.peers.rights import INSTALL, may
 from node.base.system.build import BUILD, compare, label, read_build
 from node.base.system.files import read_plain
 from node.base.wakeup import Wakeup
@@ -68,20 +67,12 @@ def _read_wheel(content: bytes) -> Package:
 
 @dataclass(eq=False)
 class Receiver:
-    """Takes offers, one at a time.
+    """Takes offers, one at a time."""
 
-    Attributes:
-        rights: Returns the settings that give rights.
-        end: Stops the node.
-    """
-
+    node: Node
     home: Home
-    rights: Callable[[], RightSettings]
     directory: Directory
-    channels: Channels
     box: NodeQuestions
-    journal: Journal
-    end: Callable[[], None]
     installation: Installation = field(default_factory=Installation)
 
     def __post_init__(self) -> None:
@@ -110,7 +101,7 @@ class Receiver:
         """Restart the node with the installed version."""
         _log.info("restarting, because the installation was updated")
         ask_restart(self.home)
-        self.end()
+        self.node.end()
 
     def judge(self, sender: Member, offer: UpdateOffer) -> UpdateReply:
         """Reply to an announcement."""
@@ -124,7 +115,7 @@ class Receiver:
         return UpdateReply("ready")
 
     def _check(self, sender: Member | None) -> None:
-        if not (answer := may(INSTALL, self.directory.me, sender, self.rights())):
+        if not (answer := may(INSTALL, self.directory.me, sender, self.node.live.rights())):
             raise Refused(
                 "the machine that offered this is no longer one of yours"
                 if answer.reason == "role"
@@ -140,7 +131,7 @@ class Receiver:
             )
 
     def _is_unasked(self, sender: Member | None) -> bool:
-        return sender is not None and self.rights().for_machine(sender.node).updates == "mine"
+        return sender is not None and self.node.live.rights().for_machine(sender.node).updates == "mine"
 
     def _is_outdated(self) -> bool:
         """Tell whether an installer has put other files under this process."""
@@ -243,7 +234,7 @@ class Receiver:
             raise
         self._drop_waiting()
         self.last, self._accepted = attempt, (attempt, package, lock)
-        self.journal.record("update.started", **_fields(attempt))
+        self.node.journal.record("update.started", **_fields(attempt))
         self._changed.set()
 
     def _drop_waiting(self) -> None:
@@ -315,7 +306,7 @@ class Receiver:
                 await self._put(attempt.ended("failed", str(error), _now_ms()))
             return False
         _log.info("stopping for the trial of %s", attempt.after)
-        self.end()
+        self.node.end()
         return True
 
     async def _keep_waiting(self) -> bool:
@@ -346,13 +337,13 @@ class Receiver:
             if (last := self.last) is None or last.state not in ENDS or last.reported:
                 return False
             if not last.noted:
-                self.journal.record("update.done" if last.state == "updated" else "update.failed", **_fields(last))
+                self.node.journal.record("update.done" if last.state == "updated" else "update.failed", **_fields(last))
                 await self._put(last := replace(last, noted=True))
         sender = self._sender(last)
         if sender is None or not sender.is_in or _now_ms() > last.at_ms + KEPT_MS:
             return False
         report = UpdateReport(bytes.fromhex(last.offer), last.after, last.state, last.reason)
-        if sender.state == "live" and await send_report(self.channels, sender.node, report):
+        if sender.state == "live" and await send_report(self.node.channels, sender.node, report):
             async with self._turn:
                 if self.last == last:
                     await self._put(replace(last, reported=True))

@@ -18,8 +18,7 @@ from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.receipts import Receipt
 from node.limits.everywhere import gaps
 from node.limits.hold.merge import BODY_BYTES_MAX
-from node.machines.doctor.hook_gaps import hook_gaps
-from node.machines.doctor.watch_protections import ProtectionWatch
+from node.machines.doctor.watch_protections import ProtectionWatch, hook_gaps
 
 
 @pytest.fixture
