@@ -18,9 +18,9 @@ from node.jobs.branch.branch import JobBranch, discarded_copy
 from node.jobs.history.distiller import Distiller
 from node.jobs.history.history import History
 from node.jobs.history.lessons import JobLessons
-from node.jobs.history.origin import Origin
 from node.jobs.history.passed_checks import Passes
 from node.jobs.history.quarantine import Quarantine
+from node.jobs.history.store import Origin
 from node.jobs.result_handlers import cwd_of
 from node.jobs.service.jobs import Jobs
 from node.jobs.service.run_action import site_of

@@ -15,11 +15,10 @@ from node.base.supervisor import Supervisor
 from node.coordination.claims import sentences
 from node.coordination.claims.changed_held_files import Change, find_changes
 from node.coordination.claims.claim import Claim, Claimant, event_fields, holder_key
-from node.coordination.claims.idle_holders import yielding_claims
 from node.coordination.claims.paths import Tree, is_for_agents, tree_of
 from node.coordination.claims.recent_calls import EDIT_MS, Calls, ToolCall
 from node.coordination.claims.reported_writes import Write, writes_untrusted
-from node.coordination.claims.service import Claims
+from node.coordination.claims.service import Claims, yielding_claims
 from node.coordination.claims.soft_claim_table import TOUCH_MS
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent, HookReply

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -14,7 +14,8 @@ from mesh.base.errors import AMBIGUOUS, NOT_FOUND, OurFault, Refused, Unreachabl
 from mesh.base.ids import find_by_id
 from mesh.base.printable import escaped
 from node.base.journal.journal import Journal
-from node.base.operations.caller import ProcessKey
+from node.base.operations.caller import ProcessKey, read_chain
+from node.base.storage.state_file import Json, StateFile
 from node.base.system.process_table import process_table
 from node.base.system.processes import start_time
 from node.base.wakeup import Wakeup
@@ -30,13 +31,11 @@ from node.coordination.claims.claim import (
     new_claim_id,
     refusal,
 )
-from node.coordination.claims.idle_holders import yielding_claims
 from node.coordination.claims.paths import Tree, covers
 from node.coordination.claims.remote import Elsewhere, claimed_bodies
 from node.coordination.claims.reported_writes import Write
 from node.coordination.claims.repositories import Repositories
-from node.coordination.claims.soft_claim_table import SoftClaims
-from node.coordination.claims.store import claims_file
+from node.coordination.claims.soft_claim_table import TOUCH_MS, SoftClaims
 from node.coordination.roles.proven_caller import Party
 from node.sessions.status.summary import ClaimedBody, SessionState
 from node.sessions.watcher import Watcher
@@ -424,3 +423,55 @@ class Claims:
                 self.existed.clear()
                 await changed.wait()
             await trio.sleep(LOOK_S)
+
+
+def claims_file(path: str) -> StateFile[Sequence[Claim]]:
+    """Read the claims; a damaged file, or one of another version, has none."""
+    return StateFile(path, [], _decode, _encode, failure="the claim cannot be stored")
+
+
+def _decode(fields: Json) -> Sequence[Claim]:
+    return [
+        Claim(
+            **{
+                **row,
+                "paths": tuple(row["paths"]),
+                "holder": Party(**row["holder"]),
+                "process": row["process"] and ProcessKey(*row["process"]),
+                "shared": tuple(map(tuple, row["shared"])),
+            }
+        )
+        for row in fields.get("claims", ())
+    ]
+
+
+def _encode(claims: Sequence[Claim]) -> Json | None:
+    rows = [{**asdict(claim), "process": claim.process and list(claim.process)} for claim in claims]
+    return {"claims": rows} if rows else None
+
+
+def yielding_claims(claims: list[Claim], watcher: Watcher, writer: ProcessKey | None) -> list[Claim]:
+    """Select the automatic claims whose holder has been idle since its last write, or has started the writer."""
+    automatic = [claim for claim in claims if claim.automatic]
+    if not automatic:
+        return []
+    parents = {link.key for link in read_chain(writer.pid)} - {writer} if writer else set()
+    idle_ms = {key: _idle_since_ms(watcher, *key) for key in {(c.holder.agent, c.holder.session) for c in automatic}}
+    return [
+        claim
+        for claim in automatic
+        # The status may lag behind a write of this instant, so the times are compared.
+        if claim.process in parents or idle_ms[claim.holder.agent, claim.holder.session] > claim.expires_ms - TOUCH_MS
+    ]
+
+
+def _idle_since_ms(watcher: Watcher, agent: str, session: str) -> int:
+    """Return since when a session and its sub-agents have been out of a turn; 0 if they are not, or it is unknown."""
+    hooks = watcher.hook_state(agent, session)
+    if hooks and hooks.last_stop and not hooks.background and not any(one.working for one in hooks.actors.values()):
+        return hooks.last_stop.at_ms
+    # An interruption fires no hook, and a node that has restarted has heard none.
+    for body in (state.body for state in watcher.listed()):
+        if body.key == (agent, session) and body.turn_status in ("your_turn", "limited"):
+            return body.since_ms or 0
+    return 0

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from node.coordination.handoffs.context import Contexts
     from node.coordination.handoffs.summaries import Summaries
 
-HANDOFFS: Feature[None] = Feature("hand-overs", "node.coordination.handoffs.connect:connect", extends=MAIL)
+HANDOFFS: Feature[None] = Feature("hand-overs", "node.coordination.handoffs.service:connect", extends=MAIL)
 
 
 def _prepare_contexts(node: Node, nursery: Supervisor) -> None:

@@ -25,7 +25,9 @@ from node.base.system.disk import sync_path
 from node.coordination.handoffs.attachment import FILES_MAX, Attachment, attachment_untrusted
 from node.coordination.handoffs.brief import named, parts_of
 from node.coordination.handoffs.last_handoff import LastHandoffs
+from node.coordination.handoffs.steps import TakenSteps
 from node.coordination.handoffs.trees import HANDOFFS, Trees
+from node.coordination.mail.feature import MAIL
 from node.coordination.mail.message import ENDS, NOTICE, Draft, Message, address_of
 from node.coordination.mail.service import DraftRank, Mail
 from node.coordination.mail.state import id_from
@@ -241,3 +243,10 @@ def handoff_json(message: Message) -> dict[str, object]:
         "ref": data.ref or None,
         "top": data.top or None,
     }
+
+
+def connect(node: Node, nursery: Supervisor) -> None:
+    """Begin to record the trees of the sessions that send or take one."""
+    mail, trees = node.get(MAIL), Trees(node.get(TASKS).context)
+    Handoffs(node, nursery, mail, trees, LastHandoffs(node.home.handoffs_dir)).connect()
+    TakenSteps(node, trees).connect(mail)

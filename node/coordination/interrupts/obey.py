@@ -7,10 +7,11 @@ a restart repeats only the last one.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial, reduce
+from typing import Literal
 
 import trio
 
@@ -23,7 +24,6 @@ from node.base.wakeup import Wakeup
 from node.coordination.claims.feature import CLAIMS
 from node.coordination.handoffs.attachment import Attachment, attachment_untrusted
 from node.coordination.handoffs.brief import named
-from node.coordination.interrupts.rights import Sender, lifted, ruling, source_of
 from node.coordination.mail.feature import MAIL
 from node.coordination.mail.message import ANSWER, ENDS, INTERRUPTS, NOTICE, Address, Draft, Message
 from node.coordination.mail.service import DraftRank, Mail
@@ -42,10 +42,49 @@ from node.tasks.feature import TASKS
 from node.tasks.state.task import WORKED
 from node.terminals.feature import TERMINALS
 
+Sender = Literal["person", "itself", "starter", "other"]
+"""Relation of a sender to the session: a person, the session itself, the agent that started it, or any other agent or
+node.
+"""
+Ruling = Literal["obey", "tell", "ask", "refuse"]
+"""``tell`` delivers only the text, and ``ask`` leaves the act to a person."""
+
+BY_PERSON = f"{BY_MAIL}person"
+
 LOOK_S = 0.5
 """Interval at which an interrupt that waits for its session, or for the end of a turn, is looked at."""
 _OBEYED = ("pause", "stop", "resume", "release", "input", "unblocked", "compact")
 _MAY_BE_TOLD = ("unblocked", "compact")
+
+
+def source_of(sender: Party) -> str:
+    """Return the source under which a sender's pause is stored."""
+    return BY_PERSON if sender.kind == "person" else f"{BY_MAIL}{sender.node}:{sender.session or sender.task}"
+
+
+def lifted(sender: Sender, source: str, pauses: Collection[str]) -> list[str]:
+    """List the pauses that a ``resume`` ends. That of a rule ends only in the inbox, where its line is shown."""
+    return [one for one in pauses if one.startswith(BY_MAIL) and (sender == "person" or one == source)]
+
+
+def ruling(kind: str, sender: Sender, source: str, pauses: Collection[str]) -> Ruling:
+    """Decide about an interrupt.
+
+    Args:
+        kind: Its kind.
+        sender: The relation of its sender to the session.
+        source: The result of :func:`source_of`.
+        pauses: The sources of the session's pauses.
+    """
+    if kind in ("pause", "stop"):
+        return "ask" if sender == "other" else "obey"
+    if kind == "compact":
+        return "tell" if sender == "other" else "obey"
+    if kind == "release":
+        return "obey" if sender in ("person", "itself") else "ask"
+    if kind in ("resume", "unblocked"):
+        return "obey" if lifted(sender, source, pauses) else "refuse" if pauses else "tell"
+    return "obey" if kind == "input" else "tell"
 
 
 def _address(session: Party) -> Address:

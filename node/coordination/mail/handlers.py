@@ -10,6 +10,7 @@ from typing import Any, cast
 import trio
 
 from hive.redaction.redact import contains_secret
+from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.ports import Member
 from node.base.features import Node
@@ -24,7 +25,6 @@ from node.coordination.mail.check_draft import clean_text, id_prefix
 from node.coordination.mail.feature import MAIL
 from node.coordination.mail.message import ANSWER, INTERRUPTS, KINDS, NOTICE, TTL_MS, Draft, Message, When
 from node.coordination.mail.service import Mail
-from node.coordination.mail.view import as_json
 from node.coordination.roles.address import Address, check_not_reserved, parse_role_untrusted
 from node.coordination.roles.caller import place_sender
 from node.coordination.roles.feature import party_of
@@ -271,3 +271,50 @@ def _is_own_task(node: Node, task: str) -> bool:
 def open_handlers(node: Node, nursery: Supervisor) -> MailHandlers:
     """Create the handlers."""
     return MailHandlers(node.get(MAIL), node, partial(_is_own_task, node))
+
+
+def _party(party: Party) -> dict[str, Any]:
+    optional = {"agent": party.agent, "session": party.session, "role": party.role, "project": party.project}
+    return {
+        "kind": party.kind,
+        "node": party.node,
+        "name": party.name,
+        **{name: value or None for name, value in optional.items()},
+    }
+
+
+def as_json(message: Message) -> dict[str, Any]:
+    """Describe a message."""
+    times = {
+        "created_at": message.created_ms,
+        "arrived_at": message.arrived_ms,
+        "shown_at": message.shown_ms,
+        "taken_at": message.taken_ms,
+        "taken_until": message.taken_until_ms if message.state == "taken" else 0,
+        "done_at": message.ended_ms if message.state == "done" else 0,
+        "ended_at": message.ended_ms,
+        "expires_at": message.expires_ms,
+    }
+    return {
+        "message": message.id,
+        "kind": message.kind,
+        "from": _party(message.sender),
+        "to": message.to.session or message.to.role,
+        "to_session": bool(message.to.session),
+        "project": message.project or None,
+        "text": message.text,
+        "cut": bool(message.size),
+        "thread": message.thread,
+        "reply_to": message.reply_to or None,
+        "hops": message.hops,
+        "priority": message.priority,
+        "when": message.when,
+        "any": message.any,
+        "state": message.state,
+        "reason": message.reason or None,
+        "held": bool(message.held),
+        "attempt": message.attempt,
+        "by": message.reader and _party(message.reader),
+        "result": message.result or None,
+        **{name: rfc3339(at_ms) if at_ms else None for name, at_ms in times.items()},
+    }

@@ -14,8 +14,7 @@ from mesh.base.names import base32
 from node.base.features import Node
 from node.base.messages.roles import BindOrder
 from node.base.supervisor import Supervisor
-from node.coordination.roles.orders import roles_in_rules
-from node.coordination.roles.remote import ask_machine
+from node.coordination.roles.orders import ask_machine, roles_in_rules
 from node.coordination.roles.service import Roles, Sources
 from node.sessions.feature import CALLERS, WATCHER
 from node.tasks.feature import TASKS

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Sequence
+import re
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import reduce
 from typing import Any
@@ -34,15 +36,14 @@ from node.coordination.roles.address import (
     Holder,
     check_not_reserved,
     holders_of,
+    is_role,
     parse_role_untrusted,
 )
 from node.coordination.roles.bindings import Binding
 from node.coordination.roles.feature import ROLES, party_of
-from node.coordination.roles.orders import BY_AGENT, BY_PERSON, Orders
+from node.coordination.roles.orders import BY_AGENT, BY_PERSON, Orders, ask_machine
 from node.coordination.roles.proven_caller import Party
-from node.coordination.roles.remote import ask_machine
 from node.coordination.roles.service import Roles
-from node.coordination.roles.suggestions import suggest
 from node.sessions.feature import FLEET
 from node.sessions.transcripts.workspace import read_place
 from node.terminals.feature import TERMINALS
@@ -53,6 +54,18 @@ PATH_BYTES_MAX = 4_096
 _ONLY_ITSELF = "an agent binds a role only to its own session"
 
 Row = dict[str, Any]
+
+SUGGESTIONS_MAX = 4
+_BY_WORD = {
+    "review": "reviewer",
+    "test": "tester",
+    "plan": "planner",
+    "doc": "docs",
+    "frontend": "frontend",
+    "backend": "backend",
+    "impl": "impl",
+}
+_USUAL = ("impl", "reviewer", "tester", "planner")
 
 
 @dataclass(frozen=True, slots=True)
@@ -350,3 +363,29 @@ def open_handlers(node: Node, nursery: Supervisor) -> RoleHandlers:
     """Create the handlers."""
     roles = node.get(ROLES)
     return RoleHandlers(node, roles, Orders(roles, node, node.get(TERMINALS)))
+
+
+def suggest(project: str, folder: str, branch: str, title: str, taken: Collection[str]) -> list[tuple[str, str]]:
+    """Return free roles, the most fitting first, each with its reason.
+
+    Args:
+        project: Name of the project.
+        folder: Last part of the folder's path.
+        branch: The branch, or empty.
+        title: The session's title, or empty.
+        taken: Roles that others have in the project.
+    """
+    found: dict[str, str] = {}
+    for source, text in (("title", title), ("folder", folder), ("branch", branch)):
+        for word, role in _BY_WORD.items():
+            if re.search(rf"(?<![a-z]){word}(s|er|ing|ning|ement|umentation)?(?![a-z])", text.lower()):
+                found.setdefault(role, f"by the {source}")
+    found.setdefault(folder.lower().removeprefix(project).strip("-_."), "by the folder")
+    for role in _USUAL:
+        found.setdefault(role, "a usual one")
+    free = []
+    for role, why in found.items():
+        with suppress(Refused):
+            check_not_reserved(role)
+            free += [(role, why)] * (is_role(role) and role not in taken)
+    return free[:SUGGESTIONS_MAX]

@@ -1,30 +1,46 @@
-"""Carries out orders about the roles of this machine, from its person, its agents and the owner's other machines."""
+"""Orders about roles: sends them to the owner's other machines, and carries out those for this one."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 import trio
 
-from mesh.base.errors import Refused, Usage
-from mesh.base.ports import Incoming
+from mesh.base.errors import MeshError, PeerFault, Refused, Usage
+from mesh.base.ports import Channels, Incoming, Member
 from mesh.base.printable import one_line
+from node.base.agents.transcript import encodable, fit
 from node.base.features import Node
-from node.base.messages.roles import AskBindings, BindOrder, FreeOrder, RoleRequest
+from node.base.messages.roles import (
+    FOLDER_BYTES_MAX,
+    ROLE_MESSAGES,
+    AskBindings,
+    BindingRow,
+    BindOrder,
+    FreeOrder,
+    RoleRefusal,
+    RoleRequest,
+)
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.peers.asking import open_request, remote_error
+from node.base.peers.channels import Conversation
+from node.base.peers.purposes import PURPOSE_ROLES
 from node.base.peers.rights import SPEAK, may
 from node.base.projects.work_tree import TreeFinder
-from node.coordination.roles.address import Address, check_not_reserved, parse_role_untrusted
-from node.coordination.roles.bindings import Binding, LocalSession
-from node.coordination.roles.remote import answer_request
+from node.coordination.roles.address import Address, check_not_reserved, is_role, parse_role_untrusted
+from node.coordination.roles.bindings import BINDINGS_MAX, Binding, LocalSession
 from node.coordination.roles.service import Roles
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.repository import RulesInForce
 from node.sessions.transcripts.workspace import Workspace, read_identified_place
 from node.terminals.service import Terminals
+
+ANSWER_S = PURPOSE_ROLES.serve_s
+"""Time limit for a request; after that the machine counts as unreachable."""
+MESSAGE_BYTES_MAX = 4_096
 
 
 def roles_in_rules(gate_dir: str, sessions: Sequence[LocalSession] = ()) -> set[str]:
@@ -171,3 +187,43 @@ def _check_project(written: str, actual: str) -> None:
             f"the project there is {actual or 'not known'}, not {one_line(written, 64)}",
             hint="leave out the part from @",
         )
+
+
+async def ask_machine(channels: Channels, member: Member, request: RoleRequest) -> list[Binding]:
+    """Send a request to another machine, and return the bindings of its answer.
+
+    Raises:
+        Unreachable: The machine is away, or does not answer.
+        Refused: It refuses.
+        Usage: The request was a mistake there.
+        PeerFault: Its answer is invalid.
+    """
+    found: list[Binding] = []
+    async with open_request(
+        channels, member, PURPOSE_ROLES, ROLE_MESSAGES, request, wait_s=ANSWER_S, bytes_max=MESSAGE_BYTES_MAX
+    ) as conversation:
+        async for row in conversation:
+            if isinstance(row, RoleRefusal):
+                raise remote_error(one_line(row.reason, 32) or "refused", f"{member.label}: {one_line(row.text, 600)}")
+            if not isinstance(row, BindingRow) or not is_role(row.role) or len(found) == BINDINGS_MAX:
+                raise PeerFault(f"{member.label} sent an invalid answer about roles")
+            texts = (one_line(text, FOLDER_BYTES_MAX) for text in (row.agent, row.session, row.folder))
+            found.append(Binding(row.role, one_line(row.project, 128), row.since_ms, *texts))
+    return found
+
+
+async def answer_request(incoming: Incoming, answer: Callable[[RoleRequest], Awaitable[Sequence[Binding]]]) -> None:
+    """Answer one request; the table of purposes admits only the owner's machines."""
+    request = ROLE_MESSAGES.decode_untrusted(incoming.request, bytes_max=MESSAGE_BYTES_MAX)
+    if not isinstance(request, RoleRequest):
+        raise PeerFault("the message is no request about roles")
+    try:
+        replies: Sequence[BindingRow | RoleRefusal] = [_row(one) for one in await answer(request)]
+    except MeshError as fault:
+        replies = [RoleRefusal(fault.cause, fit(encodable(fault.message), 600))]
+    await Conversation(incoming.channel, ROLE_MESSAGES).send(*replies)
+
+
+def _row(binding: Binding) -> BindingRow:
+    folder = fit(encodable(binding.folder), FOLDER_BYTES_MAX)
+    return BindingRow(binding.role, binding.project, binding.since_ms, binding.agent, fit(binding.session, 128), folder)

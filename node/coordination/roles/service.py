@@ -6,7 +6,7 @@ import logging
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, fields, replace
 from functools import lru_cache
 
 import trio
@@ -20,6 +20,7 @@ from mesh.replica.kind_watchers import KindWatchers
 from mesh.replica.replica import Replica
 from node.base.journal.journal import Journal
 from node.base.peers.member_changes import MEMBER_CHANGED
+from node.base.storage.state_file import Json, StateFile
 from node.base.system.processes import start_time
 from node.base.wakeup import Wakeup
 from node.coordination.roles import bindings as rules
@@ -27,7 +28,6 @@ from node.coordination.roles.address import Address, Holder, holders_of, is_role
 from node.coordination.roles.bindings import BINDINGS_MAX, Binding, Key, LocalSession
 from node.coordination.roles.proof import shares_process
 from node.coordination.roles.proven_caller import SUPERVISOR, Party
-from node.coordination.roles.store import bindings_file
 from node.sessions.publishing.session_records import remote_bodies_untrusted
 from node.sessions.status.session_list import RunningSession
 from node.sessions.status.summary import NO_PROJECT, RoleBody, SessionBody, SessionState
@@ -420,3 +420,16 @@ def _holder(body: SessionBody, node: str, name: str, *, stale: bool = False) -> 
     return replace(
         holder, role=body.role.name, by="cwd" if body.role.by_folder else "session", since_ms=body.role.since_ms
     )
+
+
+def bindings_file(path: str) -> StateFile[list[Binding]]:
+    """Read the bindings; none if the file is missing or damaged."""
+    file = StateFile[list[Binding]](path, [], _decode, lambda bindings: {"bindings": [asdict(one) for one in bindings]})
+    if file.damaged:
+        _log.error("%s is damaged, so no role is bound", path)
+    return file
+
+
+def _decode(stored: Json) -> list[Binding]:
+    known = {field.name for field in fields(Binding)}
+    return [Binding(**{name: row[name] for name in known & row.keys()}) for row in stored.get("bindings", ())]

@@ -12,18 +12,22 @@ from mesh.base.errors import OurFault, Refused, Usage
 from node.base import replies
 from node.base.agents.catalog import GATE
 from node.base.features import Node
+from node.base.messages.place import NO_FOLDER
 from node.base.operations.call import Call, OnEvent
 from node.base.replies import Name, Reply
 from node.base.system.open_at import open_inner, overwrite_file
-from node.coordination.tools.run_command import command_outcome
 from node.coordination.tools.submissions import Submission
 from node.tasks.feature import TASKS
-from node.tasks.state.task import FINAL, Task
+from node.tasks.service import Tasks
+from node.tasks.state.output_reader import Gap
+from node.tasks.state.task import FINAL, Task, exit_code_of
 
 DIFF_BYTES_MAX = 48 << 10
 """Bytes of a diff that a model gets; the rest is cut off."""
 PATCH_BYTES_MAX = 16 << 20
 """Bytes of a diff that is read; a larger one is refused."""
+OUTPUT_BYTES_MAX = 8 << 10
+"""Bytes of a command's output that the tool ``run`` returns, the last ones; the others are counted."""
 FILES_MAX = 200
 """Changed files that a reply names; further ones are counted."""
 SUCCEEDED = ("done", "ready", "accepted")
@@ -203,3 +207,19 @@ def check_started(one: Submission) -> None:
     """Refuse the result of a submission that has no task."""
     if not one.target:
         raise Usage(f"that task has not started: {one.failure or 'it waits for another'}")
+
+
+async def command_outcome(tasks: Tasks, task: Task) -> dict[str, object]:
+    """Return the exit code of a command and the end of its output."""
+    tail, total = b"", 0
+    async for piece in tasks.follow(task.key, wait=False):
+        if isinstance(piece, Gap):
+            tail, total = b"", piece.end
+        else:
+            tail, total = (tail + piece.data)[-OUTPUT_BYTES_MAX:], piece.offset + len(piece.data)
+    outcome: dict[str, object] = {"exit_code": tasks.json(task)["exit_code"], "output": tail.decode(errors="replace")}
+    if task.reason == NO_FOLDER:
+        outcome["exit_code"] = exit_code_of(task)
+    if total > len(tail):
+        outcome["cut"] = f"{total - len(tail)} earlier bytes: hivemesh logs {task.text_id[:12]}"
+    return outcome

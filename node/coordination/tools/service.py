@@ -27,8 +27,7 @@ from node.coordination.roles.feature import ROLES
 from node.coordination.roles.proven_caller import Party
 from node.coordination.tools.approval import approve_start
 from node.coordination.tools.results import SUCCEEDED, Results, check_started, has_ended
-from node.coordination.tools.run_command import run_command
-from node.coordination.tools.start import Starter, first_tree, read_order
+from node.coordination.tools.start import Starter, first_tree, read_order, run_command
 from node.coordination.tools.submissions import Order, Submission, Submissions
 from node.coordination.tools.task_socket import party_with_tools
 from node.sessions.feature import WATCHER

@@ -1,5 +1,5 @@
-"""Starts the work of ``submit_task``: as ``delegate`` does, or as ``job add`` if it needs a role, a check or this
-machine.
+"""Starts the work of the tools: that of ``run`` as ``hivemesh run`` does, and that of ``submit_task`` as
+``delegate`` does, or as a job if it needs a role, a check or this machine.
 """
 
 from __future__ import annotations
@@ -21,10 +21,12 @@ from node.base.agents.registry import DEFAULT
 from node.base.features import Node
 from node.base.git.bare import make_bare, quoted, set_work_tree
 from node.base.messages.prompt import PROMPT_BYTES_MAX
-from node.base.messages.tasks import KIND_AGENT, AskCapacity
+from node.base.messages.tasks import ARGV_BYTES_MAX, KIND_AGENT, AskCapacity
 from node.base.operations.call import Call
 from node.base.peers.machine_names import find_machine
 from node.base.peers.on_demand import is_reachable
+from node.coordination.roles.proven_caller import Party
+from node.coordination.tools.approval import approve_start
 from node.coordination.tools.feature import AGENT_TOOLS
 from node.coordination.tools.submissions import Order, Submission
 from node.tasks.feature import TASKS
@@ -35,6 +37,9 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
 _FOR_THE_USER = "only your user can confirm that, by running hivemesh delegate in a terminal"
+
+RUN_WAIT_S = 600
+"""Time for which the tool ``run`` waits; a longer command goes on, and its end comes as mail."""
 
 
 def read_order(call: Call) -> Order:
@@ -217,3 +222,49 @@ def first_tree(context: TaskContext, task: Task) -> str:
                 f"the tree for the new task cannot be stored: {error.strerror}", hint="check the disk"
             ) from None
     return os.fspath(top)
+
+
+async def run_command(node: Node, call: Call, party: Party, folder: str) -> tuple[Task, list[str]]:
+    """Run the command of a call on a copy of a folder's tree; returns its task, which may still run, and notes.
+
+    If cancelled: so is the task, as a shell command is when a person interrupts the agent.
+    """
+    tasks, command = node.get(TASKS), call.text("command", bytes_max=ARGV_BYTES_MAX)
+    if not command.strip():
+        raise Usage("the command is empty")
+    deadline = trio.current_time() + RUN_WAIT_S
+    await approve_start(node, call, party, folder, "run", [command])
+    machine = (call.optional_text("on", bytes_max=200) or "").strip() or "any"
+    args: replies.TaskArgs = {"node": machine, "argv": ["sh", "-c", command], "cwd": folder, "tree": True}
+    args |= {"compare": True, "in_words": True, "once": True}
+    id_, notes, waiting = "", [], trio.CancelScope()
+
+    def take(event: Mapping[str, Any]) -> None:
+        nonlocal id_
+        if event["kind"] == "note":
+            notes.append(event["text"])
+        elif event["kind"] == "task":
+            id_ = event["task"]["task"]
+            waiting.deadline = deadline
+        elif event["kind"] == "state" and event["state"] == "asking":
+            notes.append("it waits for your user's approval on that machine")
+            waiting.cancel()
+
+    has_returned = False
+    try:
+        with waiting:
+            ended = await node.handler(replies.RUN)(Call("run", args, agent=call.agent, on_event=take))
+            notes += ended.get("notes", ())
+            if ended.get("hint"):
+                notes.append(ended["hint"])
+        has_returned = True
+    except Refused as refused:
+        if refused.reason not in ("untracked", "setup", "needs_yes"):
+            raise
+        hint = "only your user can confirm that, by typing hivemesh run in a terminal"
+        raise Refused(refused.message, reason=refused.reason, hint=hint) from None
+    finally:
+        if id_ and not has_returned:
+            with trio.CancelScope(shield=True):
+                await tasks.cancel(tasks.task(id_).key)
+    return tasks.task(id_), notes

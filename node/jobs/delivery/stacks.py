@@ -24,7 +24,7 @@ from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import Forge, open_forge
 from node.jobs.delivery.remote import RemoteGit
-from node.jobs.delivery.verdict import status_of
+from node.jobs.delivery.texts import status_of
 from node.jobs.delivery.watcher import Watcher
 from node.jobs.service.jobs import Jobs
 from node.jobs.service.runner import JobRun

@@ -15,15 +15,14 @@ import trio
 from hive.knowledge.job import Job as Background
 from mesh.base.db import Database
 from node.jobs.history import store
-from node.jobs.history.distiller import Distiller
+from node.jobs.history.distiller import Distiller, troubles_of
 from node.jobs.history.estimate import SAMPLES_MAX, Estimate, Remaining, Sample, estimate
 from node.jobs.history.failed_tests import diagnose_untrusted
-from node.jobs.history.failure_summary import troubles_of
 from node.jobs.history.lessons import JobLessons
-from node.jobs.history.origin import Origin
 from node.jobs.history.passed_checks import Passes
 from node.jobs.history.quarantine import Quarantine
 from node.jobs.history.stats import summarize
+from node.jobs.history.store import Origin
 from node.jobs.plan.profile import Profile
 from node.jobs.state.actions import Record, RunAgent, RunCommand
 from node.jobs.state.events import Ended

@@ -13,7 +13,7 @@ from mesh.base.errors import Refused
 from node.base.git.command import Git, GitFailed
 from node.base.recent import put_newest
 from node.jobs.history import store
-from node.jobs.history.origin import Origin
+from node.jobs.history.store import Origin
 from node.jobs.plan.profile import Profile
 from node.jobs.state.actions import RunCommand
 from node.jobs.state.events import Ended

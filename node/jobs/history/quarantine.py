@@ -12,7 +12,7 @@ from functools import partial
 
 from mesh.base.db import Connection, Database
 from node.jobs.history import store
-from node.jobs.history.origin import DAY_MS, Origin
+from node.jobs.history.store import DAY_MS, Origin
 from node.jobs.state.events import QUARANTINE_RUNS
 
 FLAKY_TIMES = 3

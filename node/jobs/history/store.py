@@ -1,15 +1,18 @@
-"""The history of jobs in ``tasks.db``. Contains only SQL."""
+"""The history of jobs in ``tasks.db``: the origin of its entries, and the SQL."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
+from msgspec import Struct
+
 from hive.unit import KEY_BYTES, SHORT_CHARS
 from mesh.base.db import Connection
 from mesh.base.names import base32
-from node.jobs.history.origin import DAY_MS, Origin
 from node.jobs.state.actions import Record
+
+DAY_MS = 86_400_000
 
 ROWS_MAX = 100_000
 """Rows of the history of steps; the oldest are deleted."""
@@ -27,6 +30,24 @@ TROUBLES_MAX = 8
 """Steps of a job whose troubles the distiller reads; later ones are left out."""
 FROZEN = ""
 """Step under which the lessons that a job began with are stored."""
+
+
+class Origin(Struct, frozen=True):
+    """A job and its repository.
+
+    Attributes:
+        repository: The repository's id, or its top folder if it has none.
+        folder: The top folder of its work tree.
+        text: The job's goal or name.
+        identity: Marks of the repository, if ``folder`` is only a copy of another machine's commits.
+    """
+
+    job: str
+    repository: str
+    project: str
+    folder: str
+    text: str = ""
+    identity: str = ""
 
 
 class Row(NamedTuple):

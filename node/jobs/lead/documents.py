@@ -11,9 +11,8 @@ from typing import Final, NamedTuple
 
 from mesh.base.errors import Usage
 from mesh.base.printable import counted, escaped
-from node.jobs.lead import added_files
 from node.jobs.lead.change import DOCUMENT_BYTES_MAX, members, plan_at, profile_of, with_statements, with_steps
-from node.jobs.lead.rights import grants_of
+from node.jobs.lead.rights import ADDING_RULE, grants_of
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
 from node.jobs.state.job import Job, Step
@@ -127,7 +126,7 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
             "",
         ]
     if gate.kind == "plan" and lets_lead_add(job):
-        lines += [added_files.RULE, ""]
+        lines += [ADDING_RULE, ""]
     if gate.kind == "proposal":
         lines += [
             f"The lead only proposes this, because {_line(gate.text)}.",

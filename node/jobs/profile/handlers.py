@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import shlex
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -16,6 +17,7 @@ from mesh.base.errors import Refused, Usage
 from node.base.features import Node
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import setup_in
+from node.base.messages.tasks import KIND_RUN, KIND_TTY
 from node.base.operations.call import Call
 from node.base.supervisor import Supervisor
 from node.inbox.check_answer import may_answer
@@ -24,7 +26,9 @@ from node.jobs.branch.base import take_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.plan.profile import ModelRow
 from node.jobs.plan.profile_keys import check_value, key_of, model_rows, read_typed
-from node.jobs.profile.last_passed import last_passed
+from node.jobs.profile.detect.ci import commands_of, in_folder
+from node.jobs.profile.detect.ci_script import Shell
+from node.jobs.profile.detect.instructions import is_example
 from node.jobs.profile.model_handlers import ModelHandlers
 from node.jobs.profile.profiles import Profiles
 from node.jobs.profile.proof import CANCEL_S, Prover
@@ -39,7 +43,7 @@ from node.jobs.work.work import Work
 from node.tasks.feature import TASKS
 from node.tasks.requester.caller_rights import check_caller
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import Task
+from node.tasks.state.task import REQUESTED, Task
 from node.tasks.worker.setup_script import blob_id
 
 PATH_BYTES_MAX = 4_096
@@ -223,3 +227,23 @@ def open_profiles(node: Node, nursery: Supervisor, work: Work) -> ProfileHandler
     nursery.keep_running("profiles", profiles.open_cards)
     tasks = node.get(TASKS)
     return ProfileHandlers(profiles, ModelHandlers(node, profiles), partial(tasks.listed, all_=True), tasks.context)
+
+
+def last_passed(newest_first: Iterable[Task], top: Path) -> str | None:
+    """Return the last command that a person ran with this work tree, that runs all its tests, and that passed."""
+    for task in newest_first:
+        is_from_here = task.key.side == REQUESTED and task.origin == os.fsencode(top)
+        is_persons = task.spec.kind in (KIND_RUN, KIND_TTY) and task.spec.step is None and not task.agent_depth
+        if is_from_here and is_persons and task.exit_code == 0 and (command := check_of(task.spec.argv)):
+            return in_folder(os.fsdecode(task.spec.folder), command)
+    return None
+
+
+def check_of(argv: Iterable[bytes]) -> str | None:
+    """Return a task's command as a line of shell if it is a known way to run tests, and does not select some."""
+    words = [word.decode(errors="replace") for word in argv]
+    is_script = len(words) == 3 and words[0] in ("sh", "bash") and words[1] == "-c"
+    line = words[2] if is_script else shlex.join(words)
+    # A line that the reader changes does more than test, or can pass although a test fails.
+    is_test = any(rank < 2 and command == line for rank, command in commands_of(line, Shell(), ""))
+    return line if is_test and not is_example(line) else None

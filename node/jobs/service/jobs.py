@@ -44,8 +44,8 @@ from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.state.stack import open_links
 from node.jobs.steps.budget import needs_agents
 from node.jobs.steps.turn import awaited
-from node.jobs.work.agent_config import left_out_notes
 from node.jobs.work.ignored import list_unsent, unsent_note
+from node.jobs.work.submit import left_out_notes
 from node.jobs.work.work import Work
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
 from node.tasks.state.context import TaskContext

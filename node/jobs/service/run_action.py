@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -23,10 +23,9 @@ from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.rebase import rebase
 from node.jobs.history.estimate import Remaining, estimate_text
 from node.jobs.history.history import History
-from node.jobs.history.origin import Origin as HistoryOrigin
-from node.jobs.lead.documents import item_text
+from node.jobs.history.store import Origin as HistoryOrigin
+from node.jobs.lead.documents import Facts, item_text
 from node.jobs.service.check_claims import check_step
-from node.jobs.service.gate_facts import facts_of
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import within_agent_limits
 from node.jobs.service.store import FIX_TAG, Origin
@@ -46,11 +45,19 @@ from node.jobs.state.events import STOPPING, Answered, Done, Ended, Event, Faile
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.steps.environment import SETUP_HINT
 from node.jobs.steps.escalation import REPLACE_HINT
-from node.jobs.work.ports import JobSite
+from node.jobs.work.ports import JobSite, Machine
 from node.jobs.work.submit import UNPROVED_NOTE
 from node.jobs.work.work import Work
 from node.tasks.policy import Allow, Deny, decide
 from node.tasks.state.context import TaskContext
+
+_NETWORKS = {
+    "on": "package sources; with --auto, the internet",
+    "off": "none",
+    "host": "all that the machine reaches",
+    "": "as tasks.network says there",
+}
+_NO_SANDBOX = "no sandbox, so all that your account reaches"
 
 
 def history_origin(job: Job, origin: Origin) -> HistoryOrigin:
@@ -260,3 +267,18 @@ class ActionRunner:
         await self.history.end(history_origin(job, run.origin), job.state, job.reason, job.line)
         if job.state == "discarded":
             await JobBranch(self.context, job.id, run.origin.base).discard(tasks)
+
+
+def facts_of(machines: Sequence[Machine], estimate: str) -> Facts:
+    """Describe the machines that take a job's tasks now; others may join before a step starts."""
+    if not machines:
+        return Facts("none takes its tasks now; later any of yours", estimate=estimate)
+    groups: dict[str, list[str]] = {}
+    for one in machines:
+        groups.setdefault(_NETWORKS.get(one.network, _NETWORKS[""]) if one.has_sandbox else _NO_SANDBOX, []).append(
+            one.name
+        )
+    network = "; ".join(
+        words if len(groups) == 1 else f"{words} on {', '.join(names)}" for words, names in groups.items()
+    )
+    return Facts(f"any of yours, now {', '.join(one.name for one in machines)}", network, estimate)

@@ -22,8 +22,7 @@ from node.base.wakeup import Wakeup
 from node.jobs import engine
 from node.jobs.branch.base import Base, updated_base
 from node.jobs.plan.profile import Profile
-from node.jobs.service.delta import Delta, delta_of
-from node.jobs.service.store import Change, JobStore, Origin, Stored, copy_job, decode_job
+from node.jobs.service.store import Change, Delta, JobStore, Origin, Stored, copy_job, decode_job, delta_of
 from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import Job

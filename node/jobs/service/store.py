@@ -1,4 +1,4 @@
-"""The tables of jobs in ``tasks.db``: each job with its deltas, outbox and tasks. Contains only SQL and encoding."""
+"""The tables of jobs in ``tasks.db``: each job with its deltas, outbox and tasks, and their encoding."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from mesh.base.db import Connection, Database
 from node.base import replies
 from node.jobs.branch.base import Base
 from node.jobs.plan.plan import Plan
-from node.jobs.service.delta import Delta, apply_delta
 from node.jobs.state.actions import Action
 from node.jobs.state.job import Job, Step
 from node.jobs.state.stack import Stack
@@ -32,7 +31,6 @@ ALL_MAX = 2_000
 Json = dict[str, Any]
 _Value = TypeVar("_Value")
 _JOBS, _ACTIONS = msgspec.json.Decoder(Job), msgspec.json.Decoder(Action)
-_DELTAS = msgspec.json.Decoder(Delta)
 _STEP_LISTS = [one.name for one in fields(Step) if one.default_factory is not msgspec.NODEFAULT]
 _ORIGINS = "SELECT id, origin FROM job"
 _IS_DELTA = "id GLOB 'delta *'"
@@ -41,6 +39,42 @@ leave a job with deltas alone, as one that they cannot read.
 """
 FIX_TAG = "pull request"
 """Tag of a job that fixes a pull request."""
+
+
+class Delta(Struct, frozen=True):
+    """One event's change.
+
+    Attributes:
+        job: The new state without its plan, and with only the steps, merges and log entries that are new or changed.
+        dropped: Number of entries that have left the start of the log.
+    """
+
+    job: Job
+    dropped: int
+
+
+def delta_of(before: Job, job: Job) -> Delta | None:
+    """Describe a change; None if it changes the plan or the list of steps, or takes a merge back."""
+    merges, entries = len(before.landings), len(before.log)
+    if (before.plan, list(before.steps), before.landings) != (job.plan, list(job.steps), job.landings[:merges]):
+        return None
+    dropped = next(count for count in range(entries + 1) if before.log[count:] == job.log[: entries - count])
+    steps = {name: step for name, step in job.steps.items() if step != before.steps[name]}
+    return Delta(
+        replace(job, plan=Plan(), steps=steps, landings=job.landings[merges:], log=job.log[entries - dropped :]),
+        dropped,
+    )
+
+
+def apply_delta(before: Job, delta: Delta) -> Job:
+    """Return the state after a change."""
+    return replace(
+        delta.job,
+        plan=before.plan,
+        steps=before.steps | delta.job.steps,
+        landings=before.landings + delta.job.landings,
+        log=before.log[delta.dropped :] + delta.job.log,
+    )
 
 
 class UnreadableJob(ValueError):
@@ -254,7 +288,7 @@ class JobStore:
                 )
             )
             deltas = [
-                _decoded(_DELTAS, data)
+                _decoded(msgspec.json.Decoder(Delta), data)
                 for (data,) in self._rows(
                     f"SELECT body FROM job_action WHERE job = ? AND {_IS_DELTA} ORDER BY rowid", id_
                 )

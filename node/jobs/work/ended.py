@@ -21,7 +21,6 @@ from node.jobs.plan.failure_list import read_failures_untrusted
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import IGNORED, SETUP, Ended, Outcome, Started
 from node.jobs.work.ignored import find_missed, list_unsent, unsent_note
-from node.jobs.work.lacks import find_lack_untrusted
 from node.jobs.work.output import read_output
 from node.tasks.executor.output_log import STDERR
 from node.tasks.state import clusters
@@ -63,6 +62,37 @@ _OF_OUTAGE = ("agent", "stalled", "effort")
 _ADVICE = re.compile(r"[;.]? *(`hivemesh say`[^.]*|(It was started once, and|[Ii]t) is not run again by itself)")
 """Advice for a task of its own, which a step does not take."""
 _SETUP_FAILED = re.compile(r"^the setup of the tree failed; see the output\.? ?")
+
+SEARCHED_CHARS_MAX = 64 << 10
+"""Characters at the end of an output in which a missing program or package is looked for."""
+_LINE_CHARS_MAX = 400
+_NAME = r"([\w@][\w@./+-]{0,99})"
+_COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}m")
+_NOT_STARTED = re.compile(
+    r"(?:^|: )['\u2018]?([\w./+-]{1,100})['\u2019]?: "
+    r"(?:command not found|not found|No such file or directory|Permission denied)$"
+)
+_PASSED_ON = re.compile(r"\] Error 12[67]\b|exit(?:ed with)? code 12[67]\b|ELIFECYCLE")
+"""Words by which make and the runners of scripts report such an exit code before they end with their own."""
+_SIGNS = tuple(
+    (kind, re.compile(pattern))
+    for kind, pattern in (
+        ("program", rf"^error: Failed to spawn: `{_NAME}`"),
+        ("program", rf"^error: no such (?:sub)?command: `{_NAME}`"),
+        ("program", rf"^error: '{_NAME}' is not installed for the toolchain"),
+        ("program", rf"^error: linker `{_NAME}` not found"),
+        # A name with a dot is a missing part of a package that is there, and a path is a file of the project.
+        ("module", r"^(?:E +)?ModuleNotFoundError: No module named '(\w{1,100})'"),
+        ("module", r"^\S*python[\d.]*: No module named (\w{1,100})$"),
+        ("module", rf"^[ #]*(?:\w*Error(?: \[\w+\])?: )?Cannot find (?:module|package) '{_NAME}'"),
+        ("module", rf"^error: no matching package named `{_NAME}` found"),
+        ("module", rf"^error: failed to download `{_NAME} "),
+        (
+            "module",
+            rf"(?:no required module provides|for module providing|cannot find module providing) package {_NAME}",
+        ),
+    )
+)
 
 
 def started_of(context: TaskContext, action: str, task: Task) -> Started:
@@ -186,3 +216,16 @@ def _diagnosis(machine: str, task: Task, lacks: str) -> str:
         what = f"A command did not find {lacks} on {machine}"
         remedy = f"add it to the project's dependencies, or to the setup: {edit}"
     return f"{what}; {hints or remedy}"
+
+
+def find_lack_untrusted(code: int, output: str) -> str:
+    """Return words such as ``the program uv`` or ``the module yaml``; empty for a failure of another kind."""
+    output = _COLOUR.sub("", output[-SEARCHED_CHARS_MAX:])
+    lines = [line[:_LINE_CHARS_MAX].rstrip() for line in output.splitlines()]
+    if code in (126, 127) or _PASSED_ON.search(output):
+        for line in reversed(lines):
+            if found := _NOT_STARTED.search(line):
+                return f"the program {found[1]}"
+    return next(
+        (f"the {kind} {found[1]}" for line in lines for kind, sign in _SIGNS if (found := sign.search(line))), ""
+    )

@@ -23,8 +23,7 @@ from node.base.messages.tasks import AskCapacity, Capacity
 from node.base.peers.on_demand import DIALLED_MAX, whom_to_ask
 from node.base.supervisor import Supervisor, contained
 from node.jobs.state.actions import Placement
-from node.jobs.work.choose_machine import NoSlot, Offer, Slot, find_slot
-from node.jobs.work.options import Option
+from node.jobs.work.choose_machine import NoSlot, Offer, Option, Slot, find_slot
 from node.tasks.requester.placement import (
     ASKED_MAX,
     DIALLED_AT_ONCE,

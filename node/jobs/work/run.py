@@ -18,10 +18,9 @@ from node.base.peers.on_demand import is_reachable
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.events import Ended
-from node.jobs.work.choose_machine import INSTALLS, SANDBOX, NoSlot, Slot
+from node.jobs.work.choose_machine import COMMAND, INSTALLS, SANDBOX, NoSlot, Option, Slot, options_of
 from node.jobs.work.content import content_of
 from node.jobs.work.ended import ended_of, started_of
-from node.jobs.work.options import COMMAND, Option, options_of
 from node.jobs.work.placer import Demand, Placer
 from node.jobs.work.ports import JobSite, OnStarted
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark, spec_for_slot

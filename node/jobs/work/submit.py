@@ -18,12 +18,14 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import TaskId
 from mesh.base.printable import truncate
-from node.base.agents.catalog import keeps_budget
+from node.base.agents.catalog import JOB_AGENTS, keeps_budget
+from node.base.agents.registry import title_of
 from node.base.git.bare import make_bare
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import setup_in, take_snapshot
 from node.base.git.tree_refs import STORED, stored_tree_refs, storing_tree_refs
 from node.base.git.unpack import list_tree
+from node.base.messages.access import Access
 from node.base.messages.agents import BUDGET_CENTS_MAX, AgentSpec
 from node.base.messages.auto_setup import AutoSetup, Install
 from node.base.messages.private_paths import USUAL_UMASK
@@ -36,12 +38,13 @@ from node.base.system.remove import remove_folder
 from node.jobs.plan.patterns import is_in_tree
 from node.jobs.plan.profile import AUTO, NONE
 from node.jobs.state.actions import RunAgent, RunCommand
-from node.jobs.work.agent_config import with_step_config
 from node.jobs.work.choose_machine import Slot
 from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
 from node.tasks.environment.installers import INSTALLERS
+from node.tasks.requester.agent_config import ConfigSource, collect_config, with_agent_config
 from node.tasks.requester.auto_setup import local_python, plan_setup
+from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.submit import make_folder
 from node.tasks.requester.validate import checked_seconds
@@ -56,6 +59,11 @@ from node.tasks.step import step_files
 KEPT_MAX = 64
 """Jobs whose repository is remembered, and commits whose setup script and installs are."""
 UNPROVED_NOTE = "this version of .hivemesh/setup is new, so it runs only in a sandbox and without carried files"
+
+_EACH_ITS_OWN = (
+    "a job may use every installed agent, each with its own instructions, permissions and model; only what "
+    "is denied to one is denied to all. To choose the agents: hivemesh job models"
+)
 
 
 def key_of(context: TaskContext, action: str, part: str) -> Key:
@@ -324,3 +332,39 @@ async def _new_folder(context: TaskContext, key: Key) -> AsyncIterator[Path]:
             with trio.CancelScope(shield=True):
                 await remove_folder(folder)
         raise
+
+
+def _is_auto(context: TaskContext, site: JobSite, repository: Repository) -> bool:
+    """Check for ``--auto``, or for the clone's answer, which holds only for the person's own tree."""
+    return not site.by_agent and (site.is_auto or bool(site.base and load_answer(context.store, repository).auto))
+
+
+async def with_step_config(context: TaskContext, site: JobSite, repository: Repository, task: Task) -> Task:
+    """Store the configuration for the new task of a step, whose note then names what its agent lacks."""
+    spec, step = task.spec, task.spec.step
+    # A check runs what the writers wrote, so it has the internet only if they do.
+    if step and not step.read_only and _is_auto(context, site, repository):
+        task = replace(task, spec=replace(spec, access=Access(optional_auto=True)))
+    if spec.agent is None or step is None:
+        return task
+    task, lines = await with_agent_config(context, task, repository, site.first_commit or str(spec.tree))
+    lines = tuple(f"for {title_of(spec.agent.agent)}, {line}" for line in lines)
+    note = truncate("; ".join(filter(None, (step.note, *lines))), 400)
+    return replace(task, spec=replace(task.spec, step=replace(step, note=note)))
+
+
+async def left_out_notes(context: TaskContext, site: JobSite) -> list[str]:
+    """Name what each agent lacks as a writer of a new job; raises Refused if its files cannot be read."""
+    if (repository := await find_repository(context.own_git, site.top)) is None:
+        return []
+    is_auto, notes = _is_auto(context, site, repository), []
+    source = ConfigSource(repository, commit=site.first_commit, is_auto=is_auto, by_agent=site.by_agent, is_job=True)
+    has_settings = False
+    for agent in JOB_AGENTS:
+        config, line = await collect_config(context, agent, source)
+        has_settings = has_settings or bool(config.files or config.deny or config.model)
+        if line:
+            notes.append(f"for {title_of(agent)}, {line}")
+    if has_settings:
+        notes.append(_EACH_ITS_OWN)
+    return notes

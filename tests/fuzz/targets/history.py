@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from hive.distil.report import LESSONS_MAX, parse_lessons_untrusted
+from node.jobs.history.distiller import Distilled
 from node.jobs.history.failed_tests import diagnose_untrusted
-from node.jobs.history.failure_summary import Distilled
 from tests.fuzz.target import Target
 
 

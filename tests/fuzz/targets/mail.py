@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from node.base.messages.mail import MAIL_MESSAGES, Post, Search, is_post_untrusted
 from node.coordination.mail import state, wire
+from node.coordination.mail.handlers import as_json
 from node.coordination.mail.message import Address, Message
-from node.coordination.mail.view import as_json
 from node.coordination.roles.proven_caller import Party
 from tests.fuzz.target import Target
 

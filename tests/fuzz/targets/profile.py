@@ -15,14 +15,14 @@ from node.base.messages.profile import PROFILE_MESSAGES, ProfileCopy, ProfileReq
 from node.base.messages.tasks import TaskSpec
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.plan.profile_keys import check_value, parse_profile_untrusted
-from node.jobs.profile.choices import parse_choices_untrusted
 from node.jobs.profile.detect.candidates import find_candidates_untrusted
 from node.jobs.profile.detect.ci import parse_ci_untrusted
 from node.jobs.profile.detect.files import HINTS, MANIFESTS, Files
 from node.jobs.profile.idle import parse_terms_untrusted
+from node.jobs.profile.model_handlers import parse_choices_untrusted
 from node.jobs.profile.record import Checked, Record, Version, card_text, record_json
 from node.jobs.profile.remote import parse_copy_untrusted
-from node.jobs.work.lacks import find_lack_untrusted
+from node.jobs.work.ended import find_lack_untrusted
 from node.tasks.environment.detect import READ, list_folders, plan_installs_untrusted
 from node.tasks.environment.packages import Package, pack, unpack_packages_untrusted
 from node.tasks.environment.pins import find_pin_untrusted
@@ -104,11 +104,11 @@ PROFILE_TARGETS: dict[str, Target] = {
         _candidates, (*_CI, ci_files.PACKAGE.encode(), b"test: all\n")
     ),
     "node.jobs.plan.profile_keys.parse_profile_untrusted": Target(parse_profile_untrusted, (ci_files.LETTER.encode(),)),
-    "node.jobs.profile.choices.parse_choices_untrusted": Target(
+    "node.jobs.profile.model_handlers.parse_choices_untrusted": Target(
         lambda data: parse_choices_untrusted("codex", data),
         (ci_files.CLAUDE_MODELS.encode(), ci_files.CODEX_MODELS.encode()),
     ),
-    "node.jobs.work.lacks.find_lack_untrusted": Target(
+    "node.jobs.work.ended.find_lack_untrusted": Target(
         lambda data: find_lack_untrusted(127, data.decode(errors="replace")),
         (b"sh: 1: uv: not found\n", b"E   ModuleNotFoundError: No module named 'six'\n"),
     ),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.base.messages.roles import ROLE_MESSAGES, AskBindings, BindingRow, BindOrder, FreeOrder, RoleRefusal
 from node.coordination.roles.address import RESERVED, Holder, is_role, parse_role_untrusted, resolve_untrusted
-from node.coordination.roles.remote import MESSAGE_BYTES_MAX
+from node.coordination.roles.orders import MESSAGE_BYTES_MAX
 from tests.fuzz.target import Target
 
 _SESSIONS = [

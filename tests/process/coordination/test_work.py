@@ -20,7 +20,7 @@ import pytest
 
 from node.base.home.paths import control_address, find_home
 from node.cli.client import NodeError
-from node.coordination.tools.run_command import OUTPUT_BYTES_MAX
+from node.coordination.tools.results import OUTPUT_BYTES_MAX
 from node.hooks.mcp.server import ask_machines
 from tests.fakes import tool_agent
 from tests.process.coordination import Fleet, Session, operate

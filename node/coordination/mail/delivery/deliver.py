@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol
+from typing import Literal, Protocol
 
 import trio
 
@@ -14,7 +14,6 @@ from node.base.operations.caller import ProcessKey
 from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
 from node.coordination.mail.delivery.history import History
-from node.coordination.mail.delivery.modes import Moment, is_due
 from node.coordination.mail.delivery.quote import quote_mail
 from node.coordination.mail.message import INTERRUPTS, Message
 from node.coordination.mail.service import Mail
@@ -46,6 +45,9 @@ RETRY_S = 5.0
 """Pause after the store has failed."""
 PAUSE_S = 0.03
 """Least time between two reviews of the sessions."""
+
+Moment = Literal["call", "turn", "idle"]
+"""Around a tool call, at the end of a turn, or while the session is idle."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -427,3 +429,14 @@ def _not_woken(key: str, party: Party, *, ignored: bool) -> Question:
         party.project,
         hints=(hint,),
     )
+
+
+def is_due(message: Message, moment: Moment, *, announced: bool) -> bool:
+    """Tell whether a message is due; one that the fixed sentence has announced starts no further turn, and goes with
+    any call.
+    """
+    if moment == "call":
+        return announced or message.when in ("now", "person")
+    if announced or message.priority == "low" or message.kind in ("pause", "stop"):
+        return False
+    return moment == "idle" or message.when != "idle"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.jobs.delivery.verdict import status_of
+from node.jobs.delivery.texts import status_of
 from node.jobs.plan.failure_list import listing_command, read_failures_untrusted
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile

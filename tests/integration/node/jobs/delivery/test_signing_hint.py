@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from node.jobs.delivery.signing import with_ssh_key
+from node.jobs.delivery.branches import with_ssh_key
 
 
 def test_a_key_without_a_file_signs_through_the_persons_agent_and_only_during_the_command(tmp_path: Path) -> None:

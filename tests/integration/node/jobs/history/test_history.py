@@ -22,14 +22,14 @@ from hive.unit import LESSON, NOTE, NOTE_TOOL, TECHNIQUE, Unit, text_pattern
 from mesh.base.clock import Now, read_clock
 from mesh.base.db import Database
 from node.base.git.command import Git
-from node.jobs.history import reverts, stats, store
+from node.jobs.history import stats, store
 from node.jobs.history.distiller import DAILY_MAX, Distiller
 from node.jobs.history.estimate import Remaining
 from node.jobs.history.history import History
-from node.jobs.history.lessons import JobLessons
-from node.jobs.history.origin import DAY_MS, Origin
+from node.jobs.history.lessons import JobLessons, is_reverted
 from node.jobs.history.passed_checks import Passes
 from node.jobs.history.quarantine import Quarantine
+from node.jobs.history.store import DAY_MS, Origin
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.state.actions import Placement, Record, RunAgent, RunCommand
 from node.jobs.state.events import Ended
@@ -351,7 +351,7 @@ async def test_a_merge_counts_for_a_lesson_and_a_block_or_revert_against_it(shop
         shop.commit("1\n2\n3\n4\n5\n")
     else:
         shop.git("revert", "--no-edit", *(["-m1", merge] if way == "merge" else [merge if way == "copy" else commit]))
-    assert not await reverts.is_reverted(
+    assert not await is_reverted(
         Git(os.environ, time_limit_s=120, trusted_home=False), shop.folder, commit, shop.clock().wall_ms - DAY_MS
     )
     assert [await counts(), await counts()] == [(1, 1)] * 2

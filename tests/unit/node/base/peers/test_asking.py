@@ -27,7 +27,7 @@ from node.base.peers.on_demand import DIALLED_MAX, LINK_S, OnDemandChannels
 from node.base.peers.purposes import PURPOSE_HOLD, PURPOSE_ROLES, PURPOSE_SAY, PURPOSES, Purpose, refusal
 from node.base.peers.serving import serve
 from node.coordination.handoffs import remote as handoffs
-from node.coordination.roles import remote as roles
+from node.coordination.roles import orders as roles
 from node.limits.hold.remote import count_waiting
 from node.limits.report import remote as report
 from node.sessions import remote as sessions

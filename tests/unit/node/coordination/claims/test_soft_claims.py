@@ -19,8 +19,8 @@ from node.coordination.claims.recent_calls import CALLS_MAX, Calls
 from node.coordination.claims.remote import claim_of_untrusted, claim_row, claimed_bodies
 from node.coordination.claims.reported_writes import Write, writes_untrusted
 from node.coordination.claims.repositories import repository_key
+from node.coordination.claims.service import claims_file
 from node.coordination.claims.soft_claim_table import TOUCH_MS, SoftClaims
-from node.coordination.claims.store import claims_file
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent
 from node.hooks.gate.call import Call

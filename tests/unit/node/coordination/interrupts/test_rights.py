@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from node.coordination.interrupts.rights import BY_PERSON, lifted, ruling, source_of
+from node.coordination.interrupts.obey import BY_PERSON, lifted, ruling, source_of
 from node.coordination.mail.message import INTERRUPTS
 from node.coordination.roles.proven_caller import Party
 

@@ -19,9 +19,9 @@ from node.coordination.roles.address import (
     resolve_untrusted,
 )
 from node.coordination.roles.bindings import Binding, LocalSession, assigned, followed, winner_over, with_binding
+from node.coordination.roles.handlers import suggest
 from node.coordination.roles.proof import calling_session
-from node.coordination.roles.store import bindings_file
-from node.coordination.roles.suggestions import suggest
+from node.coordination.roles.service import bindings_file
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
 from node.sessions.status.session_list import RunningSession

@@ -11,7 +11,7 @@ from node.jobs.delivery.ci_log import around_first_error
 from node.jobs.delivery.find_forge import ForgeSettings, parse_remote_untrusted
 from node.jobs.delivery.forge import Check, Comment
 from node.jobs.delivery.replies import Pull, parse_reply_untrusted
-from node.jobs.delivery.verdict import status_of
+from node.jobs.delivery.texts import status_of
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.placeholders import split_prompt
 from node.jobs.plan.plan import Plan, StepPlan, Verifier

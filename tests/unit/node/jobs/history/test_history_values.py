@@ -6,9 +6,9 @@ import pytest
 
 from hive.distil.report import LESSONS_BYTES_MAX, parse_lessons_untrusted
 from mesh.base.codec import Malformed
+from node.jobs.history.distiller import Distilled
 from node.jobs.history.estimate import Estimate, Remaining, Sample, estimate, estimate_text
 from node.jobs.history.failed_tests import diagnose_untrusted
-from node.jobs.history.failure_summary import Distilled
 
 
 @pytest.mark.parametrize(

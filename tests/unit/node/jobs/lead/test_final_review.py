@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.jobs.delivery.verdict import status_of
+from node.jobs.delivery.texts import status_of
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Conditions
 from node.jobs.state.job import Settings

@@ -17,7 +17,7 @@ from node.jobs.lead.orders import ROUNDS_MAX
 from node.jobs.lead.rights import grants_of
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Choice
-from node.jobs.service.gate_facts import facts_of
+from node.jobs.service.run_action import facts_of
 from node.jobs.state.events import Answered, Conditions
 from node.jobs.state.job import Settings
 from node.jobs.work.ports import Machine

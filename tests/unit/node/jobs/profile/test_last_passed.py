@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from node.jobs.profile.last_passed import check_of
+from node.jobs.profile.handlers import check_of
 
 
 @pytest.mark.parametrize(

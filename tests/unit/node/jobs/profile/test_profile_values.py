@@ -15,8 +15,8 @@ from node.base.home.paths import find_home
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.plan.profile_keys import check_value, model_rows, override, parse_profile_untrusted, read_typed
 from node.jobs.profile import store
-from node.jobs.profile.choices import ask_agents, parse_choices_untrusted
 from node.jobs.profile.idle import Facts, IdleState, IdleTerms, parse_terms_untrusted, why_held, why_no_new_job
+from node.jobs.profile.model_handlers import ask_agents, parse_choices_untrusted
 from node.jobs.profile.record import Record, Version
 from node.jobs.profile.remote import parse_copy_untrusted
 from tests.fakes import ci_files

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.jobs.work.lacks import find_lack_untrusted
+from node.jobs.work.ended import find_lack_untrusted
 
 
 @pytest.mark.parametrize(

@@ -16,10 +16,9 @@ from node.hooks.gate.read_only import refusal
 from node.jobs.plan.profile import Choice
 from node.jobs.plan.profile_keys import model_text
 from node.jobs.state.actions import Placement, Quote, RunAgent
-from node.jobs.work.choose_machine import NoSlot, Offer, find_slot
+from node.jobs.work.choose_machine import NoSlot, Offer, find_slot, options_of
 from node.jobs.work.content import INLINE_BYTES_MAX, inline
 from node.jobs.work.ended import outcome_of
-from node.jobs.work.options import options_of
 from node.tasks.launcher.bwrap import SandboxSpec
 from node.tasks.launcher.mounts import Bind
 from node.tasks.requester.placement import read_requirements

@@ -18,8 +18,8 @@ from node.base.agents.codex.transcript import parse_line_untrusted
 from node.base.agents.formats import sessions_of
 from node.base.operations.caller import ProcessKey
 from node.coordination.mail.delivery import history
+from node.coordination.mail.delivery.deliver import is_due
 from node.coordination.mail.delivery.history import History
-from node.coordination.mail.delivery.modes import is_due
 from node.coordination.mail.delivery.quote import CLOSING, CONTEXT_BYTES_MAX, quote_mail, quote_message
 from node.coordination.mail.message import Address, Message
 from node.coordination.roles.proven_caller import Party
