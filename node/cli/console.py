@@ -12,13 +12,16 @@ from mesh.base.printable import counted as counted
 from mesh.base.printable import duration, escaped
 from mesh.base.printable import size as size
 from node.base.home.paths import find_home
+from node.cli.client import ANSWER_S, call
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from typing import IO, TextIO, TypeVar, TypeVarTuple
 
+    from node.base.config.settings import Settings
     from node.base.home.paths import Home
+    from node.base.replies import Name, Reply
     from node.base.system.tree_paths import TreePaths
     from node.cli.terminal_safe import TerminalFilter
 
@@ -126,6 +129,34 @@ class Console:
         self.home, self._stated_home = find_home(folder, self.environ), folder
         return True
 
+    def call(
+        self,
+        operation: Name[Reply],
+        args: Mapping[str, object] | None = None,
+        *,
+        timeout_s: float | None = ANSWER_S,
+        on_event: Callable[[Mapping[str, object]], None] | None = None,
+        data: bytes | None = None,
+    ) -> Reply:
+        """Call an operation of this home's node; see :func:`node.cli.client.call`."""
+        return call(self.home, operation, args, timeout_s=timeout_s, on_event=on_event, data=data)
+
+    def has_node(self) -> bool:
+        """Return True if a node runs on this home."""
+        from node.base.home.lock import lock_holder
+
+        return lock_holder(self.home) is not None
+
+    def read_settings(self) -> Settings:
+        """Read this home's settings from its file.
+
+        Raises:
+            Usage: They are invalid.
+        """
+        from node.base.config.settings import load_settings
+
+        return load_settings(self.home, self.environ)
+
     @property
     def on_terminal(self) -> bool:
         """True if stdout is a terminal, where colour and redrawing are possible."""
@@ -173,6 +204,14 @@ class Console:
         else:
             print_text(self, result, *more)
         return 0
+
+    def show_line(self, result: object, line: str) -> int:
+        """Print a result as :meth:`show` does, where its text is one line."""
+        return self.show(result, lambda *_: self.line(line))
+
+    def show_text(self, result: object, text: str, *, indent: int | None = None) -> int:
+        """Print a result as :meth:`show` does, where its text is folded to the terminal's width."""
+        return self.show(result, lambda *_: self.text(text, indent=indent))
 
     def json(self, found: object) -> None:
         """Print one JSON document on one line, and flush it."""

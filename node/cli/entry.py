@@ -126,8 +126,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
         raise missing_prefix(given.head)
     typed = given.head
     if typed[0] == "--version":
-        console.json({"version": VERSION}) if console.as_json else console.line(f"hivemesh {VERSION}")
-        return 0
+        return console.show_line({"version": VERSION}, f"hivemesh {VERSION}")
     if not HELP_OPTIONS.isdisjoint(typed):
         from node.cli.commands.help.command import print_help
 

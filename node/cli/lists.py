@@ -7,7 +7,6 @@ import os
 import sys
 import time
 
-from node.cli.client import call
 from node.cli.console import Console
 from node.cli.names.labels import clone_names, labelled
 
@@ -176,7 +175,7 @@ def _machine_keys(console: Console, typed: str, rows: Sequence[Any]) -> set[str]
     """Return the id and the names of the machine that a text means; rows can name one that has left the fleet."""
     from node.cli.names.targets import is_machine
 
-    fleet: Any = call(console.home, "mesh.show")
+    fleet: Any = console.call("mesh.show")
     me = fleet["members"][0]
     known = [*fleet["members"], *(row for row in rows if row.get("node") and row.get("name"))]
     found = [one for one in known if is_machine(one, typed)] or ([me] if typed.lower() == HERE else [])

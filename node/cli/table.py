@@ -145,7 +145,7 @@ def print_table(
     heads: Sequence[Column | str],
     rows: Sequence[Sequence[object]],
     *,
-    empty: str,
+    empty: str = "",
     below: Sequence[Sequence[str]] = (),
 ) -> None:
     """Print a table, or a note if it has no rows. On a terminal it is fitted to the width.

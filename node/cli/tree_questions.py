@@ -55,7 +55,7 @@ def with_questions(
         arguments: The command line.
         console: The console.
     """
-    may_ask = console.may_ask() and not console.yes
+    may_ask = console.asks_person()
     if arguments.ask_setup and not may_ask:
         raise Usage(
             "--ask-setup asks a question, so it needs a terminal, and does not go with --yes or --json",
@@ -73,7 +73,7 @@ def ask_until_started(start: Callable[[], _Result], args: replies.TaskArgs, cons
     os.umask(umask)
     if umask & 0o055:  # With such a umask, a file that others cannot read is not meant to be private.
         args["umask"] = umask
-    args["asks"] = console.may_ask() and not console.yes
+    args["asks"] = console.asks_person()
     while True:
         try:
             return start()

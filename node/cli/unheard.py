@@ -9,7 +9,6 @@ from typing import Any
 from mesh.base.errors import MeshError
 from node.base import replies
 from node.base.operations.unheard import absent_labels, away_names, unheard_note
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import known_machines
 
@@ -27,7 +26,7 @@ def warn_unheard(console: Console, names: Sequence[str], what: str) -> None:
 def warn_other_versions(console: Console, names: Sequence[str]) -> None:
     """Say which of the machines that did not answer need an update, and how they get it."""
     with suppress(MeshError):
-        for peer in call(console.home, replies.PEERS, {"members": True}):
+        for peer in console.call(replies.PEERS, {"members": True}):
             if peer["name"] in names and (update := peer.get("update")):
                 console.warn(shown(f"{peer['name']} runs another version; {update}"))
 
@@ -37,7 +36,7 @@ def empty_note(console: Console, what: str, empty: str) -> str:
     owner's is down.
     """
     try:
-        peers = call(console.home, replies.PEERS, {"members": True})
+        peers = console.call(replies.PEERS, {"members": True})
     except MeshError:  # The command has said that the node does not run.
         return empty
     labels = absent_labels(away_names(peers), known_machines(console))
@@ -47,7 +46,7 @@ def empty_note(console: Console, what: str, empty: str) -> str:
 def role_note(console: Console, what: str) -> str:
     """Say that this machine is not told ``what`` other machines have, if its roles are the reason."""
     try:
-        mesh: Any = call(console.home, "mesh.show")
+        mesh: Any = console.call("mesh.show")
     except MeshError:
         return ""
     roles = mesh["members"][0]["roles"]

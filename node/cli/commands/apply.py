@@ -12,7 +12,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from mesh.base.printable import first_few
 from node.base import replies
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.console import Console, counted, shown
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
@@ -101,7 +101,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.artifact or arguments.undo or arguments.branch is not None:
             raise Usage("--into goes with none of --artifact, --branch and --undo")
         wanted = {"task": task_id(arguments, console), "folder": os.path.realpath(arguments.into)}
-        return console.show(call(console.home, replies.APPLY_INTO, wanted, timeout_s=None), _print_copied)
+        return console.show(console.call(replies.APPLY_INTO, wanted, timeout_s=None), _print_copied)
     if arguments.artifact and (arguments.undo or arguments.branch is not None):
         raise Usage(
             "--artifact goes with neither --undo nor --branch", hint="for the files that it replaced: hivemesh undo"
@@ -202,7 +202,7 @@ def _print_losses(console: Console, found: Mapping[str, Any]) -> None:
 
 def _apply_artifacts(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> Any:
     args = {**args, "artifacts": list(patterns)}
-    return call(console.home, "apply.artifacts", args, timeout_s=None, on_event=console.show_event)
+    return console.call("apply.artifacts", args, timeout_s=None, on_event=console.show_event)
 
 
 def _print_artifacts(console: Console, found: Any) -> None:
@@ -232,7 +232,7 @@ def _apply_changes(console: Console, args: replies.ApplyArgs, *, offers_markers:
     while True:
         plan: dict[str, Any] = {}
         try:
-            return call(console.home, replies.APPLY, args, timeout_s=None, on_event=plan.update)
+            return console.call(replies.APPLY, args, timeout_s=None, on_event=plan.update)
         except NodeError as refusal:
             if refusal.reason == "needs_yes" and _confirm(console, refusal, plan):
                 args["seen"] = plan["tree"]

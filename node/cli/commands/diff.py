@@ -8,7 +8,6 @@ from typing import Any
 
 from mesh.base.errors import OurFault
 from node.base.system.packages import install_advice
-from node.cli.client import call
 from node.cli.commands.apply import folder_argument, note_left, print_notes
 from node.cli.console import Console, shown
 from node.cli.diff_text import print_diff
@@ -37,7 +36,7 @@ def _diff(arguments: argparse.Namespace, console: Console) -> int:
             return _diff_of_session(console, target.session)
         named = target.id
         note_left(console, target)
-    found: Any = call(console.home, "diff", {"task": named, **folder_argument()}, timeout_s=DIFF_S)
+    found: Any = console.call("diff", {"task": named, **folder_argument()}, timeout_s=DIFF_S)
     if console.as_json:
         console.json(found)
         return 0
@@ -72,7 +71,7 @@ def _diff(arguments: argparse.Namespace, console: Console) -> int:
 
 def _diff_of_session(console: Console, session: str) -> int:
     """Print the uncommitted changes in a session's work tree, and name its commits."""
-    found: Any = call(console.home, "session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
+    found: Any = console.call("session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
     if console.as_json:
         console.json(found)
         return 0

@@ -6,10 +6,8 @@ import argparse
 from typing import Any
 
 from mesh.base.errors import NotRunning, Refused
-from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.base.system.launchd import LaunchDaemon
-from node.cli.client import call
 from node.cli.commands.self.service import find_service
 from node.cli.commands.terminal.rename_kill_remove import confirm_terminals
 from node.cli.console import Console, shown
@@ -29,7 +27,7 @@ def _end_terminals(console: Console) -> None:
             reason="needs_yes",
             hint="to end them, answer y or add --yes",
         )
-    call(console.home, "terminal.close_all")
+    console.call("terminal.close_all")
 
 
 def _end_left_tasks(console: Console) -> bool:
@@ -44,8 +42,11 @@ def _end_left_tasks(console: Console) -> bool:
     refuse_agents_here("down --terminals", console.home, creates=False)
     if not (console.yes or console.may_ask()):
         raise NotRunning("no node runs, but terminals or tasks do", hint="to end them, add --yes")
-    if not console.ask(f"No node runs. Terminals and tasks that still do: {count}. End them? Their files stay."):
-        raise Refused("nothing was ended", reason="needs_yes")
+    console.confirm(
+        f"No node runs. Terminals and tasks that still do: {count}. End them? Their files stay.",
+        "nothing was ended",
+        reason="needs_yes",
+    )
     end_running_tasks(console.home)
     return True
 
@@ -60,7 +61,7 @@ def _down(arguments: argparse.Namespace, console: Console) -> int:
             )
 
     pid = None
-    if not (arguments.terminals and lock_holder(console.home) is None and _end_left_tasks(console)):
+    if not (arguments.terminals and not console.has_node() and _end_left_tasks(console)):
         try:
             if arguments.terminals:
                 _end_terminals(console)

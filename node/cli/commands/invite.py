@@ -10,7 +10,6 @@ from typing import Any
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import parse_duration_s
 from node.base import replies
-from node.cli.client import call
 from node.cli.commands.machine.offered_rights import answer_for, answerable_hosts
 from node.cli.commands.machine.remove_leave import offer_removal
 from node.cli.console import Console, counted, shown
@@ -136,7 +135,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
         from node.cli.commands.machine.invite_ssh import invite_by_ssh
 
         return invite_by_ssh(arguments, args, console)
-    found: Any = call(console.home, "invite", args, on_event=console.show_event)
+    found: Any = console.call("invite", args, on_event=console.show_event)
     if may_ask and not is_for_many and found["own_member"]:
         _answer_beforehand(console, found["id"])
     if console.as_json:
@@ -159,7 +158,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 def _ask_person(console: Console) -> str | None:
     """Ask whose machine it is; None for the person's own."""
-    own = ("", "y", "yes", "me", "mine", "my own", call(console.home, "mesh.identity")["owner"].casefold())
+    own = ("", "y", "yes", "me", "mine", "my own", console.call("mesh.identity")["owner"].casefold())
     question = "Whose machine is it? Enter if it is yours, or the person's name:"
     while line := console.read_answer(question):
         name = line.strip()
@@ -180,7 +179,7 @@ def _ask_roles(console: Console) -> list[str]:
 
 def _answer_beforehand(console: Console, invite: str) -> None:
     """Ask what the new machine may do on those for which this one may answer, in place of their items in the inbox."""
-    status = call(console.home, replies.STATUS)
+    status = console.call(replies.STATUS)
     hosts = {status["node"]["id"]: shown(status["node"]["name"])} | answerable_hosts(console)
     guest = "the new machine"
     console.warn("A yes trusts it with all that your machines may do on each other. Enter leaves this to the inbox.")
@@ -203,7 +202,7 @@ def _show_link(found: Mapping[str, Any], about: str, console: Console, *, qr: bo
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "invite.list"), _print_invites)
+    return console.show(console.call("invite.list"), _print_invites)
 
 
 def _print_invites(console: Console, found: Any) -> None:
@@ -222,7 +221,7 @@ def _print_invites(console: Console, found: Any) -> None:
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "invite.revoke", {"id": arguments.invite}), _print_revoked)
+    return console.show(console.call("invite.revoke", {"id": arguments.invite}), _print_revoked)
 
 
 def _print_revoked(console: Console, found: Any) -> None:
@@ -257,7 +256,7 @@ def _wait_for_use(invite: str, console: Console, *, asks: bool) -> int:
     is_spent = False
     try:
         while True:
-            found: Any = call(console.home, "invite.state", {"id": invite})
+            found: Any = console.call("invite.state", {"id": invite})
             if found["joined"]:
                 console.note(f"{shown(', '.join(found['joined']))} joined")
                 for note in offer_removal(console, found):
@@ -296,8 +295,6 @@ def _decide(invite: str, asks: Mapping[str, object], console: Console) -> None:
         f"{shown(asks['name'])} at {shown(asks['address'])}, with the key {shown(asks['fingerprint'])}, asks to join. "
         "Let it in?"
     )
-    found: Any = call(
-        console.home, "invite.answer", {"id": invite, "fingerprint": asks["fingerprint"], "allow": allowed}
-    )
+    found: Any = console.call("invite.answer", {"id": invite, "fingerprint": asks["fingerprint"], "allow": allowed})
     if not found["counted"]:
         console.note("the machine is no longer waiting")

@@ -12,7 +12,6 @@ from typing import Any
 from mesh.base.errors import MeshError, Unreachable, Usage
 from mesh.base.quantities import parse_duration_s
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.hidden_input import hidden_input
 
@@ -82,22 +81,20 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
         console.note("not joined")
         return 5
     found = _call_until(console, "join", args, until_s)
-    console.show(
+    console.show_text(
         found,
-        lambda *_: console.text(
-            f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: "
-            f"{shown(', '.join(found['roles']))}; invited by {shown(found['via'])}"
-        ),
+        f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: "
+        f"{shown(', '.join(found['roles']))}; invited by {shown(found['via'])}",
     )
     console.flush()
     if invite.mine and not invite.roles & (Role.MEMBER | Role.VIEWER):
         console.note("with these roles it reads no sessions, lessons or spending of the other machines")
     if arguments.managed or is_managed(console):
         with suppress(MeshError):  # Waits until the node has opened its new mesh, which ends an earlier `managed`.
-            call(console.home, replies.STATUS)
+            console.call(replies.STATUS)
     is_guided = invite.roles & Role.MEMBER and console.asks_person()
     if arguments.managed:
-        call(console.home, "config.set", {"key": "managed", "value": "on"})
+        console.call("config.set", {"key": "managed", "value": "on"})
     elif invite.mine and is_guided:
         ask_after_join(console)
     elif invite.mine:
@@ -118,7 +115,7 @@ def _call_until(console: Console, operation: str, args: dict[str, object], until
     """Call the node, and again while the inviting machine is not reached and there is time left."""
     while True:
         try:
-            return call(console.home, operation, args, timeout_s=JOIN_S, on_event=console.show_event)
+            return console.call(operation, args, timeout_s=JOIN_S, on_event=console.show_event)
         except MeshError as error:
             # A machine that many join at once refuses as one without the invite does.
             may_pass = error.kind == Unreachable.kind or error.reason == "no_open_invite"

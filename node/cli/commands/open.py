@@ -6,7 +6,7 @@ import argparse
 import sys
 
 from mesh.base.errors import Refused, Usage
-from node.cli.client import NodeError, call, stream
+from node.cli.client import NodeError, stream
 from node.cli.console import Console, shown
 from node.cli.names.resolve import EXIT_USAGE, NAME_HELP, misfit, resolve, run_instead
 
@@ -53,13 +53,13 @@ def _open(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.local_port:
         raise Usage("--local-port needs --port", hint=f"hivemesh open NAME --port {arguments.local_port}")
     try:
-        way: Any = call(console.home, "open", {"terminal": arguments.terminal})
+        way: Any = console.call("open", {"terminal": arguments.terminal})
     except NodeError as error:
         if error.exit_code != EXIT_USAGE or not (target := resolve(console, arguments.terminal, machines=True)):
             raise
         if target.kind not in ("terminal", "session"):
             return _open_other(arguments, console, target)
-        way = call(console.home, "open", {"terminal": target.id})
+        way = console.call("open", {"terminal": target.id})
     window = _focus(way["pids"], console)
     if not window and way["enter"] and console.on_terminal and sys.stdin.isatty():
         from node.cli.commands.terminal.attach import attach

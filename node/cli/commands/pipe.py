@@ -13,7 +13,7 @@ from contextlib import suppress
 from mesh.base.errors import Usage
 from node.base.operations.protocol import REQUEST_BYTES_MAX
 from node.base.system.ssh import PIPE_OPEN, REPLY
-from node.cli.client import ANSWER_S, Conversation, call
+from node.cli.client import ANSWER_S, Conversation
 from node.cli.console import Console
 
 PIECE_BYTES = 256 * 1024
@@ -32,8 +32,8 @@ def _pipe(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.join:
         return _join(console)
     if arguments.introduce:
-        call(console.home, "pair.introduce", timeout_s=None)
-        console.json(call(console.home, "trust.gaps"))
+        console.call("pair.introduce", timeout_s=None)
+        console.json(console.call("trust.gaps"))
         return 0
     with Conversation(console.home, "pipe", {}, None, sends_later=True) as conversation:
         next(conversation.events())

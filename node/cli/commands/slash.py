@@ -13,7 +13,6 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.console import Console, shown
 
 ARGUMENT_CHARS_MAX = 1000
@@ -77,7 +76,7 @@ def _run(parse: Callable[[list[str]], argparse.Namespace], console: Console, *wo
 def _propose_mode(words: list[str], console: Console) -> int:
     if len(words) != 1 or words[0] not in _MODES:
         raise Usage(f"/gate takes one of: status, {', '.join(_MODES)}")
-    return console.show(call(console.home, "gate.mode.propose", {"mode": _MODES[words[0]]}), _print_proposed_mode)
+    return console.show(console.call("gate.mode.propose", {"mode": _MODES[words[0]]}), _print_proposed_mode)
 
 
 def _print_proposed_mode(console: Console, found: Any) -> None:
@@ -92,7 +91,7 @@ def _print_proposed_mode(console: Console, found: Any) -> None:
 
 
 def _insights(console: Console) -> int:
-    return console.show(call(console.home, "gate.insights.project", timeout_s=None), _print_insights)
+    return console.show(console.call("gate.insights.project", timeout_s=None), _print_insights)
 
 
 def _print_insights(console: Console, rows: Any) -> None:

@@ -6,7 +6,6 @@ import os
 
 from mesh.base.errors import NotRunning
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import age, counted, shown, size
 
 TYPE_CHECKING = False
@@ -48,7 +47,7 @@ def _restarting_process(console: Console) -> int | None:
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
     try:
-        found = call(console.home, replies.STATUS, timeout_s=STATUS_S)
+        found = console.call(replies.STATUS, timeout_s=STATUS_S)
     except NotRunning as error:
         from node.base.home.last_run import read_last_run
 

@@ -10,7 +10,6 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base import replies
 from node.base.agents.registry import names_with
-from node.cli.client import call
 from node.cli.commands.job.orders import ORDER_S
 from node.cli.commands.job.text import ENDED
 from node.cli.console import Console, shown
@@ -95,7 +94,7 @@ def _run(console: Console, work: Callable[[Ask], Awaitable[Outcome]]) -> Outcome
     import trio
 
     async def ask(operation: replies.Name, args: Mapping[str, object]) -> Any:
-        return call(console.home, operation, args, timeout_s=ORDER_S)
+        return console.call(operation, args, timeout_s=ORDER_S)
 
     return trio.run(work, ask)
 
@@ -113,9 +112,12 @@ def _stop_one(console: Console, target: Target, reason: str | None, *, now: bool
     if target.session:
         _require_pausable(target)
         return _run(console, lambda ask: pause_session(ask, target.row, reason, now=now))
-    if not console.ask(shown(f"No agent runs in the {target.label} on {target.machine}. End its processes?")):
-        raise Refused("nothing was stopped", reason="needs_yes")
-    call(console.home, "terminal.kill", {"terminal": target.id}, timeout_s=None, on_event=console.show_event)
+    console.confirm(
+        shown(f"No agent runs in the {target.label} on {target.machine}. End its processes?"),
+        "nothing was stopped",
+        reason="needs_yes",
+    )
+    console.call("terminal.kill", {"terminal": target.id}, timeout_s=None, on_event=console.show_event)
     return Outcome([stopped("ended", f"hivemesh terminal restart {target.short_name}")])
 
 

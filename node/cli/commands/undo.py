@@ -17,7 +17,6 @@ from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_
 from node.base.operations.operation import Operation
 from node.base.projects.work_tree import is_within, resolved, working_folder
 from node.base.system.file_writers import DeletedFile, find_deleted
-from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.table import Column, print_table, table_lines
 from node.hooks.undo.undone_calls import note_undone
@@ -387,7 +386,7 @@ def _count_against_call(entry: Entry, console: Console) -> None:
     if undone := next((record.fields["call"] for record in entry.records if record.fields.get("call")), None):
         note_undone(console.home.gate_dir, undone)
         with suppress(MeshError):
-            call(console.home, "hive.learn", timeout_s=1)
+            console.call("hive.learn", timeout_s=1)
 
 
 def _put_back(

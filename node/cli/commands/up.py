@@ -10,7 +10,6 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.base.config.file import Value
 from node.base.config.settings import parse_setting
-from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.cli.commands.self.service import offer_service, start_in_background
 from node.cli.console import Console, OutputLost, shown
@@ -72,7 +71,7 @@ def _up(arguments: argparse.Namespace, console: Console) -> int:
     check_overrides(console, overrides)
     if not re.fullmatch(r"off|(127(\.\d+){3}|localhost|\[::1\]):\d+", arguments.api or "off"):
         refuse_agents_here("up --api beyond this machine", console.home, creates=False)
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         offer_service(console)
     with offered_token(console.home, arguments.api_token_file):
         if arguments.detach:

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NOT_FOUND, MeshError, NotRunning, Usage
 from node.base import replies
-from node.cli.client import NodeError, NodeGone, call, stream
+from node.cli.client import NodeError, NodeGone, stream
 from node.cli.commands.run.command import live_argument
 from node.cli.commands.run.follow import RESTART_LOOK_S, RESTART_S, end, follow, note_arguments
 from node.cli.console import Console, shown
@@ -160,9 +160,7 @@ def _wait_for_session(named: str, console: Console) -> replies.Session:
     give_up_s = 0.0
     while True:
         try:
-            return call(
-                console.home, replies.SESSION_WAIT, {"session": named}, timeout_s=None, on_event=console.show_event
-            )
+            return console.call(replies.SESSION_WAIT, {"session": named}, timeout_s=None, on_event=console.show_event)
         except NodeGone:
             give_up_s = time.monotonic() + RESTART_S
         except MeshError as error:

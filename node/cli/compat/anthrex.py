@@ -9,8 +9,6 @@ from typing import Any
 
 from mesh.base.errors import Refused, Usage
 from node.base import replies
-from node.base.home.lock import lock_holder
-from node.cli.client import call
 from node.cli.compat.anthrex_environment import prepare_start
 from node.cli.compat.row import HELP_FLAGS, Row, with_node
 from node.cli.console import Console
@@ -22,11 +20,11 @@ _BY_POLICY = "each machine decides that by its settings tasks.*"
 
 
 def _daemon(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    return rest + (prepare_start(console) if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None else [])
+    return rest + (prepare_start(console) if HELP_FLAGS.isdisjoint(rest) and not console.has_node() else [])
 
 
 def _in_background(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    if not rest and not console.as_json and lock_holder(console.home) is not None:
+    if not rest and not console.as_json and console.has_node():
         console.note("the node runs already, with the variables of its own start")
         raise SystemExit(0)
     return _daemon(rest, values, console)
@@ -34,7 +32,7 @@ def _in_background(rest: list[str], values: dict[str, str], console: Console) ->
 
 def with_daemon(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Start the node if none runs, with the settings of anthrex's variables, unless only the help is wanted."""
-    if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
+    if HELP_FLAGS.isdisjoint(rest) and not console.has_node():
         with_node(rest, values, console, prepare_start(console))
     return rest
 
@@ -63,7 +61,7 @@ def _approve(rest: list[str], values: dict[str, str], console: Console) -> list[
     """Bind the yes to the version that the user has read."""
     if "--version" not in values or not rest:
         return rest
-    job = call(console.home, replies.JOB_SHOW, {"job": rest[0]})
+    job = console.call(replies.JOB_SHOW, {"job": rest[0]})
     if not job["gate"] or str(job["gate"]["version"]) != values["--version"]:
         raise Refused(
             f"version {values['--version'][:20]} does not wait for you",
@@ -78,7 +76,7 @@ def with_stage(rest: list[str], values: dict[str, str], console: Console) -> lis
     work.
     """
     if "--stage" in values and rest and HELP_FLAGS.isdisjoint(rest):
-        job = call(console.home, replies.JOB_SHOW, {"job": rest[0]})
+        job = console.call(replies.JOB_SHOW, {"job": rest[0]})
         if not any(step["state"] == "done" and str(step["plan_stage"]) == values["--stage"] for step in job["steps"]):
             raise Refused(
                 f"no step of stage {values['--stage'][:20]} is merged",
@@ -131,7 +129,7 @@ def _profile_edit(rest: list[str], values: dict[str, str], console: Console) -> 
     if key.startswith("env."):
         from node.jobs.plan.profile_keys import value_text
 
-        found: Any = call(console.home, "profile.show", {"cwd": current_folder()})
+        found: Any = console.call("profile.show", {"cwd": current_folder()})
         variables = next(row["used"] for row in found["keys"] if row["key"] == "env") | {key[4:]: value}
         key, value = "env", value_text({name: one for name, one in variables.items() if one or name != key[4:]})
     return [key, value, *flags]

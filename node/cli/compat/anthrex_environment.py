@@ -120,7 +120,6 @@ def _passed(console: Console) -> dict[str, str]:
     """Add the names of ``ANTHREX_CHECK_ENV_PASS`` to the setting ``tasks.check_env``."""
     if not (listed := console.environ.get("ANTHREX_CHECK_ENV_PASS", "").replace(",", " ").split()):
         return {}
-    from node.base.config.settings import load_settings
     from node.base.config.task_environment import why_never_sent
 
     for name in listed:
@@ -132,11 +131,7 @@ def _passed(console: Console) -> dict[str, str]:
             )
     names = [name for name in listed if not why_never_sent(name) and name in console.environ]
     return (
-        {
-            "tasks.check_env": ",".join(
-                dict.fromkeys((*load_settings(console.home, console.environ).tasks_check_env, *names))
-            )
-        }
+        {"tasks.check_env": ",".join(dict.fromkeys((*console.read_settings().tasks_check_env, *names)))}
         if names
         else {}
     )

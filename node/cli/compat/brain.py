@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.compat.row import HELP_FLAGS, Finish, NewLine, Option, Row, ignoring, with_node
 from node.cli.console import Console, shown
 
@@ -36,11 +35,10 @@ def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list
     the lines of each.
     """
     from node.base.config.model_endpoint import Endpoint, api_base
-    from node.base.config.settings import load_settings
     from node.cli.commands.init.choose_model import choose_model
     from node.learning.model.state import read_state
 
-    settings, state, lines = load_settings(console.home, console.environ), read_state(console.home.gate_dir), []
+    settings, state, lines = console.read_settings(), read_state(console.home.gate_dir), []
     if settings.brain_url:
         model = Endpoint(api_base(settings.brain_url), settings.brain_model, settings.brain_key_file)
     elif console.asks_person() and (chosen := choose_model(console)):
@@ -128,7 +126,7 @@ def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> lis
     with_node(rest, values, console)
     if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
         console.note(f"runs: hivemesh rule mode {mode}")
-        call(console.home, "gate.mode", {"mode": mode})
+        console.call("gate.mode", {"mode": mode})
     console.note(f"sessions are compacted and stopped only by your lines: hivemesh rule add {_INTERRUPTS}", quotes=True)
     return [word for word in rest if word not in _MODE_FLAGS]
 
@@ -143,7 +141,7 @@ def _canonical(rest: list[str], values: dict[str, str], console: Console) -> lis
     if len(rest) != 1 or not rest[0]:
         raise Usage("--brain-mark-canonical needs the id of one decision", hint="list them: hivemesh rule log")
     with_node(rest, values, console)
-    call(console.home, "gate.review")  # Refuses agents.
+    console.call("gate.review")  # Refuses agents.
     found = [folded(*rows) for rows in find_decisions(console.home.journal_db, shown(rest[0]).lower())]
     if len(found) != 1:
         raise Usage(

@@ -9,8 +9,6 @@ from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
 from node.base import replies
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
-from node.base.home.lock import lock_holder
-from node.cli.client import call
 from node.cli.compat.row import HELP_FLAGS, Finish, Option, Row, with_node
 from node.cli.console import Console, shown
 from node.cli.shared.node.api_token import hide_token
@@ -124,7 +122,7 @@ def _init(rest: list[str], values: dict[str, str], console: Console) -> list[str
 def _serve(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Leave a running node as it is, or stop it after a yes if it is to serve otherwise."""
     rest = hide_token(rest, values, console)
-    if not HELP_FLAGS.isdisjoint(rest) or lock_holder(console.home) is None:
+    if not HELP_FLAGS.isdisjoint(rest) or not console.has_node():
         return rest
     if not rest:
         console.text("the node runs already, and your other machines can reach it; to list them: hivemesh machine list")
@@ -156,7 +154,7 @@ def _autopsy(rest: list[str], values: dict[str, str], console: Console) -> list[
     if "--session" in values or not HELP_FLAGS.isdisjoint(rest):
         return [os.path.basename(values.get("--session", "")).removesuffix(".jsonl"), *rest]
     with_node(rest, values, console)
-    if not (rows := [row for row in call(console.home, replies.FLEET, {"all": True}) if row["session"]]):
+    if not (rows := [row for row in console.call(replies.FLEET, {"all": True}) if row["session"]]):
         raise Usage("there is no session to show", hint="name an older one: hivemesh session show ID")
     return [shown(max(rows, key=lambda row: row["last_active"] or "")["session"]), *rest]
 

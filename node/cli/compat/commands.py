@@ -16,8 +16,6 @@ from contextlib import redirect_stdout, suppress
 from mesh.base.errors import Usage
 from node.base import replies
 from node.base.config.gate_rules import masked
-from node.base.home.lock import lock_holder
-from node.cli.client import call
 from node.cli.commands import parse_words
 from node.cli.commands.help.texts import find_command, parser_at
 from node.cli.compat.anthrex import ANTHREX_ROWS, SCREEN, with_daemon
@@ -82,7 +80,7 @@ def _with_machine(rest: list[str], values: dict[str, str], console: Console) -> 
     """Put the machine before a bare address: the one that is known by it, else the only one without a direct link."""
     if len(rest) != 1 or rest[0].startswith("-"):
         return rest
-    peers = [peer for peer in call(console.home, replies.PEERS) if peer["state"] not in ("expelled", "expired")]
+    peers = [peer for peer in console.call(replies.PEERS) if peer["state"] not in ("expelled", "expired")]
     known = [peer for peer in peers if rest[0] in peer["addresses"] or re.split("[.:]", rest[0])[0] == peer["name"]]
     found = known or [peer for peer in peers if peer["link"] != "direct"] or peers
     if len(found) != 1:
@@ -238,7 +236,7 @@ def translate(words: list[str], console: Console) -> list[str]:
     *before, new = (line if isinstance(line, NewLine) else _new_line(program, line, console) for line in lines)
     if not set(HELP_FLAGS).isdisjoint(new):
         return [word for word in new if word not in _GLOBAL]
-    starts = program == "claudectl" and any(map(needs_node, (*before, new))) and lock_holder(console.home) is None
+    starts = program == "claudectl" and any(map(needs_node, (*before, new))) and not console.has_node()
     parsed = [(line, _parsed(line)) for line in before]
     if before or starts:
         _parsed(new)

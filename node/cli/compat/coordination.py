@@ -65,15 +65,10 @@ def _send(rest: list[str], values: dict[str, str], console: Console) -> list[str
 
 def _session_of(pid: str, console: Console) -> list[str]:
     """Name the session of a process of Claude Code, from the file that it keeps about itself."""
-    from node.base.config.settings import load_settings
     from node.base.system.files import read_plain
     from node.hooks.report import parse_object_untrusted, text_of
 
-    for folder in (
-        load_settings(console.home, console.environ).agent_folders["claude"]
-        if pid.isdecimal() and len(pid) < 10
-        else ()
-    ):
+    for folder in console.read_settings().agent_folders["claude"] if pid.isdecimal() and len(pid) < 10 else ():
         if session := text_of(
             parse_object_untrusted(read_plain(folder / "sessions" / f"{pid}.json", 1 << 16) or b"") or {}, "sessionId"
         ):

@@ -5,7 +5,7 @@ The operation gets the typed text first, so a name that it knows keeps its meani
 
 from __future__ import annotations
 
-from mesh.base.errors import BAD_NAME, NOT_FOUND, Refused, Usage
+from mesh.base.errors import BAD_NAME, NOT_FOUND, Usage
 from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.resolve import UNIQUE_CHARS, resolve, similar_name
@@ -94,8 +94,11 @@ def _is_unknown_name(error: NodeError) -> bool:
 
 def _confirm(console: Console, text: str, target: Target) -> None:
     """Ask before a machine's name ends its agent: whoever types ``rm mini`` may mean the machine."""
-    if not console.ask(shown(f"{text} stands for the {target.label} on {target.machine}. End it?")):
-        raise Refused("nothing was ended", reason="needs_yes")
+    console.confirm(
+        shown(f"{text} stands for the {target.label} on {target.machine}. End it?"),
+        "nothing was ended",
+        reason="needs_yes",
+    )
 
 
 def _ids(target: Target, kind: str) -> list[str]:

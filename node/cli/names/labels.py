@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from mesh.base.errors import MeshError
-from node.cli.client import call
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -40,7 +39,7 @@ def known_machines(console: Console) -> list[dict[str, Any]]:
     if not console.on_terminal:
         return []
     try:
-        mesh: Any = call(console.home, "mesh.show", {"labels": True})
+        mesh: Any = console.call("mesh.show", {"labels": True})
     except MeshError:
         return []
     return list(mesh["members"])

@@ -7,7 +7,7 @@ import shlex
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, OUTSIDE, Refused, Usage
 from mesh.base.printable import one_line
 from node.base import replies
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.targets import PRINTED, WHOLE_ID, Target, best_matches, split_machine, targets_of
 
@@ -190,7 +190,7 @@ def _listed_matches(
 def _ask(console: Console, operation: replies.Name[replies.Reply], **args: object) -> replies.Reply | None:
     """Call an operation; None if it finds nothing, or if the running node is too old to have it."""
     try:
-        return call(console.home, operation, args)
+        return console.call(operation, args)
     except NodeError as error:
         if not _finds_nothing(error):
             raise
@@ -208,7 +208,7 @@ def _rows(console: Console, **more: object) -> list[replies.Session] | None:
 
 def _tasks(console: Console, name: str) -> list[replies.Task]:
     try:
-        return [call(console.home, replies.TASK, {"task": name})]
+        return [console.call(replies.TASK, {"task": name})]
     except NodeError as error:
         if not _finds_nothing(error):
             raise
@@ -230,7 +230,7 @@ def _jobs(console: Console, name: str) -> list[Target]:
     if not start or not _BASE32.issuperset(start.lower()):
         return []
     try:
-        jobs = [call(console.home, replies.JOB_SHOW, {"job": start})]
+        jobs = [console.call(replies.JOB_SHOW, {"job": start})]
     except NodeError as error:
         if error.reason == AMBIGUOUS:
             listed = _ask(console, replies.JOB_LIST, all=True) or {}

@@ -9,9 +9,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError
 from node.base import replies
-from node.base.config.settings import load_settings
 from node.base.peers.rights import SPEAK_WARNING
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import labelled
 from node.cli.table import machine
@@ -28,7 +26,7 @@ def settle_answer_from(console: Console) -> None:
 
     ``--yes`` names nobody, because the right lets a machine run commands as this user.
     """
-    stated = load_settings(console.home, console.environ).stated
+    stated = console.read_settings().stated
     if KEY in stated:
         return
     try:
@@ -49,11 +47,11 @@ def settle_answer_from(console: Console) -> None:
     agreed = _ask_once(console, question, undecided_machines(console))
     # A machine that has just joined may only now have heard who has left.
     named = [machine(peer) for peer in _own_members(console) if peer["node"] in agreed]
-    call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})
+    console.call("config.set", {"key": KEY, "value": ",".join(named)})
     # Who trusts no machine with prompts will not give all of them a shell.
     question = "May all your machines, also later ones, open terminals here as you, without asking?"
     if named and "terminals.allow" not in stated and console.ask(question):
-        call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
+        console.call("config.set", {"key": "terminals.allow", "value": "mine"})
 
 
 def instruct_question(guest: str, host: str) -> str:
@@ -63,13 +61,13 @@ def instruct_question(guest: str, host: str) -> str:
 
 def is_managed(console: Console) -> bool:
     """Tell whether the person's admin machines have all rights here."""
-    return load_settings(console.home, console.environ).managed
+    return console.read_settings().managed
 
 
 def end_managed(console: Console) -> None:
     """After a no, switch off the setting that would override it."""
     if is_managed(console):
-        call(console.home, "config.set", {"key": "managed", "value": "off"})
+        console.call("config.set", {"key": "managed", "value": "off"})
         console.note("the setting managed is now off, so your admin machines must ask too")
 
 
@@ -78,7 +76,7 @@ def undecided_machines(console: Console, *, with_speakers: bool = False) -> dict
     ``with_speakers`` adds those that have it.
     """
     own = _own_members(console)
-    gaps: Any = call(console.home, "trust.gaps")
+    gaps: Any = console.call("trust.gaps")
     own = [peer for peer in own if peer["node"] in gaps["undecided"] or (with_speakers and "speak" in peer["may"])]
     return {peer["node"]: _label(peer) for peer in labelled(console, own)}
 
@@ -99,14 +97,14 @@ def ask_about_machines(console: Console) -> None:
     labels = undecided_machines(console)
     for node, word in ask_speakers(console, labels, "this machine").items():
         try:
-            call(console.home, "trust.change", {"machine": node, "sessions": word})
+            console.call("trust.change", {"machine": node, "sessions": word})
         except MeshError as error:
             console.warn(f"warning: nothing was changed for {labels[node]}: {shown(error.message)}")
 
 
 def inherited_by(console: Console, node: str) -> list[str]:
     """List the rights that a yes gives a new machine here, because all of the person's machines have them."""
-    gaps: Any = call(console.home, "trust.gaps")
+    gaps: Any = console.call("trust.gaps")
     return list(gaps.get("inherited", {}).get(node, ()))
 
 
@@ -114,7 +112,7 @@ def inherited_by(console: Console, node: str) -> list[str]:
 def after_joining(console: Console) -> Iterator[None]:
     """Turn a failure into a warning, since the machine has joined."""
     with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
-        call(console.home, replies.STATUS)
+        console.call(replies.STATUS)
     try:
         yield
     except MeshError as error:
@@ -123,7 +121,7 @@ def after_joining(console: Console) -> Iterator[None]:
 
 def announce(console: Console, *, to_inviter: bool) -> None:
     """Have the person's machines ask about this new one, as far as its inviter has not answered for them."""
-    if call(console.home, "pair.introduce", {"inviter": to_inviter}, timeout_s=None):
+    if console.call("pair.introduce", {"inviter": to_inviter}, timeout_s=None):
         console.warn(
             "Some of your other machines now ask whether this one may control their agents. "
             "To answer, type there: hivemesh inbox"
@@ -140,7 +138,7 @@ def _label(peer: replies.Peer) -> str:
 
 
 def _own_members(console: Console) -> list[replies.Peer]:
-    peers = call(console.home, replies.PEERS, {"members": True})
+    peers = console.call(replies.PEERS, {"members": True})
     return [peer for peer in peers if peer["mine"] and "member" in peer["roles"] and peer["state"] != "expired"]
 
 
@@ -150,11 +148,11 @@ def settle_runs(console: Console, *, after_join: bool = False) -> None:
 
     It is decided if the settings file has ``runs``, or the node was started with ``--runs mine`` or ``--runs off``.
     """
-    if "runs" in load_settings(console.home, console.environ).stated:
+    if "runs" in console.read_settings().stated:
         return
     sandboxed = False
     with suppress(MeshError):
-        status = call(console.home, replies.STATUS)
+        status = console.call(replies.STATUS)
         if status["runs"] != "ask":
             return
         sandboxed = status["sandbox"] != "none"
@@ -167,6 +165,6 @@ def settle_runs(console: Console, *, after_join: bool = False) -> None:
         console.note(about)
         return
     allowed = console.ask(f"May your other machines run tasks here without asking each time? {about}")
-    call(console.home, "config.set", {"key": "runs", "value": "mine" if allowed else "ask"})
+    console.call("config.set", {"key": "runs", "value": "mine" if allowed else "ask"})
     if after_join and not allowed:
         end_managed(console)

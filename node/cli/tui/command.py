@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
 from node.base import replies
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.fleet.command import FOCUSES
 from node.cli.commands.fleet.report import show_on_return
 from node.cli.console import Console, age, shown, size
@@ -91,7 +91,7 @@ def _job_subject(console: Console, named: str) -> dict[str, Any] | None:
     """
     job, _, step = named.partition("/")
     try:
-        found = call(console.home, replies.JOB_SHOW, {"job": job})
+        found = console.call(replies.JOB_SHOW, {"job": job})
     except NodeError:
         return None
     if step and all(one["step"] != step for one in found["steps"]):
@@ -101,7 +101,7 @@ def _job_subject(console: Console, named: str) -> dict[str, Any] | None:
 
 def _first_pane(console: Console, named: str) -> tuple[str, dict[str, Any]]:
     try:
-        found: Any = call(console.home, "terminal.screen", {"terminal": named})
+        found: Any = console.call("terminal.screen", {"terminal": named})
     except NodeError as error:
         if error.kind == "unknown_terminal" and (subject := _job_subject(console, named)):
             return "job", subject

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.commands.lesson import list_add_remove as lessons
 from node.cli.console import Console
 from tests.fakes.commands import call_here
 from tests.features.fleet import open_fleet, open_network
@@ -55,7 +54,7 @@ def test_counts_of_calls_are_not_listed_as_lessons(tmp_path: Path, monkeypatch: 
     count = {"category": "permission", "stance": "approve", "tool": "Bash", "text": "", "score": 0.5, "owners": ["ana"]}
     count |= {"scope": "project:shop", "lesson": "abcd2345", "positive": 2, "negative": 0}
     rows = [count | {"state": "contested", "pattern": "make a"}, count | {"state": "mine", "pattern": "make b"}]
-    monkeypatch.setattr(lessons, "call", lambda *_: rows)
+    monkeypatch.setattr(Console, "call", lambda *_: rows)
     (tmp_path / "identity").mkdir()
     listed = call_here(tmp_path, "lesson", "list")
     assert (listed.out.startswith("rules for calls:\n"), "make a" in listed.out) == (True, False)

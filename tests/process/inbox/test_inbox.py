@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from node.base.home.paths import find_home
+from node.cli.console import Console
 from node.cli.shared.right_questions import settle_answer_from
 from tests.fakes.screens import Terminal
 from tests.features.inbox.test_inbox import ALLOWED, refusal, rows, start_nodes
@@ -107,7 +107,8 @@ def test_machines_that_leave_before_or_during_the_questions_of_join_are_not_name
             return list(each)
 
         leave(early)
-        console = Mock(home=find_home(str(laptop.home), {}), environ=laptop.environ, yes=False, ask_which=agree)
+        real = Console(str(laptop.home), laptop.environ)
+        console = Mock(home=real.home, call=real.call, read_settings=real.read_settings, yes=False, ask_which=agree)
         settle_answer_from(console)
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
 

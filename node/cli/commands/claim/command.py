@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.commands.claim.keeper import show_keeper
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
@@ -72,7 +71,7 @@ def _take(arguments: argparse.Namespace, console: Console) -> int:
         "life_s": _seconds("--expires", arguments.life, 60),
         "wait_s": _seconds("--wait", arguments.wait, 0),
     }
-    found: Any = call(console.home, "claim.take", request, timeout_s=None, on_event=console.show_event)
+    found: Any = console.call("claim.take", request, timeout_s=None, on_event=console.show_event)
     return console.show(found, _print_taken)
 
 
@@ -92,7 +91,7 @@ def _holder(claim: Mapping[str, Any]) -> str:
 
 
 def _fetch(console: Console) -> tuple[Any, list[str]]:
-    found: Any = call(console.home, "claim.list")
+    found: Any = console.call("claim.list")
     return found["claims"], found["unheard"]
 
 
@@ -125,10 +124,7 @@ def _print_claims(console: Console, claims: list[Mapping[str, Any]]) -> None:
 
 
 def _free(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "claim.free", {"claim": arguments.claim})
-    return console.show(
-        found,
-        lambda *_: console.text(
-            f"freed {_paths(found)}, which {shown(_holder(found))} on {shown(found['name'])} had claimed", indent=2
-        ),
+    found: Any = console.call("claim.free", {"claim": arguments.claim})
+    return console.show_text(
+        found, f"freed {_paths(found)}, which {shown(_holder(found))} on {shown(found['name'])} had claimed", indent=2
     )

@@ -6,7 +6,6 @@ import argparse
 from typing import Any
 
 from mesh.base.printable import duration
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 
@@ -14,7 +13,7 @@ from node.cli.folder import current_folder
 def show_keeper(arguments: argparse.Namespace, console: Console) -> int:
     """Print the keeper of the repository in this folder, after making a machine the keeper if one is named."""
     named = {} if arguments.node is None else {"node": arguments.node}
-    found: Any = call(console.home, "claim.keeper", {"cwd": current_folder(), **named}, timeout_s=None)
+    found: Any = console.call("claim.keeper", {"cwd": current_folder(), **named}, timeout_s=None)
     project, name, waits_s = shown(found["project"]), shown(found["name"] or ""), found["waits_s"]
     if console.as_json:
         console.json(found)

@@ -45,11 +45,9 @@ def change_token(console: Console, *, remove: bool) -> int:
         raise OurFault(
             f"{file} cannot be changed: {error.strerror}", hint="check the folder's permissions and the disk"
         ) from None
-    return console.show(
+    return console.show_line(
         {"stored": not remove},
-        lambda *_: console.line(
-            "no token is stored" if remove else "stored; Claude Code logs in with it in tasks that start from now on"
-        ),
+        "no token is stored" if remove else "stored; Claude Code logs in with it in tasks that start from now on",
     )
 
 

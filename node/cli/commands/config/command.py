@@ -12,12 +12,10 @@ from node.base import replies
 from node.base.config.live import LIVE_KEYS
 from node.base.config.lost_settings import lost_warnings
 from node.base.config.setting import check_value, read_typed
-from node.base.config.settings import CHANGES, load_settings, parse_setting, setting_of, unset_setting, value_of
+from node.base.config.settings import CHANGES, parse_setting, setting_of, unset_setting, value_of
 from node.base.config.settings_form import read_form, save_form, without_secrets
-from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.base.storage.disk_budget import NEVER, total_bytes
-from node.cli.client import call
 from node.cli.console import Console, shown, size
 from node.cli.shared.node.offline_change import open_change
 from node.cli.table import Column, print_table
@@ -77,7 +75,7 @@ def _on_machines(arguments: argparse.Namespace, console: Console) -> Any:
     if arguments.if_hash or (arguments.machine and arguments.all):
         raise Usage("give only one of --machine, --all and --if-hash")
     order = dict(how=arguments.how, key=arguments.key, value=arguments.value, machines=arguments.machine)
-    rows = call(console.home, replies.CONFIG_REMOTE, order, timeout_s=None)
+    rows = console.call(replies.CONFIG_REMOTE, order, timeout_s=None)
     console.show(rows, _print_machines)
     return max(_EXIT_CODES.get(row["reason"], 5) for row in rows)
 
@@ -108,14 +106,14 @@ def _print_settings(console: Console, rows: list[dict[str, Any]]) -> None:
         )
         for row in rows
     ]
-    print_table(console, HEADS, cells, empty="")
+    print_table(console, HEADS, cells)
     console.note(f"file: {shown(console.home.config_file)}")
 
 
 def _get(arguments: argparse.Namespace, console: Console) -> int:
     setting_of(arguments.key)
-    value = without_secrets(arguments.key, value_of(load_settings(console.home, console.environ), arguments.key))
-    console.show({"key": arguments.key, "value": value}, lambda *_: console.line(_text(value)))
+    value = without_secrets(arguments.key, value_of(console.read_settings(), arguments.key))
+    console.show_line({"key": arguments.key, "value": value}, _text(value))
     console.flush()
     if not arguments.key.startswith(_READ_AT_USE):
         _note_value_in_effect(console, arguments.key, value)
@@ -124,7 +122,7 @@ def _get(arguments: argparse.Namespace, console: Console) -> int:
 
 def _note_value_in_effect(console: Console, key: str, value: object) -> None:
     try:
-        found: Any = call(console.home, "config.get", {"key": key})
+        found: Any = console.call("config.get", {"key": key})
     except MeshError:  # No node runs.
         return
     if found["value"] == value:
@@ -144,8 +142,8 @@ def _unset(arguments: argparse.Namespace, console: Console) -> int:
         console.confirm_deletion(f"Delete all lines of the setting {key}?")
     if key in LIMIT_KEYS:
         _confirm_limit(console, key, setting_of(key).default)
-    if lock_holder(console.home) is not None:
-        found = call(console.home, "config.unset", {"key": key})
+    if console.has_node():
+        found = console.call("config.unset", {"key": key})
     else:
         refuse_agents_here("config unset", console.home)
         with open_change(console) as outcome:
@@ -159,9 +157,9 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
     changes, file_hash = {key: read_typed(setting_of(key), value)}, arguments.if_hash
     if key in LIMIT_KEYS and how == "set":
         _confirm_limit(console, key, parse_setting(key, value))
-    if lock_holder(console.home) is not None:
+    if console.has_node():
         args = dict(key=key, value=value, how=how) if file_hash is None else dict(changes=changes, file_hash=file_hash)
-        found = call(console.home, "config.set", args, on_event=console.show_event)
+        found = console.call("config.set", args, on_event=console.show_event)
         found = found[0] if isinstance(found, list) else found
     else:
         # Before a home is created: an invalid value must leave nothing behind. A rule may hold commas, and be removed
@@ -188,7 +186,7 @@ def _confirm_limit(console: Console, key: str, value: Any) -> None:
     if console.yes:
         return
     try:
-        losses: Any = call(console.home, "space.losses", {"key": key, "value": value}, timeout_s=_MEASURE_S)
+        losses: Any = console.call("space.losses", {"key": key, "value": value}, timeout_s=_MEASURE_S)
     except MeshError:  # No node runs.
         from node.undo.stored_items import list_stored
 
@@ -216,7 +214,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, 
 
 
 def _reload(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "config.reload")
+    found: Any = console.call("config.reload")
     console.warn_each(lost_warnings(console.home))
     return console.show(
         found,

@@ -13,7 +13,6 @@ from typing import Any
 from mesh.base.errors import Refused
 from node.base.home.lock import write_note
 from node.base.operations.caller import agents_behind_me
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
@@ -103,7 +102,7 @@ def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
         offer_setup(console)
         start_node(console)
     opener = _opener(console) if console.on_terminal and not (console.as_json or arguments.no_open) else None
-    found: Any = call(console.home, "dashboard", {"opens": opener is not None})
+    found: Any = console.call("dashboard", {"opens": opener is not None})
     check_listener(found["host"], found["port"])
     if console.as_json:
         console.json({"url": found["url"]})
@@ -125,7 +124,7 @@ def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
 
 def _token(arguments: argparse.Namespace, console: Console) -> int:
     expires = arguments.expires and f"{parse_life_s(arguments.expires)}s"
-    found: Any = call(console.home, "api.token", {"name": arguments.name, "work": arguments.work, "expires": expires})
+    found: Any = console.call("api.token", {"name": arguments.name, "work": arguments.work, "expires": expires})
     return console.show(found, _print_token)
 
 
@@ -138,7 +137,7 @@ def _print_token(console: Console, found: Any) -> None:
 
 
 def _tokens(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "api.tokens"), _print_tokens)
+    return console.show(console.call("api.tokens"), _print_tokens)
 
 
 def _print_tokens(console: Console, found: Any) -> None:
@@ -155,7 +154,7 @@ def _print_tokens(console: Console, found: Any) -> None:
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "api.revoke", {"token": arguments.token})
+    found: Any = console.call("api.revoke", {"token": arguments.token})
     if console.as_json:
         console.json(found)
     for one in () if console.as_json else found:

@@ -10,7 +10,6 @@ from typing import Any
 
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, print_table
 
@@ -138,9 +137,9 @@ def _call_on(
 ) -> Any:
     """Call an operation of another machine, or of this one for None."""
     if machine is None:
-        return call(console.home, operation, args, timeout_s=None, on_event=on_event)
+        return console.call(operation, args, timeout_s=None, on_event=on_event)
     order = {**args, "machine": machine, "operation": operation}
-    return call(console.home, replies.PHONE_REMOTE, order, timeout_s=None, on_event=on_event)["reply"]
+    return console.call(replies.PHONE_REMOTE, order, timeout_s=None, on_event=on_event)["reply"]
 
 
 def _ask_machine(console: Console) -> str | None:
@@ -149,7 +148,7 @@ def _ask_machine(console: Console) -> str | None:
     Raises:
         Refused: The user typed Ctrl-D.
     """
-    peers = call(console.home, replies.PEERS)
+    peers = console.call(replies.PEERS)
     others = [peer for peer in peers if peer["mine"] and peer["state"] == "live" and "member" in peer["roles"]]
     if not others:
         return None
@@ -373,7 +372,7 @@ def _set(arguments: argparse.Namespace, console: Console) -> int:
             f"phone set needs one of {', '.join(map(_option, _CONSENTS))}", hint="hivemesh dashboard phone set --help"
         )
     found = _call_on(console, None, "phone.set", {"device": arguments.device, **wanted})
-    return console.show(found, lambda *_: console.text(shown(f"{found['name']}: it {_may(found)}")))
+    return console.show_text(found, shown(f"{found['name']}: it {_may(found)}"))
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:

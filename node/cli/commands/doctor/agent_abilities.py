@@ -8,7 +8,6 @@ import trio
 
 from node.base.agents.abilities import ABILITIES, abilities_of
 from node.base.agents.registry import all_agents
-from node.base.config.settings import load_settings
 from node.cli.console import Console
 from node.cli.shared.agents.hook_checks import plugins_of
 from node.cli.shared.agents.missing_hooks import list_missing
@@ -18,7 +17,7 @@ from node.tasks.agent.setup import find_executable, find_program, is_too_old
 
 def show_agents(console: Console) -> int:
     """Print the table; it needs no node."""
-    settings = load_settings(console.home, console.environ)
+    settings = console.read_settings()
     plugins = plugins_of(console, settings)
     missing = {one.agent: one for one in list_missing(console, [plugin for plugin in plugins if plugin.is_installed()])}
     rows = []
@@ -54,7 +53,7 @@ def _print(console: Console, rows: list[dict[str, Any]]) -> None:
         ("plugin", *(row["plugin"] or "-" for row in rows)),
     ]
     cells += [(about, *("yes" if row["can"][name] else "-" for row in rows)) for name, about in ABILITIES.items()]
-    print_table(console, ("HIVEMESH", *(row["agent"].upper() for row in rows)), cells, empty="")
+    print_table(console, ("HIVEMESH", *(row["agent"].upper() for row in rows)), cells)
     console.flush()
     for row in rows:
         if row["program"] and row["mend"]:

@@ -17,7 +17,6 @@ import outcome
 from mesh.base.errors import MeshError
 from node.base.config.settings import Settings
 from node.base.operations.checks import Check
-from node.cli.client import call
 from node.cli.commands.doctor import machine_checks as machine
 from node.cli.commands.doctor.agent_checks import check_agents, check_folders, check_window
 from node.cli.commands.doctor.node_checks import START, check_databases, check_node, check_ports, check_settings
@@ -74,14 +73,12 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _accept(console: Console) -> int:
-    found: Any = call(console.home, "doctor.accept_restore")
-    return console.show(
+    found: Any = console.call("doctor.accept_restore")
+    return console.show_line(
         found,
-        lambda *_: console.line(
-            "the restored databases are accepted; grants are served again"
-            if found["accepted"]
-            else "no database was restored from a backup; there is nothing to accept"
-        ),
+        "the restored databases are accepted; grants are served again"
+        if found["accepted"]
+        else "no database was restored from a backup; there is nothing to accept",
     )
 
 
@@ -236,6 +233,6 @@ def _print(console: Console, checks: list[Check]) -> None:
     ):
         rows.insert(0, (counted(len(names), "check"), "ok", f"{shown(', '.join(names))}; -v shows them"))
         below.insert(0, [])
-    print_table(console, ("CHECK", "STATE", "FOUND"), rows, empty="", below=below)
+    print_table(console, ("CHECK", "STATE", "FOUND"), rows, below=below)
     if not troubled:
         console.note("nothing is wrong")

@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 from mesh.base.errors import MeshError, Usage
 from node.base import replies
-from node.cli.client import call
 from node.cli.commands.fleet.format import formatted
 from node.cli.commands.fleet.tree import tree_lines
 from node.cli.console import Console, counted, shown
@@ -146,7 +145,7 @@ def _is_old(row: replies.Session) -> bool:
 
 
 def _sessions(console: Console, args: Mapping[str, object]) -> list[replies.Session]:
-    return call(console.home, replies.FLEET, {**args, "warnings": True}, on_event=console.show_event)
+    return console.call(replies.FLEET, {**args, "warnings": True}, on_event=console.show_event)
 
 
 def _record_look(console: Console) -> None:
@@ -156,7 +155,7 @@ def _record_look(console: Console) -> None:
     if console.on_terminal:
         console.flush()
         with suppress(MeshError):
-            call(console.home, "fleet.looked")
+            console.call("fleet.looked")
 
 
 def _screen(console: Console, found: list[replies.Session], *, tree: bool) -> tuple[list[str], list[str]]:
@@ -206,7 +205,7 @@ def _answer_hints(console: Console, found: Sequence[replies.Session]) -> dict[st
         for row, address in zip(rows, addresses(rows), strict=True)
         if row["status"] == "needs_you" and not row["stale"] and "shared_by" not in row
     ]
-    inbox = call(console.home, replies.INBOX) if waiting else []
+    inbox = console.call(replies.INBOX) if waiting else []
     hints = {row["session"] or row["terminal"]: _answer_hint(row, quote(address), inbox) for row, address in waiting}
     return {str(asker): hint._replace(text=console.advice(shown(hint.text))) for asker, hint in hints.items()}
 

@@ -8,7 +8,6 @@ from typing import Any
 
 from node.base.operations.unheard import absent_labels, unheard_note
 from node.base.projects.work_tree import working_folder
-from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import known_machines, named_by_label
 from node.cli.names.resolve import session_named
@@ -45,7 +44,7 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     args["session"] = arguments.session and session_named(console, arguments.session)
     if word == "on" and arguments.project:
         note_named(console.home.gate_dir, [arguments.project], working_folder())
-    found: Any = call(console.home, f"hold.{word}", args)
+    found: Any = console.call(f"hold.{word}", args)
     console.show(found, _print_holds, word)
     if arguments.session and word == "off" and not (found["ended"] or found["resumed"] or console.as_json):
         console.note("if a spending limit has stopped it, allow more in: hivemesh inbox")
@@ -119,9 +118,7 @@ def _print_machines(console: Console, machines: list[dict[str, Any]]) -> None:
     machines = named_by_label(console, machines)
     notes = any(map(note, machines))
     heads = [Column("MACHINE", least=10), Column("STATE"), *[Column("NOTE")] * notes]
-    print_table(
-        console, heads, [[one["name"], one["state"], *[note(one) or None] * notes] for one in machines], empty=""
-    )
+    print_table(console, heads, [[one["name"], one["state"], *[note(one) or None] * notes] for one in machines])
 
 
 def _print_quota(console: Console, found: Mapping[str, Any]) -> None:
@@ -139,10 +136,7 @@ def _print_quota(console: Console, found: Mapping[str, Any]) -> None:
     if rows:
         console.line()
         print_table(
-            console,
-            ("AGENT", Column("LOGIN", least=8), "WINDOW", "USED", Column("READ AT", 1), "PAUSED UNTIL"),
-            rows,
-            empty="",
+            console, ("AGENT", Column("LOGIN", least=8), "WINDOW", "USED", Column("READ AT", 1), "PAUSED UNTIL"), rows
         )
     for sentence in found["unmeasured"]:
         console.text(shown(sentence), indent=2)

@@ -169,7 +169,7 @@ def _help(arguments: argparse.Namespace, console: Console) -> int:
         )
     blocks = ("\n".join(listed(_HEADINGS[kind], rows, _columns(console))) for kind, rows in found.items() if rows)
     result = {kind: [{"name": name, "about": about} for name, about in rows] for kind, rows in found.items()}
-    return console.show(result, lambda *_: console.line("\n\n".join(blocks)))
+    return console.show_line(result, "\n\n".join(blocks))
 
 
 def _print_page(page: Path, console: Console) -> None:

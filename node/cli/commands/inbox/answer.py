@@ -13,7 +13,7 @@ from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Refused, Usage
 from mesh.base.ids import find_by_id
 from node.base import replies
 from node.base.agents.parts.prompts import LASTING_NAMES
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.inbox.command import ALL_BYTES, why_not_answerable
 from node.cli.commands.inbox.item_text import item_notes, quoted_text
 from node.cli.console import Console, columns_of, counted, shown
@@ -109,14 +109,14 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
         args |= _picked(item, texts)
         text = args["answer"]
     try:
-        found: Any = call(console.home, "answer", args)
+        found: Any = console.call("answer", args)
     except NodeError as refused:
         if refused.reason != "needs_yes":
             raise
         if not console.ask(f"{shown(refused.message)} Send it?"):
             console.note("not answered")
             return 5
-        found, texts = call(console.home, "answer", args | {"secret": True}), []
+        found, texts = console.call("answer", args | {"secret": True}), []
     if console.as_json:
         console.json(found)
         return 0
@@ -131,7 +131,7 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
 
 def _find(console: Console, named: str, answer: str) -> replies.InboxItem:
     """Find the item to answer by the start of its id, or by the name of what asks."""
-    waiting = call(console.home, replies.INBOX, {"covered": True})
+    waiting = console.call(replies.INBOX, {"covered": True})
     start = named.lower()
     items = find_by_id("inbox items", start, waiting, lambda item: str(item["id"]))
     # Another machine can choose an item's id, and must not get the answer that is meant for a session of that name.
@@ -139,7 +139,7 @@ def _find(console: Console, named: str, answer: str) -> replies.InboxItem:
         return _confirm_item(console, target, waiting, answer)
     if not items:
         # No request has this digest, so the node allows nothing, but tells what became of an item that it saw before.
-        call(console.home, "answer", {"answer": "deny", "id": start, "digest": "0" * 64})
+        console.call("answer", {"answer": "deny", "id": start, "digest": "0" * 64})
         raise Usage(f"no inbox item has the id {start[:40]!r}", reason=NOT_FOUND, hint="list the items: hivemesh inbox")
     if len(items) > 1:
         raise Usage(
@@ -154,10 +154,10 @@ def _is_address(console: Console, typed: str) -> bool:
     """Return True if a person typed what ``fleet`` shows in its column SESSION."""
     from node.cli.shared.sessions.fleet_table import addresses
 
-    if not console.may_ask() or console.yes:
+    if not console.asks_person():
         return False
     try:
-        rows = call(console.home, replies.FLEET, {"own": True, "without_git": True})
+        rows = console.call(replies.FLEET, {"own": True, "without_git": True})
     except NodeError:
         return False
     return typed in map(str.lower, addresses(rows))
@@ -184,19 +184,20 @@ def _confirm_item(console: Console, target: Target, waiting: list[replies.InboxI
     if item.get("can_answer") is False:
         way = f"; or enter it: hivemesh open {target.short_name}" if target.kind == "terminal" else ""
         raise Refused(f"{target.label} waits, but cannot be answered from here", hint=why_not_answerable(item) + way)
-    if not console.may_ask() or console.yes:
+    if not console.asks_person():
         raise Refused(
             f"{target.label} waits with the item {item['id'][:12]}, which you must see before you allow it by name",
             reason="needs_yes",
             hint=f"read it with `hivemesh show {item['id'][:12]}`, and answer it by that id",
         )
     # Only now, and only this one: the node takes an item that it has sent in full as seen.
-    whole = call(console.home, replies.INBOX, {"id": item["id"], "whole_bytes": ALL_BYTES})
+    whole = console.call(replies.INBOX, {"id": item["id"], "whole_bytes": ALL_BYTES})
     item, now = next(iter(whole), item), datetime.now(UTC)
     for line in (f"{item['name']}: {item['what']}", *quoted_text(item, columns_of(sys.stderr)), *item_notes(item, now)):
         console.warn(shown(line), quotes=True)
-    if not console.ask("Allow it?" if answer == "allow" else "Send your answer?"):
-        raise Refused("nothing was answered", reason="needs_yes")
+    console.confirm(
+        "Allow it?" if answer == "allow" else "Send your answer?", "nothing was answered", reason="needs_yes"
+    )
     return item
 
 

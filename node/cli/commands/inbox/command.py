@@ -9,7 +9,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.inbox.item_text import has_choices, item_notes, quoted_text, ready_words, said_lines
 from node.cli.commands.inbox.results import list_results, print_results
 from node.cli.commands.rule.suggest import mention_new
@@ -63,13 +63,13 @@ def _inbox(arguments: argparse.Namespace, console: Console) -> int:
         if not unseen:
             return rows
         kept = ITEMS.select(console, arguments, rows)
-        return [seen for row in kept for seen in call(console.home, replies.INBOX, args | {"id": row["id"]})]
+        return [seen for row in kept for seen in console.call(replies.INBOX, args | {"id": row["id"]})]
 
     if arguments.watch:
         return watch(
             console, replies.INBOX, args | unseen, select, lambda _, rows: _print_inbox(console, rows, arguments)
         )
-    found = call(console.home, replies.INBOX, args | unseen)
+    found = console.call(replies.INBOX, args | unseen)
     if arguments.id and not found:
         raise Usage(f"no inbox item has the id {arguments.id[:40]!r}", hint="list the items: hivemesh inbox")
     return console.show(select(found), _print_listing, arguments)
@@ -123,8 +123,8 @@ def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: ar
 def _finished(console: Console) -> tuple[Any, int]:
     """List the finished work that waits, and count the sessions that asked a question; an agent gets none."""
     try:
-        ready = call(console.home, "ready", {"all": True})
-        return ready, sum(bool(row.get("has_question")) for row in call(console.home, replies.FLEET, {"own": True}))
+        ready = console.call("ready", {"all": True})
+        return ready, sum(bool(row.get("has_question")) for row in console.call(replies.FLEET, {"own": True}))
     except NodeError:
         return [], 0
 
@@ -145,7 +145,7 @@ def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
 
 def _print_hooks(console: Console) -> None:
     """Name the machines whose prompts cannot be answered from the inbox."""
-    machines: Any = call(console.home, "inbox.hooks")
+    machines: Any = console.call("inbox.hooks")
     without, unknown = ([shown(one["label"]) for one in machines if one["hooks"] is state] for state in (False, None))
     if len(machines) == 1 and without:
         console.note(

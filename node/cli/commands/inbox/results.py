@@ -7,7 +7,6 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.cli.client import call
 from node.cli.commands.inbox.item_text import said_lines
 from node.cli.console import Console, counted, shown, size
 from node.cli.names.labels import labelled
@@ -33,7 +32,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 def list_results(console: Console, *, with_copies: bool = True) -> list[dict[str, Any]]:
     """List all results that wait, the oldest first."""
-    ready: Any = call(console.home, "ready", {"all": True})
+    ready: Any = console.call("ready", {"all": True})
     if with_copies:
         return [row for row in ready if row["kind"] in ("result", "copy")]
     return [row for row in ready if row["kind"] == "result" and row["files_changed"]]  # A script may apply each.
@@ -73,15 +72,15 @@ def _dismiss(arguments: argparse.Namespace, console: Console) -> int:
         # All are looked up first, so that a mistyped id changes nothing.
         ids = list(dict.fromkeys(_waiting_id(console, named, results) for named in arguments.ids))
     for id_ in ids:
-        call(console.home, "ready.dismiss", {"task": id_})
-    return console.show({"dismissed": ids}, lambda *_: console.line(f"dismissed: {counted(len(ids), 'result')}"))
+        console.call("ready.dismiss", {"task": id_})
+    return console.show_line({"dismissed": ids}, f"dismissed: {counted(len(ids), 'result')}")
 
 
 def _waiting_id(console: Console, named: str, results: list[dict[str, Any]]) -> str:
     matching = [row for row in results if row["id"].startswith(named)]
     if named and [row["kind"] for row in matching] == ["copy"]:  # Its task may be on another machine.
         return str(matching[0]["id"])
-    task = call(console.home, replies.TASK, {"task": named})
+    task = console.call(replies.TASK, {"task": named})
     if all(row["id"] != task["task"] for row in results):
         raise Usage(
             f"no result of task {shown(task['task'])[:12]} waits for you",

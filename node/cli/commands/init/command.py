@@ -11,10 +11,9 @@ from node.base.agents.abilities import abilities_of
 from node.base.agents.formats import sessions_of
 from node.base.agents.registry import all_of, get_agent, names_with, one_of, title_of
 from node.base.config.lost_settings import lost_warnings, remember_settings
-from node.base.config.settings import REPLY_AS_USER, Settings, default_settings, load_settings, set_setting
-from node.base.home.lock import lock_holder, make_home
+from node.base.config.settings import REPLY_AS_USER, Settings, default_settings, set_setting
+from node.base.home.lock import make_home
 from node.base.operations.caller import refuse_agents_here
-from node.cli.client import call
 from node.cli.commands.init.folder_role import ask_role, bind_folder
 from node.cli.commands.init.trusted_plugins import settle_trusted
 from node.cli.commands.init.weekly_cap import cap_line, set_cap
@@ -127,7 +126,7 @@ def _settings(console: Console, *, or_defaults: bool = False) -> Settings:
     """Read the settings; with ``or_defaults`` an invalid file does not keep the user from uninstalling."""
     home = console.home
     try:
-        return load_settings(home, console.environ)
+        return console.read_settings()
     except Usage:
         if not or_defaults:
             raise
@@ -153,7 +152,7 @@ def _check(console: Console, plugins: list[Plugin]) -> int:
 
 def _check_options(arguments: argparse.Namespace, console: Console) -> None:
     """Refuse, before anything is written, the options that would fail later."""
-    if (arguments.answer_from or arguments.role is not None) and lock_holder(console.home) is None:
+    if (arguments.answer_from or arguments.role is not None) and not console.has_node():
         why = (
             "--answer-from needs the running node, which knows your machines"
             if arguments.answer_from
@@ -202,9 +201,9 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
     if console.asks_person() and not arguments.all_logins:
         _ask_rest(arguments, console, has_hooks=bool(plan))
         _offer_model(console)
-    if logins and lock_holder(console.home) is not None:
+    if logins and console.has_node():
         console.warn("to count their sessions, restart the node: hivemesh down, then hivemesh up -d")
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         console.note("status and inbox need the node, rules do not; to start it: hivemesh up -d")
     print_coverage(console)
     return answer
@@ -328,10 +327,10 @@ def _offer_model(console: Console) -> None:
 
 
 def _set(console: Console, key: str, value: str, *, is_shown: bool = True) -> None:
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         set_setting(console.home, key, value)
     else:
-        call(console.home, "config.set", {"key": key, "value": value})
+        console.call("config.set", {"key": key, "value": value})
     if is_shown:
         _print(console, f"{key} = {value}")
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import copy
 
 from mesh.base.errors import MeshError
-from node.base.config.settings import load_settings
 from node.base.system.processes import DARWIN
 from node.cli.commands.init.command import allow_replies, install_hooks, summarise_hooks
 from node.cli.commands.self.service import find_service, install_service, note_network, warn_without_service
@@ -22,7 +21,7 @@ def offer_setup(console: Console) -> str:
     Returns:
         The problems, which were also printed; a failed step does not stop the next one. Empty if there are none.
     """
-    settings = load_settings(console.home, console.environ)
+    settings = console.read_settings()
     found = plugins_of(console, settings)
     plugins = [one for one in found if not one.is_installed() and not one.other_home()]
     service = find_service(console.home, console.environ)

@@ -6,7 +6,7 @@ import os
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.mail.role import address_of
 from node.cli.console import Console, shown
 
@@ -16,7 +16,7 @@ def bind_folder(console: Console, role: str) -> str:
     folder = _folder()
     if not folder:
         raise Usage("the current directory no longer exists", hint="change to another directory")
-    found: Any = call(console.home, "role.bind", {"role": role, "folder": folder})
+    found: Any = console.call("role.bind", {"role": role, "folder": folder})
     return f"sessions in {shown(folder)} have the role {address_of(found)}"
 
 
@@ -27,7 +27,7 @@ def ask_role(console: Console) -> str:
     folder = _folder()
     if not folder or not os.path.lexists(f"{folder}/.git"):
         return ""
-    found: Any = call(console.home, "role.show", {"cwd": folder})
+    found: Any = console.call("role.show", {"cwd": folder})
     while not found["role"]:
         line = console.read_answer("Optional: a role for the agents here, such as impl, to get mail? [none]")
         if (answer := line.strip()).lower() in ("", "n", "no", "none"):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from mesh.base.errors import Refused
 from node.base import replies
-from node.cli.client import NodeError, call, stream
+from node.cli.client import NodeError, stream
 from node.cli.commands.apply import SHOWN_MAX, folder_argument, list_files, some_paths
 from node.cli.commands.job.accept_text import accept_warnings
 from node.cli.commands.job.text import caution_lines
@@ -73,8 +73,8 @@ def register_apply(parser: argparse.ArgumentParser) -> None:
 
 def show_diff(console: Console, job: str, step: str = "") -> int:
     """Print the change of a job or of one of its steps."""
-    found: Any = call(
-        console.home, "job.diff", {"job": job, **({"step": step} if step else {}), **folder_argument()}, timeout_s=GIT_S
+    found: Any = console.call(
+        "job.diff", {"job": job, **({"step": step} if step else {}), **folder_argument()}, timeout_s=GIT_S
     )
     console.show(found, _print_diff, step)
     if found["cut"]:
@@ -108,7 +108,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
         found = _call_accept(console, args)
     accepted: Any = found
     if not (accepted["files"] or console.as_json):
-        job = call(console.home, replies.JOB_SHOW, {"job": found["job"]})
+        job = console.call(replies.JOB_SHOW, {"job": found["job"]})
         if job.get("plan_only"):
             from node.cli.commands.job.start import offer_plan
 
@@ -120,7 +120,7 @@ def _running_update(arguments: argparse.Namespace, console: Console) -> replies.
     """Return a job whose update still runs, for ``--update``."""
     if not arguments.update:
         return None
-    job = call(console.home, replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)
+    job = console.call(replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)
     update = job.get("update")
     return job if update and update["state"] not in ("done", "cancelled") else None
 
@@ -129,11 +129,11 @@ def _call_accept(console: Console, args: Mapping[str, object]) -> Any:
     """Call the node. An agent's update is shown, and merged if the person agrees; ``--yes`` came too early for it."""
     try:
         # The check of the merge has the time limit of a task.
-        return call(console.home, "job.accept", args, timeout_s=None, on_event=console.show_event)
+        return console.call("job.accept", args, timeout_s=None, on_event=console.show_event)
     except NodeError as refusal:
         if refusal.reason != "updated" or console.as_json:
             raise
-        job = call(console.home, replies.JOB_SHOW, {"job": args["job"]}, timeout_s=GIT_S)
+        job = console.call(replies.JOB_SHOW, {"job": args["job"]}, timeout_s=GIT_S)
         console.note("the agent's change:")
         show_diff(console, job["job"], (job["update"] or {})["step"])
         console.flush()

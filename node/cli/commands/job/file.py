@@ -163,9 +163,7 @@ def _top_of(folder: str) -> str | None:
 def check(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job check``."""
     found = load_plan(read_file(arguments.file), arguments.file, console)
-    return console.show(
-        _as_json(found), lambda *_: console.line(f"{shown(found.name)}: ok, {counted(len(found.plan.steps), 'step')}")
-    )
+    return console.show_line(_as_json(found), f"{shown(found.name)}: ok, {counted(len(found.plan.steps), 'step')}")
 
 
 def show_dry_run(found: PlanFile, console: Console) -> int:

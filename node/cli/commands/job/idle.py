@@ -7,7 +7,6 @@ import os
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.folder import current_folder
 
@@ -47,11 +46,8 @@ def _set_file(console: Console, path: str) -> object:
             f"{shown(path)} cannot be read: {error.strerror}", hint="write on, off, run or the name of a task file"
         ) from None
     _check(console, data, path)
-    return call(
-        console.home,
-        "idle.set",
-        {"on": True, "cwd": current_folder(), "file": os.path.abspath(path), "yes": console.yes},
-        data=data,
+    return console.call(
+        "idle.set", {"on": True, "cwd": current_folder(), "file": os.path.abspath(path), "yes": console.yes}, data=data
     )
 
 
@@ -59,11 +55,9 @@ def _idle(arguments: argparse.Namespace, console: Console) -> int:
     word = arguments.word
     found: Any
     if word in (None, "status", "run"):
-        found = call(console.home, "idle.run" if word == "run" else "idle.show")
+        found = console.call("idle.run" if word == "run" else "idle.show")
     else:
-        found = (
-            call(console.home, "idle.set", {"on": word == "on"}) if word in ("on", "off") else _set_file(console, word)
-        )
+        found = console.call("idle.set", {"on": word == "on"}) if word in ("on", "off") else _set_file(console, word)
     return console.show(found, _print_idle_work)
 
 

@@ -7,7 +7,6 @@ from datetime import datetime
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.cli.client import call
 from node.cli.commands.job.command import JOBS
 from node.cli.commands.job.text import (
     as_read,
@@ -54,7 +53,7 @@ def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job list``."""
 
     def fetch() -> tuple[list[replies.Job], list[str]]:
-        found = call(console.home, replies.JOB_LIST, {"all": arguments.all, "here": arguments.here})
+        found = console.call(replies.JOB_LIST, {"all": arguments.all, "here": arguments.here})
         return [as_read(console, job) for job in found["jobs"]], found["unreachable"]
 
     return JOBS.show(console, arguments, fetch, _print_jobs)
@@ -104,7 +103,7 @@ def show(arguments: argparse.Namespace, console: Console) -> int:
         from node.cli.commands.job.diff_accept_apply import show_diff
 
         return show_diff(console, named, step)
-    found = call(console.home, replies.JOB_SHOW, {"job": named})
+    found = console.call(replies.JOB_SHOW, {"job": named})
     if step and all(one["step"] != step for one in found["steps"]):
         raise Usage(f"job {short(found)} has no step {step[:64]!r}", hint=f"see hivemesh job show {short(found)}")
     if step:
@@ -153,8 +152,7 @@ def _print_job(console: Console, found: replies.Job, arguments: argparse.Namespa
 
 def _show_document(job: str, arguments: argparse.Namespace, console: Console) -> int:
     def read(version: int | None) -> Any:
-        found: Any = call(
-            console.home,
+        found: Any = console.call(
             replies.JOB_SHOW,
             {"job": job, "document": arguments.document} | ({} if version is None else {"version": version}),
         )

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.table import Column, print_table
@@ -39,16 +38,13 @@ def register(parser: argparse.ArgumentParser) -> None:
 def _print_rows(console: Console, rows: Any) -> None:
     heads = ("ROLE", Column("MODEL", least=16), "EFFORT", Column("FALLBACK", least=16), "FROM")
     print_table(
-        console,
-        heads,
-        [[row[name] for name in ("role", "model", "effort", "fallback", "from")] for row in rows],
-        empty="",
+        console, heads, [[row[name] for name in ("role", "model", "effort", "fallback", "from")] for row in rows]
     )
     console.flush()
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    rows: Any = call(console.home, "models.show", {"cwd": current_folder(), "refresh": arguments.refresh})
+    rows: Any = console.call("models.show", {"cwd": current_folder(), "refresh": arguments.refresh})
     return console.show(rows, _print_models)
 
 
@@ -64,4 +60,4 @@ def _print_models(console: Console, rows: Any) -> None:
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("role", "model", "effort", "fallback", "repo", "reset")}
-    return console.show(call(console.home, "models.set", {"cwd": current_folder(), **args}), _print_rows)
+    return console.show(console.call("models.set", {"cwd": current_folder(), **args}), _print_rows)

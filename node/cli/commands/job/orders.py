@@ -11,7 +11,6 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base import replies
-from node.cli.client import call
 from node.cli.commands.job.accept_text import accept_warnings
 from node.cli.commands.job.text import ENDED, check_lead, read_text, short, standing
 from node.cli.console import Console, shown
@@ -110,7 +109,7 @@ def _receivers(console: Console, job: replies.Job, named: str) -> list[str]:
 def _plan_of(console: Console, job: replies.Job) -> dict[str, Any]:
     import tomllib
 
-    found: Any = call(console.home, "job.show", {"job": job["job"], "document": "plan"})
+    found: Any = console.call("job.show", {"job": job["job"], "document": "plan"})
     return tomllib.loads(found["text"])
 
 
@@ -128,7 +127,7 @@ def _ask_lead(console: Console, args: dict[str, Any], *, waits: bool) -> int:
     job = _job(console, args["job"])
     if job["state"] in ENDED and "answering" in job:
         args["verb"] = "ask"
-    job = call(console.home, replies.JOB_ORDER, args, timeout_s=ORDER_S)
+    job = console.call(replies.JOB_ORDER, args, timeout_s=ORDER_S)
     if not (waits and job.get("answering")):
         return _report(console, job, "sent")
     console.note(f"waiting for the lead; after Ctrl-C, its answer is in: hivemesh show {short(job)}")
@@ -173,7 +172,7 @@ def _to_steps(console: Console, args: dict[str, Any], step: str) -> int:
     names = _receivers(console, found, step)
     for at, name in enumerate(names):
         try:
-            found = call(console.home, replies.JOB_ORDER, args | {"step": name}, timeout_s=ORDER_S)
+            found = console.call(replies.JOB_ORDER, args | {"step": name}, timeout_s=ORDER_S)
             if args["verb"] == "say":
                 _note_waiting_words(console, found, name)
         except MeshError as error:
@@ -192,14 +191,14 @@ def on_step(arguments: argparse.Namespace, console: Console) -> int:
     args = {"job": job, "step": step or arguments.step, "text": arguments.reason}
     if arguments.verb != "cancel":
         return _to_steps(console, args | {"verb": arguments.verb}, args["step"])
-    return _report(console, call(console.home, replies.JOB_CANCEL, _stated(args), timeout_s=ORDER_S), "", args["step"])
+    return _report(console, console.call(replies.JOB_CANCEL, _stated(args), timeout_s=ORDER_S), "", args["step"])
 
 
 def discard(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job discard``."""
     console.confirm_deletion(f"Discard the work of job {shown(arguments.id)}?")
-    job: Any = call(
-        console.home, replies.JOB_DISCARD, _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
+    job: Any = console.call(
+        replies.JOB_DISCARD, _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
     )
     _report(console, job, "")
     for line in () if console.as_json else accept_warnings(job):
@@ -228,8 +227,7 @@ def change(arguments: argparse.Namespace, console: Console) -> int:
         args = {"job": job["job"], "plan": "data"} | (
             {"verb": "edit", "digest": gate["digest"]} if gate else {"verb": "change"}
         )
-        job = call(
-            console.home,
+        job = console.call(
             replies.JOB_ORDER,
             args,
             timeout_s=ORDER_S,
@@ -239,8 +237,7 @@ def change(arguments: argparse.Namespace, console: Console) -> int:
         try:
             for step in _receivers(console, job, named) if _are_several(verb, named) else [named]:
                 order = _stated({"job": job["job"], "step": step, "text": text})
-                job = call(
-                    console.home,
+                job = console.call(
                     *(("job.cancel", order) if verb == "cancel" else ("job.order", order | {"verb": verb})),
                     timeout_s=ORDER_S,
                 )
@@ -307,7 +304,7 @@ def _edit_copy(console: Console, job: replies.Job, document: str) -> str | None:
                 f"then hivemesh job revise edit {short(job)} FILE"
             ),
         )
-    found: Any = call(console.home, "job.show", {"job": job["job"], "document": document})
+    found: Any = console.call("job.show", {"job": job["job"], "document": document})
     try:
         handle, path = tempfile.mkstemp(".toml" if document == "plan" else ".md", f"{document}-")
         with open(handle, "wb") as file:
@@ -347,7 +344,7 @@ def _checked(job: replies.Job, data: bytes, path: str) -> bytes:
 
 
 def _job(console: Console, named: str) -> replies.Job:
-    return call(console.home, replies.JOB_SHOW, {"job": named})
+    return console.call(replies.JOB_SHOW, {"job": named})
 
 
 def _gate(job: replies.Job, name: str) -> replies.Approval | None:
@@ -360,7 +357,7 @@ def _stated(args: dict[str, Any]) -> dict[str, Any]:
 
 
 def _order(console: Console, args: dict[str, Any], data: bytes | None = None) -> int:
-    job = call(console.home, replies.JOB_ORDER, _stated(args), timeout_s=ORDER_S, data=data)
+    job = console.call(replies.JOB_ORDER, _stated(args), timeout_s=ORDER_S, data=data)
     if args["verb"] == "say":
         _note_waiting_words(console, job, args.get("step", ""))
     return _report(console, job, _DONE[args["verb"]], args.get("step") or "")

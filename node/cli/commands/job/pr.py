@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from node.cli.client import call
 from node.cli.commands.job.text import short
 from node.cli.console import Console, shown
 from node.cli.table import print_table
@@ -13,8 +12,7 @@ from node.cli.table import print_table
 
 def run(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job pr list|open|watch``, which all end with the list."""
-    found: Any = call(
-        console.home,
+    found: Any = console.call(
         f"job.{arguments.verb}",
         {"job": arguments.id, **({"off": True} if getattr(arguments, "off", False) else {})},
         timeout_s=None,
@@ -25,7 +23,7 @@ def run(arguments: argparse.Namespace, console: Console) -> int:
 
 def comment(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job comment``."""
-    found: Any = call(console.home, "job.comment", {"job": arguments.id}, timeout_s=None)
+    found: Any = console.call("job.comment", {"job": arguments.id}, timeout_s=None)
     if console.as_json:
         console.json(found)
     for one in () if console.as_json else found["statuses"]:

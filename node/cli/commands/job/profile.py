@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Refused
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.table import time_ago
@@ -53,8 +52,8 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 def call_profile(console: Console, word: str, **args: object) -> Any:
     """Call an operation on the profile of the current folder, or of ``cwd``."""
-    return call(
-        console.home, f"profile.{word}", {"cwd": current_folder(), **args}, timeout_s=None, on_event=console.show_event
+    return console.call(
+        f"profile.{word}", {"cwd": current_folder(), **args}, timeout_s=None, on_event=console.show_event
     )
 
 

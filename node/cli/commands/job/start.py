@@ -18,7 +18,7 @@ from msgspec import to_builtins
 from mesh.base.errors import Usage
 from node.base import replies
 from node.base.agents.registry import DEFAULT
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.job.file import PlanFile, load_plan, read_file, show_dry_run
 from node.cli.commands.job.first_check import offer_last_passed, offer_proposal
 from node.cli.commands.job.follow import follow, report_end
@@ -95,9 +95,8 @@ def _warn_without_model(found: PlanFile, console: Console) -> None:
     name = next((step.name for step in found.plan.steps if any(one.kind == "model" for one in step.verify)), None)
     if name is None:
         return
-    from node.base.config.settings import load_settings
 
-    if not load_settings(console.home, console.environ).brain_url:
+    if not console.read_settings().brain_url:
         console.warn(
             f"warning: a verifier of {shown(name)} asks a model, and none is set up, so the step will wait for you: "
             "hivemesh config set brain.url URL"
@@ -155,7 +154,7 @@ def _is_anthrex(words: Sequence[str]) -> bool:
 def _call_with_questions(args: dict[str, object], data: bytes | None, console: Console) -> replies.Job:
     while True:
         try:
-            return call(console.home, replies.JOB_START, args, timeout_s=None, on_event=console.show_event, data=data)
+            return console.call(replies.JOB_START, args, timeout_s=None, on_event=console.show_event, data=data)
         except NodeError as refusal:
             if refusal.reason == "remote" and args["asks_remote"]:
                 if not console.ask(f"{shown(refusal.message)}. Start the job anyway?"):
@@ -172,7 +171,7 @@ def offer_plan(arguments: argparse.Namespace, console: Console, job: replies.Job
     if not (is_here and console.offer("Run the plan?", default=True)):
         console.note(next_steps(job, console)[0], quotes=True)
         return 0
-    found: Any = call(console.home, "job.show", {"job": job["job"], "document": "plan"})
+    found: Any = console.call("job.show", {"job": job["job"], "document": "plan"})
     with tempfile.NamedTemporaryFile(suffix=".toml", buffering=0) as file:
         file.write(found["text"].encode())
         lead = job.get("lead")
@@ -186,7 +185,7 @@ def _print_plan(job: replies.Job, console: Console, ask_profile: Callable[[], bo
     job = follow(console, job["job"], ask_profile=ask_profile)
     if job["state"] not in ("ready", "discarded"):
         return report_end(job, console)
-    found: Any = call(console.home, "job.show", {"job": job["job"], "document": "plan"})
+    found: Any = console.call("job.show", {"job": job["job"], "document": "plan"})
     if console.as_json:
         console.json(found)
         return 0

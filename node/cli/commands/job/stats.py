@@ -7,7 +7,6 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
-from node.cli.client import call
 from node.cli.commands.spend.command import token_count
 from node.cli.console import Console, age, dollars, shown
 from node.cli.table import Column, print_table
@@ -32,7 +31,7 @@ def register_stats(parser: argparse.ArgumentParser) -> None:
 
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "job.stats", {"by": arguments.by, "cwd": None if arguments.all else os.getcwd()})
+    found: Any = console.call("job.stats", {"by": arguments.by, "cwd": None if arguments.all else os.getcwd()})
     return console.show(found, _print_stats, arguments)
 
 

@@ -11,7 +11,6 @@ from mesh.base.text import text_of
 from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.messages.prompt import PROMPT_BYTES_MAX
-from node.cli.client import call
 from node.cli.console import Console, age, columns_of, shown
 from node.cli.text_width import width_of, wrapped
 
@@ -137,7 +136,7 @@ def waiting_lines(job: replies.Job, console: Console, *, before_next_steps: bool
     lines = []
     for item in job["inbox"][:ITEMS_MAX]:
         try:
-            found = call(console.home, replies.INBOX, {"id": item, "whole_bytes": 1 << 20})
+            found = console.call(replies.INBOX, {"id": item, "whole_bytes": 1 << 20})
         except MeshError:
             found = []
         own = (

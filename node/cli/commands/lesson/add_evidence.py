@@ -8,7 +8,6 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.projects.work_tree import working_folder
-from node.cli.client import call
 from node.cli.commands.lesson.list_add_remove import SLOW_S
 from node.cli.console import Console, counted, shown
 
@@ -33,12 +32,8 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
         cwd = os.getcwd()
     except OSError:
         raise Usage("the current directory no longer exists") from None
-    found: Any = call(
-        console.home,
-        "hive.promote",
-        {"cwd": cwd, "project": arguments.project},
-        timeout_s=SLOW_S,
-        on_event=console.show_event,
+    found: Any = console.call(
+        "hive.promote", {"cwd": cwd, "project": arguments.project}, timeout_s=SLOW_S, on_event=console.show_event
     )
     return console.show(found, _print_promoted)
 
@@ -56,7 +51,7 @@ def _print_promoted(console: Console, found: Any) -> None:
 
 
 def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.promote", {"message": arguments.message})
+    found: Any = console.call("hive.promote", {"message": arguments.message})
     if not (project := arguments.project or found["project"]):
         raise Usage("this message belongs to no project", hint="name one with --project")
     if not console.as_json or console.may_ask():
@@ -71,7 +66,5 @@ def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
         from hive.unit import NOT_TYPED
 
         args["subject"] = NOT_TYPED
-    lesson: Any = call(console.home, "hive.teach", args)
-    return console.show(
-        lesson, lambda *_: console.text(f"learned {shown(lesson['lesson'])} ({shown(lesson['scope'])})")
-    )
+    lesson: Any = console.call("hive.teach", args)
+    return console.show_text(lesson, f"learned {shown(lesson['lesson'])} ({shown(lesson['scope'])})")

@@ -10,7 +10,6 @@ from contextlib import nullcontext
 from typing import Any
 
 from mesh.base.errors import OurFault, Usage
-from node.cli.client import call
 from node.cli.commands.lesson import sync
 from node.cli.commands.lesson.share import REASONS
 from node.cli.console import Console, counted, shown
@@ -36,7 +35,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def _export(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.into_agent is not None or arguments.undo is not None or arguments.form or arguments.dry_run:
         return sync.export(arguments, console)
-    found: Any = call(console.home, "hive.export", timeout_s=600.0)
+    found: Any = console.call("hive.export", timeout_s=600.0)
     content, count = found["content"], len(found["content"]["lessons"])
     if arguments.file in (None, "-"):
         result, text = content, json.dumps(content, indent=2)
@@ -108,7 +107,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.clear:
         console.confirm_deletion("Remove all imported lessons?")
     operation, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))
-    return console.show(call(console.home, operation, timeout_s=600.0, data=data), _print_imported, arguments)
+    return console.show(console.call(operation, timeout_s=600.0, data=data), _print_imported, arguments)
 
 
 def _print_imported(console: Console, found: Any, arguments: argparse.Namespace) -> None:

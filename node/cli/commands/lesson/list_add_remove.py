@@ -10,7 +10,6 @@ from mesh.base.errors import MeshError, Usage
 from mesh.base.names import project_from
 from node.base import replies
 from node.base.projects.work_tree import TreeFinder, working_folder
-from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.lists import Listing
 from node.cli.table import Column, print_fields, print_table
@@ -149,7 +148,7 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     wanted = {"scope": arguments.scope, "class": arguments.class_}
 
     def fetch() -> tuple[Any, list[str]]:
-        found: Any = call(console.home, "hive.lessons", args)
+        found: Any = console.call("hive.lessons", args)
         rows = [row for row in found if all(value in (None, row.get(name)) for name, value in wanted.items())]
         return [row for row in rows if arguments.person in (None, *row["owners"])], []
 
@@ -216,7 +215,7 @@ def _print_list(console: Console, found: Any, empty: str, is_brief: bool) -> Non
 
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.status")
+    found: Any = console.call("hive.status")
     fields = {
         name: value
         for name, value in found.items()
@@ -238,7 +237,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.stats")
+    found: Any = console.call("hive.stats")
     groups = {name: counts for name, counts in found.items() if isinstance(counts, dict)}
     fields = found | {
         name: ", ".join(f"{count} {word}" for word, count in counts.items() if count) for name, counts in groups.items()
@@ -255,7 +254,7 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
     if pair := arguments.approve or arguments.deny:
         args |= {"verdict": "approve" if arguments.approve else "deny", "tool": pair[0], "subject": pair[1]}
     if not args:
-        found: Any = call(console.home, "hive.learn", timeout_s=SLOW_S, on_event=console.show_event)
+        found: Any = console.call("hive.learn", timeout_s=SLOW_S, on_event=console.show_event)
         return console.show(found, _print_learned)
     if not pair and arguments.text is None:
         raise Usage("the lesson is missing", hint='put it first: hivemesh lesson add "TEXT" --files PATH')
@@ -265,7 +264,7 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
     if not has_scope and (project := _default_project(console)):
         args["project"] = project
     is_unknown = arguments.project and not _is_known(console, arguments.project)
-    found = call(console.home, "hive.teach", args | {"folder": working_folder()}, on_event=console.show_event)
+    found = console.call("hive.teach", args | {"folder": working_folder()}, on_event=console.show_event)
     if is_unknown:
         console.warn(
             f"warning: no recent session and no other lesson is of a project {shown(arguments.project)}; "
@@ -291,15 +290,15 @@ def _is_known(console: Console, project: str) -> bool:
     name = project_from(project)
     if name in map(project_from, (working_folder() or "").split("/")):
         return True
-    sessions = call(console.home, replies.FLEET, {"own": True, "without_git": True, "all": True})
+    sessions = console.call(replies.FLEET, {"own": True, "without_git": True, "all": True})
     if any(row["project"] == name for row in sessions):
         return True
-    return bool(call(console.home, "hive.lessons", {"project": name, "all": True}))
+    return bool(console.call("hive.lessons", {"project": name, "all": True}))
 
 
 def _print_learned(console: Console, found: Any) -> None:
     print_fields(console, found)
-    items = call(console.home, replies.INBOX, {"whole_bytes": 1 << 20, "unseen": True})
+    items = console.call(replies.INBOX, {"whole_bytes": 1 << 20, "unseen": True})
     single = sum(one["kind"] == "proposal" and "edit" in (one.get("options") or ()) for one in items)
     lists = [one["asked"][0]["choices"] for one in items if takes_ticks(one) and "reject" in (one["options"] or ())]
     if count := single + sum(len({choice["label"].split("\n")[0] for choice in choices}) for choices in lists):
@@ -320,7 +319,7 @@ def _note_effect(console: Console, rows: Any) -> None:
 
 def _note_other_machines(console: Console) -> None:
     try:
-        gaps: Any = call(console.home, "trust.gaps")
+        gaps: Any = console.call("trust.gaps")
     except MeshError:  # The lesson is stored all the same.
         return
     if names := ", ".join(gaps["withholding"].values()):
@@ -344,7 +343,7 @@ def _print_content(console: Console, row: Any, prefix: str = "", *, to_confirm: 
 
 def _confirmed(console: Console, prefixes: list[str], question: str) -> Any:
     """Show lessons and ask about them; returns them as they were shown."""
-    rows: Any = call(console.home, "hive.contents", {"lessons": prefixes})
+    rows: Any = console.call("hive.contents", {"lessons": prefixes})
     for row in () if console.as_json else rows:
         _print_content(console, row, to_confirm=console.may_ask() and not console.on_terminal)
     console.flush()
@@ -356,18 +355,16 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.undo:
         return _withdraw(arguments, console)
     rows = _confirmed(console, arguments.lessons, "Agents and `rule mode auto` may follow what you accept. Accept {}?")
-    found = call(
-        console.home,
-        "hive.accept",
-        {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]},
+    found = console.call(
+        "hive.accept", {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]}
     )
-    console.show(found, lambda *_: console.text("accepted as shown, on this machine"))
+    console.show_text(found, "accepted as shown, on this machine")
     _note_effect(console, rows)
     return 0
 
 
 def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.withdraw", {"lessons": arguments.lessons, "mute": not arguments.undo})
+    found: Any = console.call("hive.withdraw", {"lessons": arguments.lessons, "mute": not arguments.undo})
     for row in found:
         if row["accepted_on"]:
             console.note(shown(f"{row['lesson']} is still accepted on {', '.join(row['accepted_on'])}"))
@@ -379,24 +376,20 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
     if bool(named) == arguments.reset:
         raise Usage("give either the ids of lessons or --reset", hint="list them with: hivemesh lesson list")
     if arguments.reset:
-        done: Any = call(console.home, "hive.forget", {"reset": True}, timeout_s=SLOW_S)
-        return console.show(
-            done, lambda *_: console.text(f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again")
-        )
+        done: Any = console.call("hive.forget", {"reset": True}, timeout_s=SLOW_S)
+        return console.show_text(done, f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again")
     if is_one:
         console.confirm_deletion(f"Forget lesson {shown(named[0])} on all your machines?")
     elif console.asks_person():
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
     args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
-    found: Any = call(console.home, "hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)
+    found: Any = console.call("hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)
     ids = ", ".join(shown(row["lesson"]) for row in ([found] if is_one else found))
-    return console.show(
-        found, lambda *_: console.text(f"forgot {ids}; your other machines do so as soon as they hear of it")
-    )
+    return console.show_text(found, f"forgot {ids}; your other machines do so as soon as they hear of it")
 
 
 def _distill(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.distill", timeout_s=SLOW_S)
+    found: Any = console.call("hive.distill", timeout_s=SLOW_S)
     code = console.show(found, _print_distilled)
     if console.asks_person():
         from node.cli.commands.lesson.read_messages import read_messages

@@ -7,7 +7,6 @@ import os
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.console import Console
 from node.learning.lessons.wording import left_out_note
 
@@ -26,8 +25,8 @@ def _curriculum(arguments: argparse.Namespace, console: Console) -> int:
         cwd = os.getcwd()
     except OSError:
         raise Usage("the current directory no longer exists") from None
-    found: Any = call(
-        console.home, "hive.curriculum", {"cwd": cwd, "project": arguments.project, "files": arguments.files or []}
+    found: Any = console.call(
+        "hive.curriculum", {"cwd": cwd, "project": arguments.project, "files": arguments.files or []}
     )
     return console.show(found, _print_curriculum)
 

@@ -9,7 +9,6 @@ from typing import Any
 from node.base import replies
 from node.base.operations.caller import agents_behind_me
 from node.base.projects.work_tree import working_folder
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import local_time, print_table
 
@@ -33,15 +32,15 @@ def _memory(arguments: argparse.Namespace, console: Console) -> int:
     args = {"project": arguments.project, "cwd": working_folder()}
     if arguments.restore is None:
         _offer_sharing(console)
-        return console.show(call(console.home, "hive.memory", args), _print_list, arguments.project)
-    return console.show(call(console.home, "hive.memory.restore", args | {"name": arguments.restore}), _print_restored)
+        return console.show(console.call("hive.memory", args), _print_list, arguments.project)
+    return console.show(console.call("hive.memory.restore", args | {"name": arguments.restore}), _print_restored)
 
 
 def _offer_sharing(console: Console) -> None:
     """Ask a person about sharing when they first look at the memory, and have a machine to share it with."""
     if not (console.on_terminal and console.asks_person()) or agents_behind_me():
         return
-    if any(peer["mine"] and "member" in peer["roles"] for peer in call(console.home, replies.PEERS, {"members": True})):
+    if any(peer["mine"] and "member" in peer["roles"] for peer in console.call(replies.PEERS, {"members": True})):
         from node.cli.commands.init.command import offer_memory
 
         offer_memory(console)
@@ -73,7 +72,7 @@ def _print_project(console: Console, found: Any) -> None:
         for one in found["notes"]
     ]
     if rows:
-        print_table(console, ("NOTE", "STATE", "FROM", "CHANGED"), rows, empty="")
+        print_table(console, ("NOTE", "STATE", "FROM", "CHANGED"), rows)
     for problem in found["problems"]:
         _say(console, f"problem: {problem}")
     no_room = [one["name"] for one in found["held"] if one.get("no_room")]

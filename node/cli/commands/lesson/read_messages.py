@@ -7,7 +7,7 @@ from typing import Any
 
 from node.base import replies
 from node.base.projects.work_tree import working_folder
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.inbox.command import ALL_BYTES
 from node.cli.commands.inbox.item_text import quoted_text
 from node.cli.console import Console, columns_of, counted, shown
@@ -17,7 +17,7 @@ from node.inbox.items.ticks import ALL, takes_ticks
 def read_messages(console: Console) -> None:
     """Ask for the consent if it is missing, wait for the model, and ask which proposals hold."""
     args = {"cwd": working_folder() or "/"}
-    found = call(console.home, replies.HIVE_MESSAGES, args, timeout_s=None)
+    found = console.call(replies.HIVE_MESSAGES, args, timeout_s=None)
     if found["project"] is None:
         console.note("no session of Claude Code or Codex has messages that you typed here")
         return
@@ -30,7 +30,7 @@ def read_messages(console: Console) -> None:
             word = console.ask_word("Let it read them? [y/N]")
         note = _answer(console, offer, next(option for option in options if option.startswith(word)))
         console.note(note if word == "no" else "the model reads; that can take a few minutes")
-    found = call(console.home, replies.HIVE_MESSAGES, args | {"read": True}, timeout_s=None)
+    found = console.call(replies.HIVE_MESSAGES, args | {"read": True}, timeout_s=None)
     for row in found["read"]:
         console.note(shown(_read_words(row)))
     if offer is None and not found["read"]:
@@ -52,7 +52,7 @@ def _read_words(row: replies.MessagesRead) -> str:
 
 def _show(console: Console, item_id: str | None) -> replies.InboxItem | None:
     """Print an item whole; None if it has been answered elsewhere."""
-    rows = call(console.home, replies.INBOX, {"id": item_id, "whole_bytes": ALL_BYTES}) if item_id else []
+    rows = console.call(replies.INBOX, {"id": item_id, "whole_bytes": ALL_BYTES}) if item_id else []
     if not rows:
         return None
     item = rows[0]
@@ -83,5 +83,5 @@ def _choose(console: Console, item: replies.InboxItem) -> None:
 
 
 def _answer(console: Console, item: replies.InboxItem, answer: str) -> str:
-    found: Any = call(console.home, "answer", {"id": item["id"], "digest": item["digest"], "answer": answer})
+    found: Any = console.call("answer", {"id": item["id"], "digest": item["digest"], "answer": answer})
     return shown(found["note"] or "")

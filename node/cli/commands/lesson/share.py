@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from node.base.projects.work_tree import working_folder
-from node.cli.client import call
 from node.cli.commands.lesson.show_mute import declare_trust
 from node.cli.console import Console, counted, shown
 
@@ -46,7 +45,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 def _change(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("lesson", "project", "language", "global", "person")}
-    found: Any = call(console.home, arguments.verb, args | {"folder": working_folder()})
+    found: Any = console.call(arguments.verb, args | {"folder": working_folder()})
     console.show(found, _print_changed, arguments)
     if pending := [one["name"] for one in found["machines"] if one["state"] == "pending"]:
         console.warn(
@@ -67,7 +66,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace) 
 
 
 def _preview(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "hive.preview", {"person": arguments.person}), _print_preview, arguments)
+    return console.show(console.call("hive.preview", {"person": arguments.person}), _print_preview, arguments)
 
 
 def _print_preview(console: Console, found: Any, arguments: argparse.Namespace) -> None:

@@ -11,7 +11,6 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.agents.registry import DEFAULT
-from node.cli.client import call
 from node.cli.commands.lesson.list_add_remove import state_of
 from node.cli.console import Console, shown
 from node.cli.table import Column, print_fields, print_table
@@ -70,7 +69,7 @@ def declare_trust(parser: argparse.ArgumentParser) -> None:
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "hive.show", {"lesson": arguments.lesson}), _print_lesson)
+    return console.show(console.call("hive.show", {"lesson": arguments.lesson}), _print_lesson)
 
 
 def _print_lesson(console: Console, found: Any) -> None:
@@ -134,19 +133,14 @@ def _print_score(console: Console, found: Any) -> None:
         for u in person["units"]
     ]
     console.text("")
-    print_table(
-        console, (Column("MACHINE", 0, 8), Column("PERSON", 0, 8), "YES", "NO", "DAYS OLD", "DECAY"), units, empty=""
-    )
+    print_table(console, (Column("MACHINE", 0, 8), Column("PERSON", 0, 8), "YES", "NO", "DAYS OLD", "DECAY"), units)
     numbers = ("positive", "negative", "positive_mass", "negative_mass", "weight", "score")
     people = [
         (person["owner"], person["trust"], *(f"{person[name]:.3f}" for name in numbers)) for person in found["people"]
     ]
     console.text("")
     print_table(
-        console,
-        (Column("PERSON", 0, 8), Column("TRUST", 1), "YES", "NO", "FOR", "AGAINST", "WEIGHT", "PART"),
-        people,
-        empty="",
+        console, (Column("PERSON", 0, 8), Column("TRUST", 1), "YES", "NO", "FOR", "AGAINST", "WEIGHT", "PART"), people
     )
     console.text("")
     console.text(f"score {found['score']:.3f} = sum of PART = sum of WEIGHT * (FOR - AGAINST)")
@@ -183,8 +177,8 @@ def _advise(arguments: argparse.Namespace, console: Console) -> int:
     )
     project = arguments.project or gate["project"]
     asked = {"tool": gate["tool"], "subject": arguments.subject, "project": project, "folder": folder}
-    found: Any = call(
-        console.home, "hive.advise", asked | {"languages": languages_of(folder), "harmless": gate["verdict"] == "none"}
+    found: Any = console.call(
+        "hive.advise", asked | {"languages": languages_of(folder), "harmless": gate["verdict"] == "none"}
     )
     if console.as_json:
         console.json(found)
@@ -204,10 +198,8 @@ def _trust(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage(
                 "give the trust too: high, normal or none", hint="to list the present ones: hivemesh lesson share trust"
             )
-        return _report(
-            console, call(console.home, "hive.trust", {"person": arguments.person, "level": arguments.level})
-        )
-    return console.show(call(console.home, "hive.people"), _print_people)
+        return _report(console, console.call("hive.trust", {"person": arguments.person, "level": arguments.level}))
+    return console.show(console.call("hive.people"), _print_people)
 
 
 def _print_people(console: Console, found: Any) -> None:
@@ -218,7 +210,7 @@ def _print_people(console: Console, found: Any) -> None:
 
 
 def _mute(arguments: argparse.Namespace, console: Console) -> int:
-    return _report(console, call(console.home, "hive.mute", {"target": arguments.target, "undo": arguments.undo}))
+    return _report(console, console.call("hive.mute", {"target": arguments.target, "undo": arguments.undo}))
 
 
 def _report(console: Console, found: Any) -> int:

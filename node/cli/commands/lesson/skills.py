@@ -10,7 +10,6 @@ from typing import Any
 
 from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
-from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.table import cut
 from node.cli.text_width import width_of
@@ -39,7 +38,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(_: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "skills.list", timeout_s=SLOW_S), _print_skills)
+    return console.show(console.call("skills.list", timeout_s=SLOW_S), _print_skills)
 
 
 def _print_skills(console: Console, found: Any) -> None:
@@ -68,7 +67,7 @@ def _print_skills(console: Console, found: Any) -> None:
 
 
 def _fetch(arguments: argparse.Namespace, console: Console) -> Any:
-    found: Any = call(console.home, "skills.show", {"name": arguments.name, "from": arguments.source}, timeout_s=SLOW_S)
+    found: Any = console.call("skills.show", {"name": arguments.name, "from": arguments.source}, timeout_s=SLOW_S)
     if console.as_json:
         return found
     for file in found["files"]:
@@ -121,12 +120,7 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
             )
         console.confirm("Install it? Claude Code will follow these instructions.", "nothing was installed")
         digest = seen["digest"]
-    found: Any = call(
-        console.home,
-        "skills.install",
-        {"name": arguments.name, "from": arguments.source, "digest": digest},
-        timeout_s=SLOW_S,
+    found: Any = console.call(
+        "skills.install", {"name": arguments.name, "from": arguments.source, "digest": digest}, timeout_s=SLOW_S
     )
-    return console.show(
-        found, lambda *_: console.text(f"installed {found['name']}: {counted(len(found['files']), 'file')}")
-    )
+    return console.show_text(found, f"installed {found['name']}: {counted(len(found['files']), 'file')}")

@@ -8,7 +8,6 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped_exactly
-from node.cli.client import call
 from node.cli.console import Console, counted, shown
 
 _SLOW_S = 600.0
@@ -59,19 +58,19 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the current folder no longer exists") from None
     named = [*arguments.into_agent, *(arguments.undo or ()), *filter(None, [arguments.file])]
     request = {"lessons": named, "form": arguments.form, "undo": undo, "cwd": cwd}
-    found: Any = call(console.home, _EXPORT, request, timeout_s=_SLOW_S)
+    found: Any = console.call(_EXPORT, request, timeout_s=_SLOW_S)
     other_file = found.get("other_file")
     if other_file and not arguments.dry_run and console.asks_person():
         question = f"This project has {other_file}, which Codex reads too. Write the lessons there?"
         request["into_shared"] = console.ask(question, default=True)
-        found = call(console.home, _EXPORT, request, timeout_s=_SLOW_S)
+        found = console.call(_EXPORT, request, timeout_s=_SLOW_S)
     if not console.as_json:
         _print_plan(console, found)
     count = counted(len(found["files"]), "file")
     if not arguments.dry_run:
         if found["files"]:
             _confirm(console, f"Change {count}?")
-        found = call(console.home, _EXPORT, request | {"plan": found["plan"]}, timeout_s=_SLOW_S)
+        found = console.call(_EXPORT, request | {"plan": found["plan"]}, timeout_s=_SLOW_S)
     console.show(found, _print_written, count, undo)
     return int(undo and bool(found["skipped"]))
 
@@ -112,7 +111,7 @@ def _sync(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.to or len(names) > 1:
             raise Usage("--undo takes one NAME at most, and no --to")
         return _undo(console, names[0] if names else None)
-    found: Any = call(console.home, "hive.sync", {"names": names, "to": arguments.to}, timeout_s=_SLOW_S)
+    found: Any = console.call("hive.sync", {"names": names, "to": arguments.to}, timeout_s=_SLOW_S)
     console.show(found, _print_sent)
     machines = found["machines"]
     if any(one["state"] != "refused" for machine in machines for one in machine["offers"]) or not (
@@ -147,13 +146,13 @@ def _print_sent(console: Console, found: Any) -> None:
 
 
 def _undo(console: Console, name: str | None) -> int:
-    found: Any = call(console.home, "hive.sync.undo", {"name": name}, timeout_s=_SLOW_S)
+    found: Any = console.call("hive.sync.undo", {"name": name}, timeout_s=_SLOW_S)
     if not console.as_json:
         for line in found["diff"].split("\n"):
             console.line(escaped_exactly(line.expandtabs()))
     edited = "It has changed since; a copy will be kept. " * bool(found["kept"])
     _confirm(console, f"{edited}Put back the earlier {shown(found['name'])}?")
-    found = call(console.home, "hive.sync.undo", {"name": name, "plan": found["plan"]}, timeout_s=_SLOW_S)
+    found = console.call("hive.sync.undo", {"name": name, "plan": found["plan"]}, timeout_s=_SLOW_S)
     return console.show(found, _print_undone)
 
 

@@ -7,7 +7,6 @@ import os
 import re
 from typing import Any
 
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, print_table
 
@@ -49,8 +48,8 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
         "options": arguments.option,
         "folder": folder,
     }
-    found: Any = call(
-        console.home, "cluster.add", args, timeout_s=None, on_event=lambda event: console.note(shown(event.get("text")))
+    found: Any = console.call(
+        "cluster.add", args, timeout_s=None, on_event=lambda event: console.note(shown(event.get("text")))
     )
     return console.show(found, _print_added)
 
@@ -68,7 +67,7 @@ def _print_added(console: Console, found: Any) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "cluster.list"), _print_clusters)
+    return console.show(console.call("cluster.list"), _print_clusters)
 
 
 def _print_clusters(console: Console, found: Any) -> None:
@@ -80,12 +79,10 @@ def _print_clusters(console: Console, found: Any) -> None:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "cluster.remove", {"name": arguments.name})
-    return console.show(
+    found: Any = console.call("cluster.remove", {"name": arguments.name})
+    return console.show_text(
         found,
-        lambda *_: console.text(
-            f"removed {found['removed']}; the folders of its ended tasks stay in {shown(found['folder'])} until they "
-            "expire (tasks.keep_d)",
-            indent=2,
-        ),
+        f"removed {found['removed']}; the folders of its ended tasks stay in {shown(found['folder'])} until they "
+        "expire (tasks.keep_d)",
+        indent=2,
     )

@@ -9,7 +9,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
 from node.base import replies
-from node.cli.client import ANSWER_S, call
+from node.cli.client import ANSWER_S
 from node.cli.console import Console, age, shown, size
 from node.cli.lists import Listing, fields, filters_of
 from node.cli.table import Column, local_time, machine, print_fields, print_table
@@ -93,7 +93,7 @@ def _peers(arguments: argparse.Namespace, console: Console) -> int:
         args = {"rights": arguments.rights, "explain": explain, "load": True}
         if console.on_terminal and not arguments.state:  # People need not see the memberships that have ended.
             args["members"] = True
-        return call(console.home, replies.PEERS, args, on_event=on_event), []
+        return console.call(replies.PEERS, args, on_event=on_event), []
 
     code = MACHINES.show(console, arguments, fetch, lambda _, found: _print_peers(console, found, arguments))
     for event in below:
@@ -149,7 +149,7 @@ def _link(row: replies.Peer) -> str | None:
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
     if bool(arguments.nodes) == arguments.gone:
         raise Usage("machine forget needs machines or --gone", hint="hivemesh machine forget --gone")
-    found: Any = call(console.home, "peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})
+    found: Any = console.call("peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})
     return console.show(found, _print_forgotten)
 
 
@@ -164,7 +164,7 @@ def _discover(arguments: argparse.Namespace, console: Console) -> int:
     timeout_s = parse_duration_s(arguments.timeout)
     if timeout_s > DISCOVER_S_MAX:
         raise Usage(f"--timeout is at most {DISCOVER_S_MAX}s", hint="hivemesh machine discover --timeout 10s")
-    found: Any = call(console.home, "discover", {"timeout": arguments.timeout}, timeout_s=timeout_s + ANSWER_S)
+    found: Any = console.call("discover", {"timeout": arguments.timeout}, timeout_s=timeout_s + ANSWER_S)
     return console.show(found, _print_discovered)
 
 
@@ -174,17 +174,14 @@ def _print_discovered(console: Console, found: Any) -> None:
 
 
 def _renew(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "mesh.renew", {"node": arguments.node})
-    return console.show(
-        found,
-        lambda *_: console.line(
-            f"renewed the certificate of {shown(found['name'])} until {local_time(found['expires_at'])}"
-        ),
+    found: Any = console.call("mesh.renew", {"node": arguments.node})
+    return console.show_line(
+        found, f"renewed the certificate of {shown(found['name'])} until {local_time(found['expires_at'])}"
     )
 
 
 def _mesh_show(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "mesh.show"), _print_mesh)
+    return console.show(console.call("mesh.show"), _print_mesh)
 
 
 def _print_mesh(console: Console, found: Any) -> None:
@@ -201,4 +198,4 @@ def _person(row: replies.Peer) -> str:
 
 
 def _mesh_identity(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "mesh.identity"), print_fields)
+    return console.show(console.call("mesh.identity"), print_fields)

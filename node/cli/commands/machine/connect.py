@@ -9,7 +9,6 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.base.config.addresses import MESH_PORT, parse_remote
 from node.base.system.ssh import SCHEME, parse_target
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import labelled
 from node.cli.table import Column, machine, print_table
@@ -37,10 +36,10 @@ def _connect(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.remove:
         if node is None or address is not None:
             raise Usage("--remove takes a machine and no address", hint="hivemesh machine connect MACHINE --remove")
-        found = call(console.home, "ssh.remove", {"node": node})
-        return console.show(found, lambda *_: console.line(f"removed the route {shown(found['address'])}"))
+        found = console.call("ssh.remove", {"node": node})
+        return console.show_line(found, f"removed the route {shown(found['address'])}")
     if node is None:
-        return console.show(call(console.home, "ssh.list"), _print_routes)
+        return console.show(console.call("ssh.list"), _print_routes)
     if address is None:
         raise Usage("the address is missing", hint=f"write HOST[:PORT] after the machine, or: {_ADD}")
     if address.startswith(SCHEME):
@@ -50,8 +49,8 @@ def _connect(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("an address with a user needs ssh:// before it", hint=command)
     else:
         address = _checked(address)
-        found = call(console.home, "connect", {"node": node, "address": address})
-    return console.show(found, lambda *_: console.line(f"connected to {shown(found['name'])} at {address}"))
+        found = console.call("connect", {"node": node, "address": address})
+    return console.show_line(found, f"connected to {shown(found['name'])} at {address}")
 
 
 def _checked(address: str) -> str:
@@ -66,7 +65,7 @@ def _checked(address: str) -> str:
 def add_ssh_route(console: Console, node: str, destination: str) -> Any:
     """Have the node log in to a machine with this terminal's ssh agent, and keep that route."""
     args = {"node": node, "address": str(parse_target(destination)), "agent": console.environ.get("SSH_AUTH_SOCK", "")}
-    return call(console.home, "ssh.add", args, timeout_s=None)
+    return console.call("ssh.add", args, timeout_s=None)
 
 
 def _print_routes(console: Console, found: Any) -> None:

@@ -27,7 +27,7 @@ from node.base.peers.rights import inherited_text
 from node.base.system.launchd import INSTALL_DAEMON
 from node.base.system.ssh import ADD_LOGIN_PATH, OnReply, Output, SshConnection, open_ssh
 from node.base.system.wheel import Wheel, build_wheel
-from node.cli.client import ANSWER_S, Conversation, NodeError, answered, call
+from node.cli.client import ANSWER_S, Conversation, NodeError, answered
 from node.cli.commands.init.command import HOOK_EFFECTS
 from node.cli.commands.init.first_start import offer_setup
 from node.cli.commands.machine.connect import add_ssh_route
@@ -112,7 +112,7 @@ def _open_invite(args: Mapping[str, object], console: Console) -> Iterator[Mappi
     for number in ends:
         if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
             signal.signal(number, signal.default_int_handler)
-    found: Any = call(console.home, "invite", {**args, "uses": 1, "ttl": INVITE_TTL}, on_event=console.show_event)
+    found: Any = console.call("invite", {**args, "uses": 1, "ttl": INVITE_TTL}, on_event=console.show_event)
     try:
         yield found
     except KeyboardInterrupt:
@@ -126,9 +126,9 @@ def _open_invite(args: Mapping[str, object], console: Console) -> Iterator[Mappi
 
 def _revoke_unused(invite: str, console: Console) -> None:
     try:
-        state: Any = call(console.home, "invite.state", {"id": invite})
+        state: Any = console.call("invite.state", {"id": invite})
         if state["uses_left"]:
-            call(console.home, "invite.revoke", {"id": invite})
+            console.call("invite.revoke", {"id": invite})
     except MeshError as error:
         console.warn(
             f"warning: the invite was not revoked: {shown(error.message)}; to revoke it: "
@@ -400,11 +400,11 @@ class RemoteMachine:
         Raises:
             Refused: It is this machine, or in a mesh with other machines.
         """
-        own = call(self._console.home, replies.STATUS)
+        own = self._console.call(replies.STATUS)
         if status["node"]["id"] == own["node"]["id"]:
             raise Refused(f"{self._host} is this machine", reason="member", hint="name another machine")
         if status["mesh"]["id"] == own["mesh"]["id"]:
-            peers = call(self._console.home, replies.PEERS)
+            peers = self._console.call(replies.PEERS)
             return next(
                 (row for row in peers if row["node"] == status["node"]["id"] and row["state"] not in _ENDED), None
             )
@@ -424,7 +424,7 @@ class RemoteMachine:
             The result of ``join``, and whether it has reached this machine by itself.
         """
         home = self._console.home
-        own = call(home, replies.STATUS)
+        own = self._console.call(replies.STATUS)
         request = json.dumps({"invite": invite["link"], "addresses": own["advertise"]}).encode() + b"\n"
         issuer: Conversation | None = None
         with ExitStack() as stack:
@@ -477,12 +477,12 @@ class RemoteMachine:
 
     def _connect_directly(self, node: str, announced: Sequence[str], port: int) -> str | None:
         """Connect to the machine's port, and have it announce the public address; returns the one that has answered."""
-        home, host = self._console.home, self._connection.host_name()
-        own = call(home, replies.STATUS)
+        host = self._connection.host_name()
+        own = self._console.call(replies.STATUS)
         is_local = all(address.startswith(("127.", "[::1]")) for address in own["listen"])
         by_ssh = resolve(host, port)
         addresses = [one for one in dict.fromkeys((*by_ssh, *announced)) if dialable(one, loopback=is_local)]
-        connect = partial(call, home, "connect.any", {"node": node, "addresses": addresses})
+        connect = partial(self._console.call, "connect.any", {"node": node, "addresses": addresses})
         try:
             reached = str(connect())
         except NodeError:
@@ -516,11 +516,11 @@ class RemoteMachine:
         """Have the other machines ask about the new one, and ask what they may do on it."""
         console = self._console
         name = shown(added["name"])
-        for note in offer_removal(console, call(console.home, "invite.state", {"id": invite})):
+        for note in offer_removal(console, console.call("invite.state", {"id": invite})):
             console.note(note)
         gaps = self._try("pipe", "--introduce") or {}
         # The new machine says which ones are undecided, but not what they are called.
-        peers = call(console.home, replies.PEERS, {"members": True})
+        peers = console.call(replies.PEERS, {"members": True})
         undecided = [peer for peer in labelled(console, peers) if peer["node"] in gaps.get("undecided", ())]
         labels = {peer["node"]: shown(machine(peer)) for peer in undecided}
         words = {node: self._answered[node] for node in labels if node in self._answered}
@@ -534,7 +534,7 @@ class RemoteMachine:
     def _offer_rights(self, added: Mapping[str, Any], *, has_sandbox: bool) -> bool:
         """Ask once what the two machines may do on each other, and set that; returns whether both got terminals."""
         console = self._console
-        own = call(console.home, replies.STATUS)
+        own = console.call(replies.STATUS)
         here, there = shown(own["node"]["name"]), shown(added["name"])
         rights_there = offered_rights(has_sandbox=has_sandbox)
         rights_here = offered_rights(has_sandbox=own["sandbox"] != "none")
@@ -570,7 +570,7 @@ class RemoteMachine:
 
     def _other_members(self, added: Mapping[str, Any]) -> dict[str, str]:
         """Label the machines that may answer agents here; a yes lets them do that on the new one too."""
-        peers = labelled(self._console, call(self._console.home, replies.PEERS, {"members": True}))
+        peers = labelled(self._console, self._console.call(replies.PEERS, {"members": True}))
         speakers = [peer for peer in peers if "speak" in peer["may"] and peer["name"] != added["name"]]
         return {peer["node"]: shown(machine(peer)) for peer in speakers}
 

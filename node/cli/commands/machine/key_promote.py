@@ -8,12 +8,11 @@ from collections.abc import Callable
 from shlex import quote
 from typing import Any
 
-from mesh.base.errors import MeshError, Refused
+from mesh.base.errors import MeshError
 from mesh.base.ports import READING_ROLES
 from node.base import replies
 from node.base.operations.unheard import machine_label
 from node.base.replies import Name, Reply
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import known_machines
 
@@ -30,12 +29,10 @@ def declare_promote(parser: argparse.ArgumentParser) -> None:
 
 
 def _promote(arguments: argparse.Namespace, console: Console) -> int:
-    plan: Any = call(console.home, "mesh.promote.plan", {"node": arguments.node})
+    plan: Any = console.call("mesh.promote.plan", {"node": arguments.node})
     name = shown(plan["name"])
     if plan.get("already"):
-        return console.show(
-            plan, lambda *_: console.line(f"{name} is already promoted: it can invite, approve, expel and renew")
-        )
+        return console.show_line(plan, f"{name} is already promoted: it can invite, approve, expel and renew")
     if not console.as_json:
         console.note(f"{name} of {shown(plan['owner'])}: {shown(plan['fingerprint'])}")
         console.note("compare this fingerprint with the one that the machine shows, there: hivemesh machine key show")
@@ -45,10 +42,14 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
         )
         if plan["mine"] and set(plan["roles"]).isdisjoint(READING_ROLES):
             console.warn(f"warning: {name} cannot read your sessions, lessons and spending now; as an admin it can")
-    if not console.ask(f"Promote {shown(machine_label(plan, known_machines(console)))}?"):
-        raise Refused(f"{name} was not promoted", reason="needs_yes", hint="to confirm, answer y or add --yes")
-    found: Any = call(console.home, "mesh.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})
-    return console.show(found, lambda *_: console.line(f"promoted {name}"))
+    console.confirm(
+        f"Promote {shown(machine_label(plan, known_machines(console)))}?",
+        f"{name} was not promoted",
+        reason="needs_yes",
+        hint="to confirm, answer y or add --yes",
+    )
+    found: Any = console.call("mesh.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})
+    return console.show_line(found, f"promoted {name}")
 
 
 def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> None:
@@ -56,7 +57,7 @@ def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> Non
     if not console.asks_person():
         return
     try:
-        plan: Any = call(console.home, "mesh.promote.plan", {"node": node})
+        plan: Any = console.call("mesh.promote.plan", {"node": node})
     except MeshError:  # The root key is elsewhere.
         return
     if not plan.get("is_second"):
@@ -73,10 +74,10 @@ def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> Non
             "A second admin gets your owner key, and could remove this machine."
         )
         if console.ask(f"May {name} add and remove machines too?", default=is_mutual):
-            call(console.home, "mesh.promote", {"node": node, "fingerprint": plan["fingerprint"]})
+            console.call("mesh.promote", {"node": node, "fingerprint": plan["fingerprint"]})
             console.note(f"promoted {name}")
         else:
-            call(console.home, replies.MESH_PROMOTE_DECLINE)
+            console.call(replies.MESH_PROMOTE_DECLINE)
             console.note(f"to allow it later: {later}")
     except MeshError as error:
         console.warn(f"warning: {name} was not promoted: {shown(error.message)}; to try again: {later}")
@@ -84,7 +85,7 @@ def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> Non
 
 def _wait_for(console: Console, operation: Name[Reply], wait_s: float, holds: Callable[[Reply], bool]) -> bool:
     until_s = time.monotonic() + wait_s
-    while not holds(call(console.home, operation)):
+    while not holds(console.call(operation)):
         if time.monotonic() > until_s:
             return False
         time.sleep(0.2)

@@ -12,7 +12,6 @@ from typing import Any
 
 from mesh.base.errors import NotRunning, Refused, Usage, write_fault
 from node.base.operations.caller import refuse_agents_here
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.hidden_input import hidden_input
 
@@ -136,11 +135,9 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
         Path(arguments.out).write_text(text)
     except OSError as error:
         raise write_fault(arguments.out, error, hint="choose another file with --out") from None
-    return console.show(
+    return console.show_line(
         {"file": arguments.out, "records": 1},
-        lambda *_: console.line(
-            f"signed; apply it on any machine of the mesh: hivemesh machine key root apply {shown(arguments.out)}"
-        ),
+        f"signed; apply it on any machine of the mesh: hivemesh machine key root apply {shown(arguments.out)}",
     )
 
 
@@ -159,10 +156,10 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
     if len(text) > FILE_BYTES_MAX:
         raise Usage("this file is not signed by the root key", hint="create one: hivemesh machine key root sign")
     try:
-        found = call(console.home, "mesh.root.apply", {"file": text})
+        found = console.call("mesh.root.apply", {"file": text})
     except NotRunning:
         found = _apply_here(text, console)
-    return console.show(found, lambda *_: console.line("applied; this machine passes it on to the other members"))
+    return console.show_line(found, "applied; this machine passes it on to the other members")
 
 
 def _apply_here(text: str, console: Console) -> object:

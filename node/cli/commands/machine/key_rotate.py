@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
-from node.cli.client import ANSWER_S, call
+from node.cli.client import ANSWER_S
 from node.cli.console import Console, shown
 
 TIMEOUT_S_MAX = 3600
@@ -38,18 +38,22 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     timeout_s = parse_duration_s(arguments.timeout)
     if timeout_s > TIMEOUT_S_MAX:
         raise Usage("--timeout is at most 1h", hint="hivemesh machine key rotate --timeout 10m")
-    plan: Any = call(console.home, "mesh.rotate.plan")
+    plan: Any = console.call("mesh.rotate.plan")
     if not console.as_json:
         console.note(f"the present key of {shown(plan['name'])}: {shown(plan['fingerprint'])}")
         if plan["waiting"]:
             console.note("an earlier rotation was not finished; this continues it with the same new key")
-    if not console.ask(f"Replace the key of {shown(plan['name'])}? Its name, roles and grants stay."):
-        raise Refused("the key was not replaced", reason="needs_yes", hint="to confirm, answer y or add --yes")
+    console.confirm(
+        f"Replace the key of {shown(plan['name'])}? Its name, roles and grants stay.",
+        "the key was not replaced",
+        reason="needs_yes",
+        hint="to confirm, answer y or add --yes",
+    )
 
     show = partial(_show_event, console)
     try:
-        found: Any = call(
-            console.home, "mesh.rotate", {"timeout_s": timeout_s}, timeout_s=timeout_s + ANSWER_S, on_event=show
+        found: Any = console.call(
+            "mesh.rotate", {"timeout_s": timeout_s}, timeout_s=timeout_s + ANSWER_S, on_event=show
         )
     except KeyboardInterrupt:
         console.note(
@@ -91,7 +95,7 @@ def _show_event(console: Console, event: Mapping[str, object]) -> None:
 
 def _approve(arguments: argparse.Namespace, console: Console) -> int:
     args: dict[str, object] = {"node": arguments.node, "key": arguments.key}
-    plan: Any = call(console.home, "mesh.approve.plan", args)
+    plan: Any = console.call("mesh.approve.plan", args)
     if not console.as_json:
         console.note(f"{shown(plan['name'])} of {shown(plan['owner'])} requests to replace its key")
         console.note(f"  present  {shown(plan['old_fingerprint'])}")
@@ -99,9 +103,13 @@ def _approve(arguments: argparse.Namespace, console: Console) -> int:
         console.note(
             "a thief of the present key can request this too: compare the new key with the one that the machine shows"
         )
-    if not console.ask(f"Approve the new key of {shown(plan['name'])}?"):
-        raise Refused("the new key was not approved", reason="needs_yes", hint="to confirm, answer y or add --yes")
-    return console.show(call(console.home, "mesh.approve", {**args, "key": plan["fingerprint"]}), _print_approved)
+    console.confirm(
+        f"Approve the new key of {shown(plan['name'])}?",
+        "the new key was not approved",
+        reason="needs_yes",
+        hint="to confirm, answer y or add --yes",
+    )
+    return console.show(console.call("mesh.approve", {**args, "key": plan["fingerprint"]}), _print_approved)
 
 
 def _print_approved(console: Console, found: Any) -> None:

@@ -7,9 +7,7 @@ from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
 from node.base import replies
-from node.base.config.settings import load_settings
 from node.base.peers.rights import SHARED_RIGHTS, in_words
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.shared.right_questions import after_joining, announce, instruct_question, is_managed, undecided_machines
 
@@ -64,7 +62,7 @@ def consent(guests: Sequence[str], account: str = "this account", hosts: Sequenc
 
 def answerable_hosts(console: Console, guest: str = "") -> dict[str, str]:
     """Label the other machines that follow an answer given here, by id; without the guest's namesakes."""
-    gaps: Any = call(console.home, "trust.gaps")
+    gaps: Any = console.call("trust.gaps")
     hosts = gaps["answers_for"]
     return {node: shown(label) for node, label in hosts.items() if shown(label).partition("~")[0] != guest}
 
@@ -77,7 +75,7 @@ def answer_for(console: Console, about: Mapping[str, str], guest: str, hosts: Ma
         if word == "yes" or (word == "choose" and console.ask(instruct_question(guest, host)))
     ]
     no_on = sorted(hosts.keys() - set(yes_on))
-    call(console.home, "trust.change", {**about, "yes_on": yes_on, "no_on": no_on, "trust": word == "yes"})
+    console.call("trust.change", {**about, "yes_on": yes_on, "no_on": no_on, "trust": word == "yes"})
 
 
 def ask_after_join(console: Console) -> None:
@@ -86,7 +84,7 @@ def ask_after_join(console: Console) -> None:
         announce(console, to_inviter=True)
         guests = undecided_machines(console, with_speakers=True)  # A machine may return to its earlier fleet.
         word = console.ask_word(f"Give {consent(list(guests.values()))}? {CHOICES}", "choose")
-        has_sandbox = call(console.home, replies.STATUS)["sandbox"] != "none"
+        has_sandbox = console.call(replies.STATUS)["sandbox"] != "none"
         rights = [right for right in offered_rights(has_sandbox=has_sandbox) if not right.is_by_name]
         if word != "yes":
             rights = choose(console, rights, "", "this machine") if word == "choose" else []
@@ -95,9 +93,9 @@ def ask_after_join(console: Console) -> None:
         for node, guest in guests.items():
             speaks = word == "yes" or (word == "choose" and console.ask(instruct_question(guest, "this machine")))
             words = _answer_about(console, node, speaks=speaks)
-            call(console.home, "trust.change", words | {"untrusted": not speaks and not rights})
-        if "runs" not in load_settings(console.home, console.environ).stated:  # So that `init` does not ask again.
-            call(console.home, "config.set", {"key": "runs", "value": "ask"})
+            console.call("trust.change", words | {"untrusted": not speaks and not rights})
+        if "runs" not in console.read_settings().stated:  # So that `init` does not ask again.
+            console.call("config.set", {"key": "runs", "value": "ask"})
 
 
 def _answer_about(console: Console, node: str, *, speaks: bool) -> dict[str, object]:
@@ -105,7 +103,7 @@ def _answer_about(console: Console, node: str, *, speaks: bool) -> dict[str, obj
     if speaks:
         return {"machine": node, "sessions": "yes"}
     words: dict[str, object] = {"machine": node, "sessions": "no"}
-    settings = load_settings(console.home, console.environ)
+    settings = console.read_settings()
     if any(node.startswith(entry.rpartition("~")[2]) for entry in (*settings.approvers, *settings.answer_from)):
         words["approvals"] = "no"
     return words
@@ -126,18 +124,18 @@ def overridden_settings(settings: Mapping[str, object], chosen: Sequence[Offered
 
 def end_earlier_rights(console: Console, chosen: Sequence[OfferedRight]) -> None:
     """On a new machine, let a no override the settings from before."""
-    trust: Any = call(console.home, "trust.show")
+    trust: Any = console.call("trust.show")
     for key, value in overridden_settings(trust["settings"], chosen).items():
-        changed: Any = call(console.home, replies.CONFIG_SET, {"key": key, "value": value})
+        changed: Any = console.call(replies.CONFIG_SET, {"key": key, "value": value})
         if changed["applied"]:
             console.note(f"changed the earlier setting {key} to {value}")
         else:
             console.warn(f"warning: {key} was given as an option of `up`, and applies until HiveMesh stops")
     if all(right.key != "runs" for right in chosen):
-        gaps: Any = call(console.home, "trust.gaps")
+        gaps: Any = console.call("trust.gaps")
         for node, inherited in gaps.get("inherited", {}).items():
             if "runs" in inherited:  # By a line of the policy, or by that option.
-                call(console.home, "trust.change", {"machine": node, "refused": ["runs"]})
+                console.call("trust.change", {"machine": node, "refused": ["runs"]})
 
 
 def choose(
@@ -174,7 +172,7 @@ def store_answers(
             given.update(_WITH_SESSIONS if "sessions" in given else ())
             words["must_ask"] = "no" if given else None
             words["refused"] = [right for right in inherited if right not in given]
-        call(console.home, "trust.change", words)
+        console.call("trust.change", words)
     except MeshError as error:
         console.warn(f"warning: the earlier rights stay: {shown(error.message)}")
         return False
@@ -199,4 +197,4 @@ def grant(console: Console, rights: Sequence[OfferedRight], guest_id: str, chang
 
 def change_here(console: Console) -> ChangeSetting:
     """Return the function that changes a setting of this machine."""
-    return lambda how, key, value: call(console.home, "config.set", {"how": how, "key": key, "value": value})
+    return lambda how, key, value: console.call("config.set", {"how": how, "key": key, "value": value})

@@ -15,7 +15,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError, Refused
 from node.base import replies
-from node.cli.client import Conversation, NodeError, call, stream
+from node.cli.client import Conversation, NodeError, stream
 from node.cli.commands.machine.key_promote import offer_promotion
 from node.cli.commands.machine.offered_rights import (
     answer_for,
@@ -105,7 +105,7 @@ def _settle_rights(console: Console, screen: _Screen, found: Any) -> str:
     guest_id = found["node"] if is_issuer else screen.issuer_key
     inherited, has_sandbox = None, False
     with after_joining(console):
-        has_sandbox = call(console.home, replies.STATUS)["sandbox"] != "none"
+        has_sandbox = console.call(replies.STATUS)["sandbox"] != "none"
         inherited = inherited_by(console, guest_id) if is_issuer else None
     rights = offered_rights(has_sandbox=has_sandbox)
     if screen.chooses:

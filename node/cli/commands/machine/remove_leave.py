@@ -12,7 +12,6 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base import replies
 from node.base.operations.unheard import machine_label
-from node.cli.client import call
 from node.cli.commands.terminal.rename_kill_remove import confirm_terminals
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import known_machines
@@ -49,8 +48,12 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
     names = ", ".join(removal.name for removal in removals)
     if arguments.keep != ["none"]:
         _ask_who_stays(console, removals)
-    if not console.ask(f"Remove {names} permanently?"):
-        raise Refused(f"{names} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
+    console.confirm(
+        f"Remove {names} permanently?",
+        f"{names} was not removed",
+        reason="needs_yes",
+        hint="to confirm, answer y or add --yes",
+    )
     _remove(console, removals, is_list=len(arguments.nodes) > 1)
     return 0
 
@@ -69,7 +72,7 @@ def _plan_removals(console: Console, names: Sequence[str], keep: Sequence[str] =
     machines, removals = known_machines(console), {}
     for name in names:
         args: dict[str, object] = {"node": name, "keep": list(keep)}
-        plan: Any = call(console.home, "expel.plan", args)
+        plan: Any = console.call("expel.plan", args)
         removals[plan["node"]] = _Removal(shown(machine_label(plan, machines)), args, plan)
     for removal in removals.values():
         removal.plan["issued"] = [issued for issued in removal.plan["issued"] if issued["node"] not in removals]
@@ -105,11 +108,11 @@ def _ask_who_stays(console: Console, removals: Sequence[_Removal]) -> None:
 
 def _remove(console: Console, removals: Sequence[_Removal], *, is_list: bool = False) -> None:
     # Admins go last: the machines that they let in would go with them, and could no longer be named.
-    members = call(console.home, replies.PEERS, {"members": True}) if is_list else []
+    members = console.call(replies.PEERS, {"members": True}) if is_list else []
     admins = {member["node"] for member in members if "admin" in member["roles"]}
     results, removed = [], []
     for removal in sorted(removals, key=lambda removal: removal.plan["node"] in admins):
-        results.append(call(console.home, "expel", removal.args))
+        results.append(console.call("expel", removal.args))
         others = [issued for issued in removal.plan["issued"] if not issued["kept"]]
         removed += [removal.plan, *others]
         if not console.as_json:
@@ -145,7 +148,7 @@ def _name_work(console: Console, going: list[str]) -> None:
     if console.as_json:
         return
     with suppress(MeshError):  # The removal is done all the same.
-        found = call(console.home, replies.TASKS_UNCLAIMED, {"going": going}, timeout_s=None)
+        found = console.call(replies.TASKS_UNCLAIMED, {"going": going}, timeout_s=None)
         if found["tasks"]:
             console.note("work that stays where it ran:")
         for line in unclaimed_lines(found, 10):
@@ -180,7 +183,7 @@ def _print_next_steps(console: Console, results: Sequence[Any]) -> None:
 
 
 def _leave(arguments: argparse.Namespace, console: Console) -> int:
-    found = call(console.home, replies.STATUS)
+    found = console.call(replies.STATUS)
     members = found["mesh"]["members"]
     question = f"Leave the mesh of {members} machines permanently? This machine gets a new key and a mesh of its own."
     if members == 1:
@@ -190,9 +193,9 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
         _name_work(console, [found["node"]["id"]])
     if not confirm_terminals(console, "Leave although they keep running?") or not console.ask(question):
         raise Refused("this machine stays in its mesh", reason="needs_yes", hint="to confirm, answer y or add --yes")
-    console.show(call(console.home, "leave", {"yes": console.yes}), _print_left, members)
+    console.show(console.call("leave", {"yes": console.yes}), _print_left, members)
     with suppress(MeshError):  # The node opens its new mesh, which can cut the first call off.
-        call(console.home, replies.STATUS)
+        console.call(replies.STATUS)
     _offer_lessons(console, ["all"], may_ask=False)
     return 0
 
@@ -201,16 +204,16 @@ def offer_to_leave(console: Console) -> bool:
     """Ask a person whether a removed machine leaves its old fleet; returns whether it has left."""
     if not console.asks_person():
         return False
-    mesh: Any = call(console.home, "mesh.show")
+    mesh: Any = console.call("mesh.show")
     if mesh["members"][0]["state"] != "expelled":
         return False
     question = "This machine was removed from its fleet. Leave that fleet, and pair with a new key?"
     if not console.ask(question) or not confirm_terminals(console, "Leave although they keep running?"):
         return False
     # Without "yes" the node refuses if work is unfinished, and on an admin, which may hold the only root key.
-    call(console.home, "leave")
+    console.call("leave")
     with suppress(MeshError):  # The node opens its new mesh, which can cut the first call off.
-        call(console.home, replies.STATUS)
+        console.call(replies.STATUS)
     return True
 
 

@@ -6,7 +6,6 @@ import argparse
 from shlex import quote
 from typing import Any
 
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import labelled
 from node.cli.table import Column, machine, print_table
@@ -41,7 +40,7 @@ def _as_setting(word: str) -> str:
 
 def _trust(arguments: argparse.Namespace, console: Console) -> int:
     changes = {right: word for right in (*_RIGHTS, "must_ask") if (word := getattr(arguments, right))}
-    found = call(console.home, "trust.change" if changes else "trust.show", {"machine": arguments.node, **changes})
+    found = console.call("trust.change" if changes else "trust.show", {"machine": arguments.node, **changes})
     return console.show(found, _print_rights)
 
 

@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.console import Console, shown
 
 EXIT_CODES = {"updated": 0, "same": 0, "asked": 0, "away": 4, "refused": 5, "too_old": 5}
@@ -44,8 +43,8 @@ def _update(arguments: argparse.Namespace, console: Console) -> int:
 
     args = {"nodes": arguments.nodes, "all": arguments.all, "older": arguments.older}
     try:
-        found: Any = call(
-            console.home, "update", args, timeout_s=None, on_event=partial(_show, console), data=build_wheel().content
+        found: Any = console.call(
+            "update", args, timeout_s=None, on_event=partial(_show, console), data=build_wheel().content
         )
     except KeyboardInterrupt:
         console.note("\nstopped; an update that has started continues, and `hivemesh machine list` shows the versions")
@@ -105,7 +104,7 @@ def _over_ssh(arguments: argparse.Namespace, console: Console) -> int:
     refuse_agents_here("machine update", console.home, creates=False)
     with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection:
         is_changed = RemoteMachine(connection, console).update()
-    return console.show(
+    return console.show_text(
         {"ssh": arguments.ssh, "installed": is_changed},
-        lambda *_: console.text(f"{shown(arguments.ssh)} {'is updated' if is_changed else 'is unchanged'}"),
+        f"{shown(arguments.ssh)} {'is updated' if is_changed else 'is unchanged'}",
     )

@@ -13,7 +13,6 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.operations.protocol import REQUEST_BYTES_MAX
-from node.cli.client import call
 from node.cli.commands.mail.pauses import pauses_in_force
 from node.cli.console import Console, shown
 from node.cli.lists import Listing, filters_of
@@ -136,9 +135,7 @@ def _arguments(console: Console, **args: object) -> dict[str, object]:
 
 
 def _call(console: Console, word: str, **args: object) -> Any:
-    return call(
-        console.home, f"mail.{word}", _arguments(console, **args), timeout_s=ANSWER_S, on_event=console.show_event
-    )
+    return console.call(f"mail.{word}", _arguments(console, **args), timeout_s=ANSWER_S, on_event=console.show_event)
 
 
 def _handoff_lines(arguments: argparse.Namespace) -> list[str]:
@@ -191,7 +188,7 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
         elif not console.as_json:
             console.note(_state_line(event), quotes=True)
 
-    row: Any = call(console.home, "mail.send", args, timeout_s=None if wait_s else ANSWER_S, on_event=tell)
+    row: Any = console.call("mail.send", args, timeout_s=None if wait_s else ANSWER_S, on_event=tell)
     if row.get("redacted"):
         console.warn("something that looks like a secret was removed from the text")
     console.show(row, _print_sent, arguments, text)
@@ -392,11 +389,9 @@ def _print_taken(console: Console, row: Any) -> None:
 
 def _ack(arguments: argparse.Namespace, console: Console) -> int:
     row = _call(console, "ack", message=arguments.message, result=arguments.result)
-    return console.show(row, lambda *_: console.text(_state_line(row)))
+    return console.show_text(row, _state_line(row))
 
 
 def _subscribe(arguments: argparse.Namespace, console: Console) -> int:
     found = _call(console, "subscribe", role=arguments.topic, off=arguments.off)
-    return console.show(
-        found, lambda *_: console.text(f"subscribed to {', '.join(map(shown, found['subscriptions'])) or 'nothing'}")
-    )
+    return console.show_text(found, f"subscribed to {', '.join(map(shown, found['subscriptions'])) or 'nothing'}")

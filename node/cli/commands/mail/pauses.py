@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import Console, shown
 
 _KINDS = {"paused": "pause", "stopped": "stop"}
@@ -18,11 +17,11 @@ def pauses_in_force(console: Console, kind: str | None) -> list[Mapping[str, Any
         return []
     paused = [
         (row, word)
-        for row in call(console.home, replies.FLEET)
+        for row in console.call(replies.FLEET)
         for word in _KINDS
         if word in (row.get("health") or ()) and kind in ("interrupt", _KINDS[word])
     ]
-    sent: Any = call(console.home, "mail.sent", {}) if paused else {}
+    sent: Any = console.call("mail.sent", {}) if paused else {}
     found = []
     for row, word in paused:
         own = (

@@ -9,7 +9,6 @@ from contextlib import suppress
 from typing import Any, cast
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.lists import Listing
 from node.cli.names.resolve import session_named
@@ -53,7 +52,7 @@ def _call(console: Console, word: str, **args: object) -> Any:
     """Call an operation; returns None after it has printed the result as JSON."""
     with suppress(OSError):
         args["cwd"] = os.getcwd()
-    found = call(console.home, f"role.{word}", args, timeout_s=ANSWER_S, on_event=console.show_event)
+    found = console.call(f"role.{word}", args, timeout_s=ANSWER_S, on_event=console.show_event)
     if console.as_json:
         console.json(found)
         return None
@@ -112,8 +111,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 
 def _fetch(console: Console) -> tuple[Any, list[str]]:
     unheard: list[str] = []
-    found: Any = call(
-        console.home,
+    found: Any = console.call(
         "role.list",
         timeout_s=ANSWER_S,
         on_event=lambda event: unheard.extend(cast("list[str]", event.get("unheard", []))),

@@ -6,7 +6,6 @@ import argparse
 from typing import Any
 
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import print_table
 
@@ -35,7 +34,7 @@ def declare_remove(parser: argparse.ArgumentParser) -> None:
 
 
 def _lines(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "gate.lines", {"project": arguments.project}), _print_lines)
+    return console.show(console.call("gate.lines", {"project": arguments.project}), _print_lines)
 
 
 def _print_lines(console: Console, found: Any) -> None:
@@ -45,7 +44,7 @@ def _print_lines(console: Console, found: Any) -> None:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "gate.remove", {"ids": arguments.ids}), _print_removed)
+    return console.show(console.call("gate.remove", {"ids": arguments.ids}), _print_removed)
 
 
 def _print_removed(console: Console, found: Any) -> None:
@@ -54,8 +53,8 @@ def _print_removed(console: Console, found: Any) -> None:
 
 
 def _starter(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "gate.starter", {"project": arguments.project})
-    items = call(console.home, replies.INBOX, {"id": found["id"], "whole_bytes": 1 << 20})
+    found: Any = console.call("gate.starter", {"project": arguments.project})
+    items = console.call(replies.INBOX, {"id": found["id"], "whole_bytes": 1 << 20})
     lines = [line for item in items for line in item["command"].split("\n")]
     if console.as_json:
         console.json(found | {"lines": lines})

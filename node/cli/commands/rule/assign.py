@@ -10,7 +10,6 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.projects.identity import valid_marks
-from node.cli.client import call
 from node.cli.console import Console, counted, shown
 
 
@@ -37,7 +36,7 @@ def _assign(arguments: argparse.Namespace, console: Console) -> int:
     elif not arguments.project or not (arguments.carry or arguments.lessons):
         raise Usage("a repository's id needs --project, and --carry or --lessons", hint="see: hivemesh status")
     args = {"folder": place, "project": arguments.project, "carry": arguments.carry, "lessons": arguments.lessons}
-    found: Any = call(console.home, "project.assign", args)
+    found: Any = console.call("project.assign", args)
     return console.show(found, _print_assigned)
 
 

@@ -20,14 +20,13 @@ from node.base.command_names import shown_spelling
 from node.base.config.file import read_keys
 from node.base.config.gate_rules import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
 from node.base.config.lost_settings import lost_warnings, remember_settings
-from node.base.config.settings import load_settings, parse_setting, remove_from_setting, set_setting
+from node.base.config.settings import parse_setting, remove_from_setting, set_setting
 from node.base.config.shared_rules import FILE, read_shared, travelling_text
-from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.base.projects.work_tree import WorkTree, working_folder
 from node.base.system.files import inner_place, opened_user_folder
 from node.cli.amounts import typed_usd
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.rule.everywhere import (
     Machines,
     ask_machines,
@@ -161,9 +160,9 @@ def warn_unprotected(console: Console) -> None:
     remember_settings(home)
     found = lost_warnings(home)
     with suppress(MeshError):  # Invalid settings are reported as that.
-        settings = load_settings(home, console.environ)
+        settings = console.read_settings()
         plugins = plugins_here(home, settings)
-        has_node = lock_holder(home) is not None  # It asks the agents for their trust itself.
+        has_node = console.has_node()  # It asks the agents for their trust itself.
         for plugin in plugins:
             program = settings.programs[plugin.agent]
             if problem := check_reach(plugin) if has_node else check_in_force(plugin, console.environ, program):
@@ -178,9 +177,9 @@ def _quota_warnings(console: Console, lines: Sequence[str]) -> list[str]:
     """Name the agents that are under a limit of a quota which the node does not know."""
     rules = (parse_rule_untrusted(line) for line in lines if not _fault(line))
     limited = {rule.pairs.get("agent") for rule in rules if rule.action == "limit" and "quota" in rule.pairs}
-    if not limited or lock_holder(console.home) is None:
+    if not limited or not console.has_node():
         return []
-    status: Any = call(console.home, "hold.status", {"here": True})
+    status: Any = console.call("hold.status", {"here": True})
     return [
         f"no quota of {agent} is known here, so under the quota limit its calls ask and its tasks wait. "
         "An API key has no quota, so remove the limit if you use one: see hivemesh spend limit --help"
@@ -303,9 +302,9 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
     if any(parse_rule_untrusted(line).action in ("deny", "ask", "limit") for line in lines):
         print_coverage(console)
     warn_unprotected(console)
-    if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
+    if not console.has_node() and any(parse_rule_untrusted(line).action == "when" for line in lines):
         console.note("notifications are sent only while the node runs: hivemesh up -d")
-    if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "limit" for line in lines):
+    if not console.has_node() and any(parse_rule_untrusted(line).action == "limit" for line in lines):
         console.note("only the node counts; until it runs, calls under a limit ask: hivemesh up -d")
     return 0
 
@@ -397,9 +396,9 @@ def add_rules(lines: list[str], console: Console) -> Iterator[Any]:
 
 
 def _add_some(lines: list[str], console: Console) -> Any:
-    if lock_holder(console.home) is not None:
+    if console.has_node():
         request = {"line": lines[0], "more": lines[1:], "folder": working_folder()}
-        return call(console.home, "rules.add", request, on_event=console.show_event)
+        return console.call("rules.add", request, on_event=console.show_event)
     action, by = parse_rule_untrusted(lines[0]).action, "person"
     try:
         refuse_agents_here(f"rule add {action}", console.home)
@@ -414,8 +413,8 @@ def _add_some(lines: list[str], console: Console) -> Any:
 
 def remove_own_rule(line: str, console: Console) -> Any:
     """Remove a line of the setting, with the node up or down; returns the answer of ``rules remove``."""
-    if lock_holder(console.home) is not None:
-        return call(console.home, "rules.remove", {"line": line, "folder": None}, on_event=console.show_event)
+    if console.has_node():
+        return console.call("rules.remove", {"line": line, "folder": None}, on_event=console.show_event)
     refuse_agents_here("rule remove", console.home)
     with open_change(console) as outcome:
         remove_from_setting(console.home, "rules", line)
@@ -430,7 +429,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     if row["origin"] == "everywhere":
         machines = change_everywhere(console, remove=[row["rule"]])
         found = {"number": row["number"], "rule": row["rule"], "removed": True, "applied": True, "machines": machines}
-        console.show(found, lambda *_: console.text(f"removed: {shown(row['rule'])}"))
+        console.show_text(found, f"removed: {shown(row['rule'])}")
         print_reach(console, machines, "no longer applies to")
         return 0
     if row["origin"] not in ("own", "remembered"):
@@ -440,15 +439,15 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     outcome: Any = {"applied": True}
     if folder is None:
         outcome = remove_own_rule(row["rule"], console)
-    elif lock_holder(home) is not None:
-        outcome = call(home, "rules.remove", {"line": row["rule"], "folder": folder}, on_event=console.show_event)
+    elif console.has_node():
+        outcome = console.call("rules.remove", {"line": row["rule"], "folder": folder}, on_event=console.show_event)
     else:
         refuse_agents_here("rule remove", home)
         end_rule(home.gate_dir, folder, row["rule"])
         write_journal(console, [("rule.removed", masked(row["rule"]))], by="person", repository=folder)
-    console.show(
+    console.show_text(
         {"number": row["number"], "rule": masked(row["rule"]), "removed": True, **outcome},
-        lambda *_: console.text(f"removed: {shown(masked(row['rule']))}"),
+        f"removed: {shown(masked(row['rule']))}",
     )
     console.flush()
     console.note("it applied only to this machine")
@@ -486,10 +485,10 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _import(arguments: argparse.Namespace, console: Console) -> int:
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         refuse_agents_here("rule import", console.home, creates=False)
     else:
-        call(console.home, "rules.import")
+        console.call("rules.import")
     wanted = OWN_FILES if arguments.file is None else (arguments.file,)
     files = [path for name in wanted if os.path.exists(path := os.path.expanduser(name))]
     if not files:
@@ -549,8 +548,8 @@ def _take_setting(part: Part, console: Console) -> Row:
         )
     else:
         state = "added"
-        if lock_holder(home) is not None:
-            call(home, "config.set", {"key": key, "value": text, "how": "set"})
+        if console.has_node():
+            console.call("config.set", {"key": key, "value": text, "how": "set"})
         else:
             refuse_agents_here("rule import", home)
             with open_change(console):

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import Refused
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.console import Console, counted, shown
 
 
@@ -39,11 +39,7 @@ def _instructions(arguments: argparse.Namespace, console: Console) -> int:
 
 def _drill(arguments: argparse.Namespace, console: Console) -> int:
     run = partial(
-        call,
-        console.home,
-        "gate.drill",
-        timeout_s=None,
-        on_event=None if console.as_json else partial(_print_case, console),
+        console.call, "gate.drill", timeout_s=None, on_event=None if console.as_json else partial(_print_case, console)
     )
     try:
         found: Any = run({})

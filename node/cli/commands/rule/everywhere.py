@@ -9,11 +9,9 @@ from typing import Any
 from mesh.base.clock import read_clock
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.shared_rules import changed, read_shared, store_shared, why_local
-from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.base.projects.clones import read_clones
 from node.base.projects.work_tree import working_folder
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import named_by_label
 from node.cli.shared.node.offline_change import open_change, write_journal
@@ -56,9 +54,9 @@ def change_everywhere(console: Console, add: Sequence[str] = (), remove: Sequenc
                 f"no repository named {project} is known yet, so a clone with another name is not covered; "
                 "to fix that, repeat this in its folder"
             )
-    if lock_holder(home) is not None:
-        found: Any = call(
-            home, "rules.everywhere", {"add": list(add), "remove": list(remove), "folder": working_folder()}
+    if console.has_node():
+        found: Any = console.call(
+            "rules.everywhere", {"add": list(add), "remove": list(remove), "folder": working_folder()}
         )
         return list(found)
     refuse_agents_here("rule everywhere", home)
@@ -71,9 +69,9 @@ def change_everywhere(console: Console, add: Sequence[str] = (), remove: Sequenc
 
 def ask_machines(console: Console, lines: Sequence[str]) -> Machines:
     """Return where some lines for all machines hold."""
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         return None
-    found: Any = call(console.home, "rules.machines", {"lines": list(lines), "folder": working_folder()})
+    found: Any = console.call("rules.machines", {"lines": list(lines), "folder": working_folder()})
     return list(found)
 
 

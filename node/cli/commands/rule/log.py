@@ -16,7 +16,6 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.names import typed_project
-from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.names.resolve import session_named
 from node.cli.since import parse_since_ms
@@ -73,10 +72,8 @@ def chosen(
         raise Usage("--pid must be the id of a process")
     if arguments.session == "":
         raise Usage("--session needs the start of an id", hint="list the sessions: hivemesh fleet --all")
-    allowed: Any = call(
-        console.home,
-        "gate.decisions",
-        {"project": None if arguments.project is None else typed_project(arguments.project)},
+    allowed: Any = console.call(
+        "gate.decisions", {"project": None if arguments.project is None else typed_project(arguments.project)}
     )
     session = arguments.session and shown(session_named(console, arguments.session))
     wanted = DecisionFilter(since_ms, allowed["project"], session, arguments.pid)

@@ -6,10 +6,8 @@ import argparse
 from typing import Any
 
 from mesh.base.names import typed_project
-from node.base.config.settings import load_settings, set_setting
-from node.base.home.lock import lock_holder
+from node.base.config.settings import set_setting
 from node.base.operations.caller import agents_behind_me, read_makers, refuse_agents_here
-from node.cli.client import call
 from node.cli.commands.rule.suggest import mention_new
 from node.cli.console import Console, counted, shown
 
@@ -32,18 +30,18 @@ def register(parser: argparse.ArgumentParser) -> None:
 def show_status(arguments: argparse.Namespace, console: Console) -> int:
     """Print the mode."""
     project = "" if arguments.project is None else typed_project(arguments.project)
-    if lock_holder(console.home) is not None:
-        return _print(console, call(console.home, "gate.status", {"project": arguments.project}))
+    if console.has_node():
+        return _print(console, console.call("gate.status", {"project": arguments.project}))
     from node.learning.gate.accepted_lines import Lines
 
-    found = Lines(console.home.gate_dir).status(project, load_settings(console.home, console.environ).gate_mode)
+    found = Lines(console.home.gate_dir).status(project, console.read_settings().gate_mode)
     return _print(console, found if agents_behind_me() <= read_makers(console.home) else found | {"projects": {}})
 
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:
     project = "" if arguments.project is None else typed_project(arguments.project)
-    if lock_holder(console.home) is not None:
-        return _print(console, call(console.home, "gate.mode", {"mode": arguments.mode, "project": arguments.project}))
+    if console.has_node():
+        return _print(console, console.call("gate.mode", {"mode": arguments.mode, "project": arguments.project}))
     from node.cli.shared.node.offline_change import open_change
     from node.learning.gate.accepted_lines import Lines
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from node.cli.client import call
 from node.cli.console import Console, shown
 
 
@@ -15,7 +14,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _test(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "notify.test")
+    found: Any = console.call("notify.test")
     if console.as_json:
         console.json(found)
     else:

@@ -15,7 +15,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped_exactly
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.rule.log import chosen, declare_filter, print_decisions
 from node.cli.console import Console, shown
 from node.cli.table import local_time
@@ -46,7 +46,7 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage("the right answer is missing", hint="hivemesh rule review ID allow|deny")
         _judge(console, arguments.decision, arguments.verdict)
         return 0
-    call(console.home, "gate.review")
+    console.call("gate.review")
     found = chosen(arguments, console, newest_first=True)
     waiting = (
         one for one in found if one["decision"] and not one["forgotten"] and (arguments.all or needs_review(one))
@@ -66,7 +66,7 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
 
 def _judge(console: Console, decision: str, verdict: str) -> str:
     """Store the user's verdict and print its effects; returns ``corrected`` or ``confirmed``."""
-    found: Any = call(console.home, "gate.review", {"decision": decision, "verdict": verdict})
+    found: Any = console.call("gate.review", {"decision": decision, "verdict": verdict})
     word = "corrected" if found["corrected"] else "confirmed"
     if console.as_json:
         console.json(found)

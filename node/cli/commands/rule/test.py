@@ -11,9 +11,6 @@ from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Usage
 from node.base.agents.registry import DEFAULT, names_with
-from node.base.config.settings import load_settings
-from node.base.home.lock import lock_holder
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.hooks.gate.call import input_for
@@ -61,7 +58,7 @@ def compiled_rules(console: Console) -> dict[str, Any] | None:
         Usage, Damaged: The settings are invalid.
     """
     home = console.home
-    compiled = compile_settings(home, load_settings(home, console.environ))
+    compiled = compile_settings(home, console.read_settings())
     in_force = read_compiled(home.gate_dir)
     if in_force == compiled or not os.path.isdir(home.gate_dir):
         return compiled
@@ -71,7 +68,7 @@ def compiled_rules(console: Console) -> dict[str, Any] | None:
         else "the hook does not have your last edit of config.toml"
     )
     console.warn(
-        f"warning: {fault}; to write it again: hivemesh {'up -d' if lock_holder(home) is None else 'config reload'}"
+        f"warning: {fault}; to write it again: hivemesh {'up -d' if not console.has_node() else 'config reload'}"
     )
     return None if in_force is None else compiled
 
@@ -114,11 +111,11 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
 def _evidence(arguments: argparse.Namespace, console: Console, found: dict[str, Any]) -> dict[str, Any]:
     """Ask the node for the fields of the learned part; without a node there is none, as at a real prompt."""
     nothing: dict[str, Any] = {"mode": None, "advice": None, "examples": []}
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         return nothing
     args = {name: getattr(arguments, name) for name in ("agent", "session", "tool", "subject")}
     try:
-        learned: Any = call(console.home, "gate.ask", args | {"cwd": current_folder(), "verdict": found["verdict"]})
+        learned: Any = console.call("gate.ask", args | {"cwd": current_folder(), "verdict": found["verdict"]})
     except MeshError as error:
         console.warn(f"warning: lessons are left out: {shown(error.message)}")
         return nothing

@@ -10,7 +10,7 @@ import termios
 import time
 
 from node.base import replies
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.inbox.answer import ANSWER_BYTES_MAX
 from node.cli.commands.inbox.item_text import quoted_text
 from node.cli.console import Console, columns_of, shown
@@ -96,7 +96,7 @@ class PromptsInPlace:
         if answer is None:
             return
         try:
-            call(self._console.home, "answer", {"id": item["id"], "digest": item["digest"], **answer})
+            self._console.call("answer", {"id": item["id"], "digest": item["digest"], **answer})
         except NodeError as error:
             hint = error.hint
             if error.reason == "needs_yes":

@@ -8,7 +8,7 @@ import shlex
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.cli.client import call, stream
+from node.cli.client import stream
 from node.cli.commands.run.follow import end, follow, note_arguments
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
@@ -204,7 +204,7 @@ def _names_several(arguments: argparse.Namespace, console: Console) -> bool:
         return True
     if "," not in arguments.node:
         return False
-    names: Any = call(console.home, "run.names", {"node": arguments.node})
+    names: Any = console.call("run.names", {"node": arguments.node})
     if len(names) == 1:
         arguments.node = names[0]
     return len(names) > 1
@@ -415,7 +415,7 @@ def value_here(name: str, console: Console) -> str:
 
 def variables_of(task: str, console: Console) -> replies.TaskArgs:
     """Return the present values of the variables that a task was started with; the earlier values are not stored."""
-    names = call(console.home, replies.TASK, {"task": task}).get("env")
+    names = console.call(replies.TASK, {"task": task}).get("env")
     return {"env": [f"{name}={value_here(name, console)}" for name in names]} if names else {}
 
 
@@ -433,7 +433,7 @@ def _end_or_detach(task: replies.Task, console: Console, args: replies.TaskArgs)
         return end(task, console, tree=args.get("tree"))
     if args.get("tree") and not task["tree"]:
         console.note(NO_FILES)
-    return console.show(task, lambda *_: console.line(shown(task["task"])))
+    return console.show_line(task, shown(task["task"]))
 
 
 def _submit(console: Console, operation: replies.Contract[replies.Task], args: replies.TaskArgs) -> replies.Task:

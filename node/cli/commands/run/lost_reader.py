@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from mesh.base.errors import MeshError
 from node.base import replies
 from node.base.operations.protocol import FINAL
-from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
 
 END_WAIT_S = 0.5
@@ -58,7 +57,7 @@ def _wait_for_end(console: Console, task_id: str, deadline_s: float) -> replies.
 def _ask(console: Console, operation: replies.Contract, task_id: str) -> replies.Task:
     """Call an operation that returns a task; empty if the node does not answer."""
     try:
-        task: replies.Task = call(console.home, operation, {"task": task_id})
+        task: replies.Task = console.call(operation, {"task": task_id})
     except MeshError:
         return {}
     return task

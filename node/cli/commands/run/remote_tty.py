@@ -19,7 +19,7 @@ from node.base import replies
 from node.base.operations.protocol import DATA_BYTES_MAX
 from node.base.system.late_keys import BEAT_S, LATE_MS, KeySender, Stamp, steady_ms
 from node.base.system.tty_frames import CELLS_MAX, KEYS_BYTES_MAX, REASONS, WINDOW_BYTES, TtyFrame
-from node.cli.client import Conversation, NodeGone, call, connect, request_line, stream
+from node.cli.client import Conversation, NodeGone, connect, request_line, stream
 from node.cli.commands.run.follow import Detached, print_event, resume
 from node.cli.commands.run.install_output import InstallOutput
 from node.cli.commands.terminal.local_terminal import LocalTerminal, open_local_terminal
@@ -71,7 +71,7 @@ def follow_tty(console: Console, args: Mapping[str, object]) -> replies.Task:
     except (KeyboardInterrupt, SystemExit):
         if viewer.known:
             with suppress(MeshError):
-                call(console.home, replies.CANCEL, {"task": viewer.known["task"]})
+                console.call(replies.CANCEL, {"task": viewer.known["task"]})
         if viewer.escaped:
             raise Detached("left the command; it is cancelled as soon as its machine can be reached") from None
         raise

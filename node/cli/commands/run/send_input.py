@@ -18,7 +18,7 @@ from queue import Empty, SimpleQueue
 from mesh.base.errors import MeshError
 from node.base import replies
 from node.base.operations.protocol import DATA_BYTES_MAX
-from node.cli.client import call, connect, request_line
+from node.cli.client import connect, request_line
 from node.cli.console import Console
 
 TYPE_CHECKING = False
@@ -68,7 +68,7 @@ class InputSender(threading.Thread):
                     self._send(connection)
             except _Unreadable as error:
                 self._console.warn(f"hivemesh: standard input cannot be read ({error}); cancelling the task")
-                call(self._console.home, replies.CANCEL, {"task": self._task})
+                self._console.call(replies.CANCEL, {"task": self._task})
                 return
             except (MeshError, OSError, ValueError):
                 # The other thread reports a node that is gone, and ends the process.

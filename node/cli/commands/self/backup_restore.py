@@ -11,9 +11,8 @@ from typing import IO, TYPE_CHECKING, Any
 
 from mesh.base.errors import MeshError, Refused, Usage
 from node import VERSION
-from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.self.passphrase import VARIABLE, read_passphrase
 from node.cli.console import Console, age, counted, shown, size
 from node.cli.set_aside import print_set_aside
@@ -62,7 +61,7 @@ def refuse_agents(console: Console, operation: str) -> Any:
     """Refuse an agent, also where the node is down or broken; returns the node's answer to the operation, or None."""
     refuse_agents_here(operation.replace(".", " "), console.home, creates=False)
     try:
-        return call(console.home, operation, timeout_s=NODE_S)
+        return console.call(operation, timeout_s=NODE_S)
     except MeshError as error:
         if isinstance(error, NodeError) and error.reason in ("agent_caller", "caller_unknown"):
             raise
@@ -120,10 +119,9 @@ def _backup(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _machine_name(console: Console) -> str:
-    from node.base.config.settings import load_settings
 
     try:
-        return load_settings(console.home, console.environ).name
+        return console.read_settings().name
     except MeshError:
         return "machine"
 
@@ -144,8 +142,12 @@ def _target(console: Console, stated: str | None, name: str) -> Path:
     if os.path.lexists(target):
         if read_plain(target, len(MAGIC)) not in (MAGIC, b""):
             raise Refused(f"{target} exists, and is a link or no backup", reason="exists", hint="name another file")
-        if not console.ask(f"Replace the backup {shown(target)}?"):
-            raise Refused("nothing was written", reason="needs_yes", hint="name another file, or a folder")
+        console.confirm(
+            f"Replace the backup {shown(target)}?",
+            "nothing was written",
+            reason="needs_yes",
+            hint="name another file, or a folder",
+        )
     return target
 
 
@@ -159,8 +161,8 @@ def _record(console: Console, is_running: bool, count: int, *, owner_key: bool, 
     fields = {"bytes": count, "owner_key": owner_key, "root_key": root_key}
     with suppress(MeshError):
         if is_running:
-            call(console.home, "backup", fields, timeout_s=NODE_S)
-        elif lock_holder(console.home) is None:
+            console.call("backup", fields, timeout_s=NODE_S)
+        elif not console.has_node():
             with closing(Database(console.home.journal_db, store.SCHEMA)) as database:
                 database.write_now(store.append, [store.Entry(time.time_ns() // 1_000_000, "backup.made", fields)])
 
@@ -209,7 +211,7 @@ def _restore(arguments: argparse.Namespace, console: Console) -> int:
     with _open_backup(arguments.file) as file:
         try:
             read_header_untrusted(file)
-            if not arguments.check and lock_holder(home) is not None:
+            if not arguments.check and console.has_node():
                 raise Refused(
                     "the node runs, and a restore replaces its files",
                     reason="already_running",
@@ -287,11 +289,10 @@ def _confirm(console: Console, found: dict[str, Any]) -> None:
 
 def _apply_rules(console: Console) -> None:
     """Give the restored rules to hooks that are installed, which decide without the node."""
-    from node.base.config.settings import load_settings
     from node.hooks.rules_file import write_rules_file
 
     try:
-        settings = load_settings(console.home, console.environ)
+        settings = console.read_settings()
         if os.path.exists(f"{console.home.gate_dir}/rules.json"):
             write_rules_file(console.home, settings)
     except MeshError as error:

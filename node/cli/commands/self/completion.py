@@ -57,7 +57,7 @@ def _completion(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.tail is not None:
         return _suggest(arguments.shell, arguments.tail, console)
     script = SCRIPTS[arguments.shell]
-    return console.show({"shell": arguments.shell, "script": script}, lambda *_: console.line(script.rstrip()))
+    return console.show_line({"shell": arguments.shell, "script": script}, script.rstrip())
 
 
 def _suggest(shell: str, words: list[str], console: Console) -> int:

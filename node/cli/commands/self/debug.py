@@ -12,7 +12,6 @@ from functools import partial
 
 from mesh.base.errors import OurFault, Refused, write_fault
 from node.base.system.program import command_line
-from node.cli.client import call
 from node.cli.commands.self.backup_restore import NODE_S, refuse_agents
 from node.cli.console import Console, shown, size
 
@@ -38,12 +37,9 @@ def _bundle(arguments: argparse.Namespace, console: Console) -> int:
         target = os.path.join(target, f"hivemesh-debug-{time.strftime('%Y%m%d-%H%M%S')}.json")
     if arguments.file != "-" and os.path.lexists(target):
         raise Refused(f"{target} exists", reason="exists", hint="name another file")
-    bundle = collect(
-        console.home, console.environ, partial(call, console.home, timeout_s=NODE_S), partial(_doctor, console)
-    )
+    bundle = collect(console.home, console.environ, partial(console.call, timeout_s=NODE_S), partial(_doctor, console))
     if arguments.file == "-":
-        console.json(bundle) if console.as_json else console.line(_text(bundle))
-        return 0
+        return console.show_line(bundle, _text(bundle))
     data = f"{_text(bundle)}\n".encode()
     try:
         with open(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:

@@ -7,10 +7,9 @@ import os
 from shlex import quote
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from node.base.projects.work_tree import working_folder
 from node.base.storage.disk_budget import LARGE_BYTES, REMOVALS
-from node.cli.client import call
 from node.cli.commands.status import usage_line
 from node.cli.console import Console, counted, shown, size
 from node.cli.names.labels import named_by_label
@@ -74,7 +73,7 @@ def _disk(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _call(console: Console, operation: str, args: dict[str, Any]) -> Any:
-    answer: Any = call(console.home, operation, args, timeout_s=WAIT_S)
+    answer: Any = console.call(operation, args, timeout_s=WAIT_S)
     if not console.as_json:
         answer["machines"] = named_by_label(console, answer["machines"])
     return answer
@@ -85,7 +84,7 @@ def _print_rows(console: Console, rows: list[Any]) -> None:
         (row["kind"], row["project"], row["count"], f"{size(row['bytes'])}B", _ABOUT.get(row["kind"], ""))
         for row in rows
     ]
-    print_table(console, _HEADS, cells, empty="")
+    print_table(console, _HEADS, cells)
 
 
 def _warn_missing(console: Console, answer: Any, consequence: str = "") -> None:
@@ -124,7 +123,7 @@ def _print_deleted(console: Console, answer: Any) -> None:
         if number:
             console.line()
         console.line(f"{shown(machine['name'])}:")
-        print_table(console, _DELETED_HEADS, list(map(_deleted_cells, entries)), empty="")
+        print_table(console, _DELETED_HEADS, list(map(_deleted_cells, entries)))
     _warn_missing(console, answer)
     if hidden:
         console.note(f"for {hidden} more: hivemesh self disk --deleted --verbose")
@@ -200,8 +199,10 @@ def _delete_file(console: Console, args: dict[str, Any], *, is_dry: bool) -> int
             _print_staying(console, answer)
         has_caches = any(not row["only_copies"] for machine in machines for row in _going(machine))
         caches = ", and these caches as a whole" if has_caches else ""
-        if not console.ask(f"Delete {shown(answer['file'])} from these copies{caches}? Undo cannot bring it back."):
-            raise Refused("nothing was deleted", reason="declined")
+        console.confirm(
+            f"Delete {shown(answer['file'])} from these copies{caches}? Undo cannot bring it back.",
+            "nothing was deleted",
+        )
         answer = _call(console, "space.delete_file", args | {"confirmed": True})
     return console.show(answer | {"dry_run": is_dry}, _print_remains)
 

@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import NotRunning, OurFault, PortTaken, Usage
-from node.cli.client import call
 from node.cli.console import Console, shown
 
 HOST, PORT = "127.0.0.1", 9464
@@ -30,7 +29,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _read(console: Console) -> str:
-    found: Any = call(console.home, "metrics")
+    found: Any = console.call("metrics")
     return str(found["text"])
 
 
@@ -75,6 +74,6 @@ def _serve(address: str, console: Console) -> None:
         raise OurFault(f"{wanted} cannot be used: {error.strerror}") from None
     with exporter:
         url = f"http://{Endpoint(wanted.host, exporter.port)}/metrics"
-        console.json({"url": url}) if console.as_json else console.line(f"serving {url} until Ctrl-C")
+        console.show_line({"url": url}, f"serving {url} until Ctrl-C")
         console.flush()
         exporter.serve_forever(poll_interval=3600)

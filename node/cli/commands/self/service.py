@@ -20,7 +20,6 @@ from node.base import replies
 from node.base.agents.all_records import FOLDER_VARIABLES, PROGRAMS
 from node.base.config.addresses import is_loopback
 from node.base.config.file import Value
-from node.base.config.settings import load_settings
 from node.base.home.lock import lock_holder, make_home, write_note
 from node.base.home.paths import Home
 from node.base.home.service_proxy import store_proxy
@@ -104,7 +103,7 @@ def install_service(console: Console, *, system: bool = False) -> Service:
         LaunchDaemon(_name(console.home), console.environ) if system else find_service(console.home, console.environ)
     )
     _set_up(console, service)
-    if lock_holder(console.home) is None and _run_by_service(console, service) is None:
+    if not console.has_node() and _run_by_service(console, service) is None:
         console.warn("warning: the service did not start the node; `hivemesh up -d` shows why")
     _keep_after_logout(console, service)
     return service
@@ -209,7 +208,7 @@ def _run_by_service(console: Console, service: Service) -> dict[str, Any] | None
         time.sleep(0.2)
     while time.monotonic() < began_s + READY_S:
         try:
-            status = call(console.home, replies.STATUS)
+            status = console.call(replies.STATUS)
             facts = {key: status[key] for key in ("listen", "advertise", "api", "warnings")}
             return {"name": status["node"]["name"], "fingerprint": status["node"]["fingerprint"], **facts}
         except MeshError:
@@ -233,7 +232,7 @@ def start_in_background(console: Console, overrides: Mapping[str, Value]) -> dic
         MeshError: The node could not start; see :func:`run_in_background`.
     """
     service = find_service(console.home, console.environ)
-    if overrides or lock_holder(console.home) is not None or not service.file.exists():
+    if overrides or console.has_node() or not service.file.exists():
         return run_in_background(console, overrides)
     if isinstance(service, LaunchDaemon) and not service.available().works:
         console.warn(
@@ -245,7 +244,7 @@ def start_in_background(console: Console, overrides: Mapping[str, Value]) -> dic
 
 def start_node(console: Console, *, names_service: bool = True) -> None:
     """Start this machine's node in the background if none runs, and print a note about it."""
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         facts = start_in_background(console, {})
         note = f"started this machine's node in the background ({shown(facts['name'])}); `hivemesh down` stops it"
         if names_service and not find_service(console.home, console.environ).file.exists():
@@ -261,7 +260,7 @@ def start_first_node(console: Console) -> None:
 
 def note_network(console: Console) -> None:
     """On a new machine, say what the network will see of its node."""
-    settings = load_settings(console.home, console.environ)
+    settings = console.read_settings()
     if not console.home.identity_dir.exists() and not all(is_loopback(endpoint.host) for endpoint in settings.listen):
         console.note(f"HiveMesh listens on the network{', and announces itself there' if settings.discovery else ''}.")
 
@@ -439,7 +438,7 @@ def check_service(console: Console) -> Check:
 def _is_relay(console: Console) -> bool:
     """Return whether the running node is only a relay, at which nobody logs in."""
     try:
-        status = call(console.home, replies.STATUS, timeout_s=2)
+        status = console.call(replies.STATUS, timeout_s=2)
     except MeshError:
         return False
     return bool(status["mesh"]["roles"] == ["relay"])

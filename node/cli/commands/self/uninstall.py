@@ -14,7 +14,7 @@ from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.readonly_db import read_once
 from node.base import replies
 from node.base.agents.registry import names_with, title_of
-from node.base.config.settings import default_settings, load_settings
+from node.base.config.settings import default_settings
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
 from node.base.projects.work_tree import working_folder
@@ -52,7 +52,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 def _uninstall(arguments: argparse.Namespace, console: Console) -> int:
     home = console.home
     try:
-        plugins = plugins_of(console, load_settings(home, console.environ))
+        plugins = plugins_of(console, console.read_settings())
     except Usage:  # Invalid settings must not keep anybody from uninstalling.
         plugins = plugins_of(console, default_settings(home, console.environ))
     refuse_agents("self uninstall", home, plugins)
@@ -165,12 +165,12 @@ def _leave(console: Console) -> dict[str, object]:
     home = console.home
     console.note(f"Leaving the fleet; this waits up to {LINK_S:.0f} s for another machine.")
     try:
-        if lock_holder(home) is None:
+        if not console.has_node():
             start_node(console, ("--runs", "off", "--api", "off"))
         deadline = time.monotonic() + LINK_S
         while not _has_link(home) and time.monotonic() < deadline:
             time.sleep(_LOOK_S)
-        left: Any = call(home, "leave", {"yes": True}, timeout_s=_REOPEN_S)
+        left: Any = console.call("leave", {"yes": True}, timeout_s=_REOPEN_S)
     except MeshError as error:
         if getattr(error, "reason", "") == "agent_caller":
             raise

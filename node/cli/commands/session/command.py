@@ -12,7 +12,7 @@ from typing import Any, cast
 
 from mesh.base.errors import MeshError
 from node.base import replies
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.fleet.command import answer_hint
 from node.cli.commands.session.turns import turn_lines
 from node.cli.console import Console, counted, shown
@@ -78,7 +78,7 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 def _context(arguments: argparse.Namespace, console: Console) -> int:
     named = session_named(console, arguments.id)
     found = with_any_name(
-        console, "session context", named, lambda id_: call(console.home, "session.context", {"session": id_})
+        console, "session context", named, lambda id_: console.call("session.context", {"session": id_})
     )
     return console.show(found, _print_context)
 
@@ -111,12 +111,12 @@ def _show_session(arguments: argparse.Namespace, console: Console, named: str) -
     if arguments.turns or arguments.subagent:
         _print_turns(console, {"session": named, "subagent": arguments.subagent})
         return 0
-    found = call(console.home, replies.SESSION_SHOW, {"session": named})
+    found = console.call(replies.SESSION_SHOW, {"session": named})
     if console.as_json:
         if "recent" not in found:
             found["recent"] = None
             with suppress(MeshError):
-                found["recent"] = call(console.home, "session.recent", {"session": found["session"]})
+                found["recent"] = console.call("session.recent", {"session": found["session"]})
         console.json(found)
         return 0
     (found,) = labelled(console, [found])
@@ -156,21 +156,21 @@ def _pause_fields(console: Console, state: replies.Session) -> Iterator[tuple[st
     if "at_limit" in state["health"]:
         yield "paused", console.advice("by a spending limit; to allow more: hivemesh inbox")
     with suppress(MeshError):
-        held: Any = call(console.home, "hold.status", {"brief": True})
+        held: Any = console.call("hold.status", {"brief": True})
         for hold in held["holds"]:
             if hold["session"] == state["session"]:
                 yield "paused", f"by {hold['by']}" + (f": {hold['reason']}" if hold["reason"] else "")
                 yield "to go on", console.advice(f"hivemesh session resume {quote(str(state['session'])[:13])}")
-        context: Any = call(console.home, "session.context", {"session": state["session"]})
+        context: Any = console.call("session.context", {"session": state["session"]})
         for pause in context["pauses"]:
             if pause["source"] != "hold":
                 yield "stopped" if pause["stop"] else "paused", pause["reason"]
 
 
 def _print_turns(console: Console, args: Mapping[str, object]) -> None:
-    turns: Any = call(console.home, "session.turns", args)
+    turns: Any = console.call("session.turns", args)
     for part in (part for turn in turns for part in turn["parts"] if console.verbose and "output" in part):
-        whole: Any = call(console.home, "session.turns", {**args, "output": part.pop("output")})
+        whole: Any = console.call("session.turns", {**args, "output": part.pop("output")})
         part["result"] = whole[0]["parts"][0]["result"]
     if console.as_json:
         console.json(turns)

@@ -9,7 +9,7 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import Refused
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.any_name import with_any_name
 
@@ -45,7 +45,7 @@ def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str,
     args |= {flag: console.yes for flag, _ in questions.values()}
     while True:
         try:
-            found: Any = call(console.home, operation, args, timeout_s=None, on_event=console.show_event)
+            found: Any = console.call(operation, args, timeout_s=None, on_event=console.show_event)
         except NodeError as refusal:
             if refusal.reason not in questions or not console.may_ask():
                 raise

@@ -8,7 +8,6 @@ from shlex import quote
 from typing import Any
 
 from node.base.operations.unheard import absent_labels, unheard_note
-from node.cli.client import call
 from node.cli.commands.session.record.command import period_of
 from node.cli.console import Console, shown
 from node.cli.names.labels import known_machines, named_by_label
@@ -28,7 +27,7 @@ def search(arguments: argparse.Namespace, console: Console) -> int:
         "machine": arguments.machine,
         **period_of(arguments.since, arguments.until),
     }
-    return console.show(call(console.home, "session.search", args), _print_found)
+    return console.show(console.call("session.search", args), _print_found)
 
 
 def _print_found(console: Console, found: Any) -> None:

@@ -12,7 +12,6 @@ from typing import Any
 from mesh.base.errors import MeshError, Usage
 from mesh.base.names import base32
 from node.base.projects.work_tree import working_folder
-from node.cli.client import call
 from node.cli.commands.share.remove_outsider import ProjectLinks
 from node.cli.console import Console, counted, shown
 from node.cli.lists import Listing, fields
@@ -90,7 +89,7 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
         "name": arguments.name,
         "tool_output": arguments.tool_output,
     }
-    found: Any = call(console.home, "share.watch", asked, on_event=console.show_event)
+    found: Any = console.call("share.watch", asked, on_event=console.show_event)
     console.show(found, _print_link)
     if found["further"]:
         console.warn(shown(f"warning: the address works only here, because {found['further']}"))
@@ -121,8 +120,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
             "share needs --with PERSON",
             hint="hivemesh share add PROJECT --with PERSON, hivemesh share add ID --watch 1h, or: hivemesh share list",
         )
-    found: Any = call(
-        console.home,
+    found: Any = console.call(
         "share",
         {"project": arguments.subject, "person": arguments.person, "see": arguments.see, "folder": working_folder()},
         on_event=console.show_event,
@@ -158,7 +156,7 @@ def _print_shared(console: Console, found: Any) -> None:
 
 def _unshare(arguments: argparse.Namespace, console: Console) -> int:
     try:
-        found: Any = call(console.home, "unshare", {"project": arguments.subject, "person": arguments.person})
+        found: Any = console.call("unshare", {"project": arguments.subject, "person": arguments.person})
     except MeshError as error:
         if error.kind != Usage.kind:
             raise
@@ -207,7 +205,7 @@ def _print_unshared(console: Console, found: Any, pending: str, arguments: argpa
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    SHARES.show(console, arguments, lambda: (call(console.home, "share.list"), ()), _print_shares)
+    SHARES.show(console, arguments, lambda: (console.call("share.list"), ()), _print_shares)
     if not console.as_json:
         _print_outsiders(console)
     return 0
@@ -215,7 +213,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_outsiders(console: Console) -> None:
     """Tell of outsiders' tokens, since whoever asks what is shared must not miss them."""
-    tokens: Any = call(console.home, "access.list")
+    tokens: Any = console.call("access.list")
     if projects := [one["project"] for one in tokens if one.get("state") == "active"]:
         held = f"outsiders have {counted(len(projects), 'token')} for {', '.join(sorted(set(projects)))}"
         console.text(console.advice(f"{shown(held)}; to list them: hivemesh share list --outsider"))
@@ -243,7 +241,7 @@ def _print_shares(console: Console, found: Any) -> None:
     if rows and links:
         console.line()
     if links:
-        print_table(console, _LINK_HEADS, links, empty="")
+        print_table(console, _LINK_HEADS, links)
     if any(one["state"] == "suspended" for one in found):
         console.note(
             "suspended: this machine was restored from a backup. Link it to another machine of yours, "

@@ -17,7 +17,6 @@ from urllib.parse import urlsplit
 from mesh.base.errors import MeshError
 from mesh.base.printable import first_few
 from mesh.discovery.interfaces import read_addresses
-from node.base.config.settings import load_settings
 from node.cli.commands.share.index.build import build_command
 from node.cli.commands.share.index.local_grants import active_here, publication_of
 from node.cli.console import Console, age, counted, shown
@@ -88,7 +87,7 @@ def warn_unanswered(console: Console, url: str) -> None:
     if recorded is None or recorded.url != url:
         return
     with suppress(MeshError, OSError):  # The token is out, so a failed check must not fail the command.
-        if lost := lost_address(load_settings(console.home, console.environ), recorded, read_addresses()):
+        if lost := lost_address(console.read_settings(), recorded, read_addresses()):
             cause = f"this machine no longer has the address {lost}; see: hivemesh status"
         elif not is_served(console.home.grants_db.parent):
             cause = "it is not running; see: hivemesh status"

@@ -7,7 +7,6 @@ from typing import Any
 from mesh.base.names import base32
 from mesh.base.printable import first_few
 from node.base.operations.caller import refuse_agents_here
-from node.cli.client import call
 from node.cli.commands.share.index.local_grants import active_here
 from node.cli.commands.share.link_checks import NAMED_MAX, TOPS_MAX
 from node.cli.console import Console, counted, shown
@@ -56,7 +55,7 @@ def _name_readers(console: Console, project: str) -> None:
     links = [row.label or base32(row.grant) for row in active_here(console) if row.project == project]
     if links:
         console.warn(f"Existing links would get them too: {shown(first_few(links, NAMED_MAX))}")
-    shares: Any = call(console.home, "share.list")
+    shares: Any = console.call("share.list")
     people = [one["person"] for one in shares if one["project"] == project and one["see"] != "watch"]
     if people:
         console.warn(f"Colleagues would get them too: {shown(first_few(people, NAMED_MAX))}")

@@ -15,10 +15,8 @@ from urllib.parse import urlsplit
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, NotRunning, Usage
 from mesh.base.names import base32, typed_project
-from node.base.home.lock import lock_holder
 from node.base.projects.work_tree import TreeFinder, working_folder
 from node.base.system.firewall import port_command
-from node.cli import client
 from node.cli.commands.share import audit, explain, remove_outsider
 from node.cli.commands.share.index.local_grants import all_grants, grant_name, grant_names, open_grants
 from node.cli.commands.share.index.publish import SERVE
@@ -145,7 +143,7 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage("--via takes neither --parent nor --no-index", hint="leave out --via, or that option")
         return _grant_via(arguments, console, project, given)
     # Only an answer opens a port or builds an index, which the command does not name.
-    if _is_at_terminal(console) and not console.yes and lock_holder(console.home) is not None:
+    if _is_at_terminal(console) and not console.yes and console.has_node():
         from node.cli.commands.share.first_token import offer_updates, prepare
         from node.cli.commands.share.optional_formats import offer_formats
 
@@ -204,11 +202,8 @@ def _issue(console: Console, operation: str, given: dict[str, Any], *, wants_lin
     from node.cli.commands.share.link_checks import note_index, warn_unanswered
 
     try:
-        found: Any = client.call(
-            console.home,
-            operation,
-            {key: value for key, value in given.items() if value is not None},
-            on_event=console.show_event,
+        found: Any = console.call(
+            operation, {key: value for key, value in given.items() if value is not None}, on_event=console.show_event
         )
     except NotRunning as error:
         raise NotRunning(f"tokens can be created only while the node runs; {error.message}", hint=error.hint) from None
@@ -393,13 +388,11 @@ def _reset_clock(arguments: argparse.Namespace, console: Console) -> int:
     refuse_agents_here("share reset-clock", console.home, creates=False)
     with open_grants(console) as grants:
         before = rfc3339(grants.reset_clock(read_clock()))
-    return console.show(
+    return console.show_text(
         {"reset_from": before},
-        lambda *_: console.text(
-            f"grants follow the clock again, in place of {local_time(before)}"
-            if before
-            else "grants follow the clock already"
-        ),
+        f"grants follow the clock again, in place of {local_time(before)}"
+        if before
+        else "grants follow the clock already",
     )
 
 

@@ -9,8 +9,6 @@ from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError, NotRunning, Refused, Usage
 from mesh.base.names import NodeId, base32, typed_project, unbase32
 from node.base import replies
-from node.base.config.settings import load_settings
-from node.cli import client
 from node.cli.commands.share.index.local_grants import all_grants, grant_names, has_grants, open_grants, publication_of
 from node.cli.commands.share.index.publish import print_unpublished
 from node.cli.console import Console, counted, shown
@@ -96,7 +94,7 @@ def remove_via(console: Console, project: str, via: str) -> int:
         raise Usage(f"{shown(project)} is not published from here", hint=hint)
     name = via.partition("~")[0].casefold()
     if host.state == "hosted":
-        own = client.call(console.home, replies.STATUS)["node"]
+        own = console.call(replies.STATUS)["node"]
         host = host._replace(name=own["name"], node=NodeId(unbase32(own["id"])))
     if not (name and (host.name.casefold().startswith(name) or base32(host.node).startswith(name))):
         raise Usage(f"{links.project} is published to {shown(host.name)}", hint="name that machine after --via")
@@ -104,7 +102,7 @@ def remove_via(console: Console, project: str, via: str) -> int:
         links.warn()
         console.confirm(f"End {counted(len(links.active), 'link')} permanently?", "no link was ended")
     revoked = [_revoke_one(console, base32(link.grant)) for link in links.active]
-    found: Any = client.call(console.home, "query.unpublish", {"project": links.project})
+    found: Any = console.call("query.unpublish", {"project": links.project})
     console.note(f"ended {counted(len(revoked), 'link')}")
     console.show(found | {"revoked": revoked}, print_unpublished)
     return int(bool(found["problem"]))
@@ -120,7 +118,7 @@ def _offer_cleanup(console: Console, revoked: Any) -> None:
         return
     leftovers = []
     with suppress(MeshError), open_grants(console) as register:
-        leftovers = read_leftovers(register, load_settings(console.home, console.environ))
+        leftovers = read_leftovers(register, console.read_settings())
     for leftover in leftovers:
         if leftover.project in ("", project) and not _remove_if_agreed(console, leftover):
             console.note(shown(leftover.warning))
@@ -134,9 +132,9 @@ def _remove_if_agreed(console: Console, leftover: Leftover) -> bool:
         return False
     try:
         if leftover.project:
-            print_unpublished(console, client.call(console.home, "query.unpublish", {"project": leftover.project}))
+            print_unpublished(console, console.call("query.unpublish", {"project": leftover.project}))
         else:
-            client.call(console.home, replies.CONFIG_SET, {"key": "query.serve", "value": "off"})
+            console.call(replies.CONFIG_SET, {"key": "query.serve", "value": "off"})
             console.note("the port is closed")
     except MeshError as error:  # The link has ended all the same.
         console.warn(f"warning: {shown(error.message)}")
@@ -155,7 +153,7 @@ def _revoke_project(console: Console, links: ProjectLinks) -> None:
 
 def _revoke_one(console: Console, name: str) -> Any:
     try:
-        return client.call(console.home, "access.revoke", {"grant": name})
+        return console.call("access.revoke", {"grant": name})
     except NotRunning:
         if not has_grants(console):
             raise

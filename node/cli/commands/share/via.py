@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base import replies
-from node.cli.client import call
 from node.cli.commands.share.first_token import describe_link
 from node.cli.commands.share.index.build import build_for_link
 from node.cli.commands.share.index.local_grants import active_here, publication_of
@@ -33,7 +32,7 @@ def serve_via(console: Console, project: str, via: str, *, url: str | None, self
 
     def on_host(step: str, **arguments: object) -> replies.ServerPlan:
         given = {"project": project, "node": via, "step": step, **arguments}
-        return call(console.home, replies.QUERY_HOST_SERVER, given, timeout_s=None)
+        return console.call(replies.QUERY_HOST_SERVER, given, timeout_s=None)
 
     plan = on_host("plan")
     published = publication_of(console, project)
@@ -54,7 +53,7 @@ def serve_via(console: Console, project: str, via: str, *, url: str | None, self
         is_ordered = offer_certificate(console, plan, place.host, partial(on_host, "order", host=place.host))
     try:
         given = {"project": project, "node": via, "accept": True}
-        found: Any = call(console.home, "query.publish", given, timeout_s=None)
+        found: Any = console.call("query.publish", given, timeout_s=None)
         warn_old_tokens(console, found)
         if place is not None:
             plan = on_host("open", host=place.host, port=place.port, is_ordered=is_ordered)
@@ -101,7 +100,7 @@ def _agree(console: Console, project: str, plan: replies.ServerPlan, url: str | 
 
 def _withdraw(console: Console, project: str) -> None:
     try:
-        found: Any = call(console.home, "query.unpublish", {"project": project})
+        found: Any = console.call("query.unpublish", {"project": project})
     except MeshError:
         console.warn(f"warning: {project} is still published; to end that: hivemesh share index unpublish {project}")
         return

@@ -13,7 +13,6 @@ from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.shared_rules import read_shared
 from node.base.home.lock import write_note
 from node.base.operations.caller import agents_behind_me
-from node.cli.client import call
 from node.cli.console import Console, age, dollars, shown
 from node.cli.names.labels import usual_names
 from node.cli.since import parse_since_ms
@@ -46,7 +45,7 @@ def _spend(arguments: argparse.Namespace, console: Console) -> int:
             f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 24h, or an earlier date"
         )
     by = "node" if arguments.by == "machine" else arguments.by
-    found: Any = call(console.home, "spend", {"since_ms": since_ms, "by": by})
+    found: Any = console.call("spend", {"since_ms": since_ms, "by": by})
     console.show(found, print_spend)
     if console.on_terminal and found["total_usd"] and not found["limits"]:
         _offer_limit(console)
@@ -103,10 +102,7 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
     if found["limits"]:
         console.line()
         print_table(
-            console,
-            [Column("LIMIT", least=20), "USED", "REACHED IN"],
-            [_limit_row(one) for one in found["limits"]],
-            empty="",
+            console, [Column("LIMIT", least=20), "USED", "REACHED IN"], [_limit_row(one) for one in found["limits"]]
         )
         shared = read_shared(console.home.gate_dir).texts
         if local := next((one["rule"] for one in found["limits"] if one["rule"] not in shared), None):

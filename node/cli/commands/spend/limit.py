@@ -10,7 +10,6 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.base.agents.registry import names_with
 from node.base.config.gate_rules import MEASURES, InvalidRule, format_rule, parse_rule_untrusted
-from node.base.home.lock import lock_holder
 from node.cli.amounts import typed_usd
 from node.cli.commands.rule.command import add_rule, remove_own_rule, warn_unprotected, widen
 from node.cli.commands.rule.everywhere import Machines, ask_machines, print_reach, shared_lines, widening_command
@@ -86,7 +85,7 @@ def _limit(arguments: argparse.Namespace, console: Console) -> int:
             print_endless_turns(console, limits[added].get("agent"))
     if rows:
         warn_unprotected(console)
-        if lock_holder(console.home) is None:
+        if not console.has_node():
             console.note("until HiveMesh runs, every call under a limit asks: hivemesh up -d")
     return 0
 

@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from mesh.base.errors import Usage
 from node.base import replies
 from node.base.operations.protocol import FINAL
-from node.cli.client import call
 from node.cli.commands.run.command import variables_of
 from node.cli.console import Console, shown
 from node.cli.lists import Listing, filters_of
@@ -54,8 +53,8 @@ def _tasks(arguments: argparse.Namespace, console: Console) -> int:
     if getattr(arguments, "unclaimed", False):
         if arguments.watch or filters_of(arguments):
             raise Usage("--unclaimed takes no filter, and no --watch")
-        found = call(console.home, replies.TASKS_UNCLAIMED, timeout_s=None)
-        return console.show(found, lambda *_: console.line("\n".join(unclaimed_lines(found)) or "no work is unclaimed"))
+        found = console.call(replies.TASKS_UNCLAIMED, timeout_s=None)
+        return console.show_line(found, "\n".join(unclaimed_lines(found)) or "no work is unclaimed")
     args = {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
     is_table = not console.as_json and (console.on_terminal or not arguments.watch)
     if is_table and not (arguments.all or filters_of(arguments)):
@@ -65,7 +64,7 @@ def _tasks(arguments: argparse.Namespace, console: Console) -> int:
     hides_trials = console.on_terminal and not arguments.all
 
     def fetch() -> tuple[list[replies.Task], Sequence[str]]:
-        tasks = call(console.home, replies.TASKS, args)
+        tasks = console.call(replies.TASKS, args)
         return [task for task in tasks if not (hides_trials and _is_ended_trial(task))], ()
 
     return TASKS.show(console, arguments, fetch, _print_tasks)
@@ -89,13 +88,11 @@ def _print_tasks(console: Console, found: list[replies.Task]) -> None:
 def _task(arguments: argparse.Namespace, console: Console) -> int:
     named = task_id(arguments, console)
     args = {"ignored": "all" if console.verbose else "folded"}
-    found = with_any_name(
-        console, "task show", named, lambda id_: call(console.home, replies.TASK, args | {"task": id_})
-    )
+    found = with_any_name(console, "task show", named, lambda id_: console.call(replies.TASK, args | {"task": id_}))
     if console.as_json:
         console.json(found)
         return 0
-    waiting = call(console.home, replies.INBOX, {"covered": True}) if found.get("asks") else []
+    waiting = console.call(replies.INBOX, {"covered": True}) if found.get("asks") else []
     asked = next((item for item in waiting if item["id"] == found["asks"]), None)
     (found,) = labelled(console, [found])
     for head, line in details(found, datetime.now(UTC), machine(found), asked, _approval(console, found)):
@@ -114,7 +111,7 @@ def _approval(console: Console, task: replies.Task) -> str:
         return ""
     if task.get("side") == "worked":
         return shown(f"by you: hivemesh allow {task['task'][:12]}")
-    machines = call(console.home, replies.PEERS)
+    machines = console.call(replies.PEERS)
     owner = next((one["owner"] for one in machines if one["node"] == task["node"] and not one["mine"]), None)
     who, where = (owner, "another of their machines") if owner else ("you", "a third machine of yours")
     return shown(f"by {who}, on {task['name']} or {where}; type there: hivemesh inbox")
@@ -122,7 +119,7 @@ def _approval(console: Console, task: replies.Task) -> str:
 
 def _cancel(arguments: argparse.Namespace, console: Console) -> int:
     def cancel(id_: str) -> replies.Task | replies.KilledTerminal:
-        return call(console.home, replies.CANCEL, {"task": id_})
+        return console.call(replies.CANCEL, {"task": id_})
 
     def cancel_named(named: str) -> int:
         return console.show(with_any_name(console, "task cancel", named, cancel), _print_cancelled)
@@ -141,7 +138,7 @@ def _print_cancelled(console: Console, found: replies.Task | replies.KilledTermi
 
 def _retry(arguments: argparse.Namespace, console: Console) -> int:
     def retry(id_: str) -> replies.Task:
-        return call(console.home, replies.RETRY, {"task": id_} | variables_of(id_, console))
+        return console.call(replies.RETRY, {"task": id_} | variables_of(id_, console))
 
     def retry_named(named: str) -> int:
         return console.show(with_any_name(console, "task retry", named, retry), _print_retried)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 
@@ -28,9 +27,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 def _files(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("ignored", "agents", "keep", "send")}
-    return console.show(
-        call(console.home, replies.TASK_FILES, args | {"cwd": current_folder()}, timeout_s=None), _print
-    )
+    return console.show(console.call(replies.TASK_FILES, args | {"cwd": current_folder()}, timeout_s=None), _print)
 
 
 def _print(console: Console, found: replies.CloneFiles) -> None:

@@ -6,7 +6,6 @@ import argparse
 from typing import Any
 
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import Console
 from node.cli.lists import Listing, fields
 from node.cli.shared.sessions.fleet_table import STATES, addresses, in_order, on_screen, states_of, status_of, title_of
@@ -41,7 +40,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
     names: dict[str | None, str] = {}
 
     def fetch() -> tuple[Any, list[str]]:
-        found = call(console.home, replies.FLEET, {"all": True, "own": True, "without_git": True})
+        found = console.call(replies.FLEET, {"all": True, "own": True, "without_git": True})
         rows = in_order([row for row in found if row.get("terminal")])
         # Before the filters, since a name that is printed must also differ from those that are not.
         names.update(zip((row["terminal"] for row in rows), addresses(rows), strict=True))

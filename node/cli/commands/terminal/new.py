@@ -13,7 +13,7 @@ from mesh.base.text import text_of
 from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.messages.prompt import PROMPT_BYTES_MAX
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.session.move import MAY_ASK
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
@@ -73,7 +73,7 @@ def _new(arguments: argparse.Namespace, console: Console) -> int:
             hint="leave it out, and later: hivemesh terminal attach ID",
         )
     if arguments.role:
-        call(console.home, "role.bind", {"role": arguments.role, "check": True})
+        console.call("role.bind", {"role": arguments.role, "check": True})
     found = _fork(arguments, console) if arguments.fork else _open(arguments, console)
     if arguments.role:
         found["role"] = _bind_role(console, arguments.role, found)
@@ -91,7 +91,7 @@ def _ends_at_once(console: Console, terminal: str) -> bool:
     """Watch the start of an agent, since only it knows whether its options are valid."""
     until_s = time.monotonic() + START_S
     while time.monotonic() < until_s:
-        rows = call(console.home, replies.FLEET, {"all": True, "own": True, "without_git": True})
+        rows = console.call(replies.FLEET, {"all": True, "own": True, "without_git": True})
         row = next((row for row in rows if row.get("terminal") == terminal), None)
         if row and row["status"] != "unknown":
             return row["status"] == "ended" and not row["session"]
@@ -112,11 +112,8 @@ def _print_opened(console: Console, found: Any, arguments: argparse.Namespace) -
 
 def _bind_role(console: Console, role: str, terminal: dict[str, Any]) -> str:
     try:
-        bound: Any = call(
-            console.home,
-            "role.bind",
-            {"role": role, "session": terminal["terminal"], "node": terminal["node"]},
-            timeout_s=None,
+        bound: Any = console.call(
+            "role.bind", {"role": role, "session": terminal["terminal"], "node": terminal["node"]}, timeout_s=None
         )
     except NodeError as fault:
         fault.hint = (
@@ -150,7 +147,7 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
 
     def open_with(**more: object) -> Any:
         return with_questions(
-            lambda: call(console.home, "terminal.new", args | more, timeout_s=None, on_event=console.show_event),
+            lambda: console.call("terminal.new", args | more, timeout_s=None, on_event=console.show_event),
             args,
             arguments,
             console,

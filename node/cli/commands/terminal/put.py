@@ -8,7 +8,6 @@ import sys
 
 from mesh.base.errors import Refused, Usage
 from node.base.messages.reach import FILE_BYTES_MAX
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.any_name import with_any_name
 
@@ -33,9 +32,9 @@ def _put(arguments: argparse.Namespace, console: Console) -> int:
         console,
         "terminal put",
         arguments.terminal,
-        lambda id_: call(console.home, "put", args | {"terminal": id_}, data=content, timeout_s=None),
+        lambda id_: console.call("put", args | {"terminal": id_}, data=content, timeout_s=None),
     )
-    return console.show(stored, lambda *_: console.line(shown(stored["path"])))
+    return console.show_line(stored, shown(stored["path"]))
 
 
 def _read(path: str) -> bytes:

@@ -7,7 +7,7 @@ import os
 import re
 from typing import Any
 
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.any_name import with_any_name
 from node.cli.set_aside import print_set_aside
@@ -37,13 +37,13 @@ def register(parser: argparse.ArgumentParser) -> None:
 def _order(console: Console, act: str, terminal: str, **more: object) -> Any:
     def send(id_: str) -> object:
         args = {"terminal": id_, **more}
-        return call(console.home, f"terminal.{act}", args, timeout_s=None, on_event=console.show_event)
+        return console.call(f"terminal.{act}", args, timeout_s=None, on_event=console.show_event)
 
     return with_any_name(console, f"terminal {'remove' if act == 'rm' else act}", terminal, send)
 
 
 def _report(console: Console, found: Any, text: str) -> int:
-    return console.show(found, lambda *_: console.line(shown(text)))
+    return console.show_line(found, shown(text))
 
 
 def _rename(arguments: argparse.Namespace, console: Console) -> int:
@@ -104,7 +104,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
 def confirm_terminals(console: Console, question: str) -> bool:
     """Name this machine's running terminals and ask a question; True if there are none, or the user agrees."""
     try:
-        running: Any = call(console.home, "terminal.close_all", {"plan": True})
+        running: Any = console.call("terminal.close_all", {"plan": True})
     except NodeError as error:
         if error.reason != "version":
             raise

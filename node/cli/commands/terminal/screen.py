@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.console import Console
 from node.cli.names.any_name import with_any_name
 
@@ -38,7 +37,7 @@ def _screen(arguments: argparse.Namespace, console: Console) -> int:
         console,
         "terminal screen",
         arguments.id,
-        lambda id_: call(console.home, "terminal.screen", args | {"terminal": id_}, timeout_s=ANSWER_S),
+        lambda id_: console.call("terminal.screen", args | {"terminal": id_}, timeout_s=ANSWER_S),
     )
     lines = found["lines"]
     if count or not console.as_json:

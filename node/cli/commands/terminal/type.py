@@ -9,7 +9,6 @@ import time
 
 from mesh.base.errors import Refused, Usage
 from node.base.system.late_keys import TEXT_BYTES_MAX, steady_ms
-from node.cli.client import call
 from node.cli.console import Console
 from node.cli.names.any_name import with_any_name
 
@@ -40,7 +39,7 @@ def _type(arguments: argparse.Namespace, console: Console) -> int:
         console,
         "terminal type",
         arguments.id,
-        lambda id_: call(console.home, "terminal.type", request | {"terminal": id_}, timeout_s=None, data=text),
+        lambda id_: console.call("terminal.type", request | {"terminal": id_}, timeout_s=None, data=text),
     )
     if console.as_json:
         console.json(typed)

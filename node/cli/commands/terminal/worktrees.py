@@ -7,7 +7,6 @@ import os
 import shlex
 from typing import Any
 
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, print_table, time_ago
 
@@ -35,7 +34,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "worktrees", {"merged": arguments.merged}, timeout_s=WAIT_S)
+    found: Any = console.call("worktrees", {"merged": arguments.merged}, timeout_s=WAIT_S)
     return console.show(found, _print_worktrees, arguments)
 
 

@@ -8,9 +8,6 @@ from contextlib import suppress
 from mesh.base.errors import MeshError
 from node.base import replies
 from node.base.agents.registry import all_agents, all_of, get_agent, title_of
-from node.base.config.settings import load_settings
-from node.base.home.lock import lock_holder
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.shared.agents.missing_hooks import list_missing
 from node.hooks.plugins.install import find_plugins
@@ -21,7 +18,7 @@ from node.hooks.plugins.receipts import installed_agents
 def print_coverage(console: Console) -> None:
     """Say which agents have working hooks here, if an installed one has none."""
     try:
-        settings = load_settings(console.home, console.environ)
+        settings = console.read_settings()
     except MeshError:
         return  # Invalid settings are reported as that.
     plugins = find_plugins(console.home, named_folders(settings), console.environ)
@@ -49,9 +46,9 @@ def print_endless_turns(console: Console, only: str | None) -> None:
     """Name what a limit cannot interrupt: such agents with hooks here, and the other agents' sessions of that kind."""
     hooked = [get_agent(name) for name in installed_agents(console.home) if only in (None, name)]
     titles = [agent.title for agent in hooked if agent.pause_ends_turn not in ("hook", "server")]
-    if lock_holder(console.home) is not None:
+    if console.has_node():
         with suppress(MeshError):  # The limit is set, whether or not the sessions can be listed.
-            for row in call(console.home, replies.FLEET, {"own": True, "without_git": True}):
+            for row in console.call(replies.FLEET, {"own": True, "without_git": True}):
                 title = title_of(row["agent"])
                 if row.get("turn_goes_on") and only in (None, row["agent"]) and title not in titles:
                     titles.append(f"{title} in {row['project']}")

@@ -10,7 +10,6 @@ from node import VERSION
 from node.base.agents.parts.plugin import Problem
 from node.base.agents.registry import get_agent, title_of
 from node.base.config.settings import Settings
-from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
 from node.base.operations.caller import judge, read_chain, read_makers
 from node.base.operations.checks import Check
@@ -86,7 +85,7 @@ def check_hooks(console: Console, settings: Settings) -> list[Check]:
 def _check_records(console: Console, plugins: list[Plugin]) -> list[Check]:
     """Say what each agent was seen to do with the rules; a running node names the lapses itself."""
     records = open_records(console.home).state
-    has_node = lock_holder(console.home) is not None
+    has_node = console.has_node()
     trial = f"to try one, tell a new session: run `{TRIAL_COMMAND}`"
     if not has_node:
         trial = f"to try one: hivemesh up -d, and tell a new session: run `{TRIAL_COMMAND}`"
@@ -111,7 +110,7 @@ def _check_records(console: Console, plugins: list[Plugin]) -> list[Check]:
 def _tools(console: Console, plugin: Plugin, settings: Settings) -> Check:
     if settings.tools == "off":
         return Check("tools", "ok", f"{plugin.agent}: switched off by the setting tools")
-    has_node = lock_holder(console.home) is not None
+    has_node = console.has_node()
     good = "the installed server lists its tools" + (
         ", and the node answered a call" if has_node else "; calls need the node"
     )

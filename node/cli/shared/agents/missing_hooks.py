@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from node.base.agents.parts.plugin import Problem
-from node.base.config.settings import load_settings
 from node.cli.console import Console
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.plugins.install import Plugin
@@ -36,9 +35,7 @@ def list_missing(console: Console, plugins: list[Plugin], *, with_older: bool = 
             missing.append(Missing("plugin", plugin.agent, *older))
         elif not older and (problem := check_files(plugin)):
             missing.append(Missing("plugin", plugin.agent, *problem))
-        elif problem := check_consent(
-            plugin, console.environ, load_settings(console.home, console.environ).programs[plugin.agent]
-        ):
+        elif problem := check_consent(plugin, console.environ, console.read_settings().programs[plugin.agent]):
             missing.append(Missing("trust", plugin.agent, *problem))
     if any(plugin.is_installed() for plugin in plugins) and (problem := check_rules(console)):
         missing.append(Missing("gate", None, *problem))

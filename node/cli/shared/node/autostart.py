@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from mesh.base.errors import OurFault
-from node.base.home.lock import lock_holder
 from node.cli.console import Console
 
 
 def ensure_node(console: Console, options: Sequence[str] = ()) -> None:
     """Start the node if none runs, with some options of ``up``."""
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         console.note(" ".join(["runs: hivemesh up -d", *options]))
         start_node(console, options)
 
@@ -34,7 +33,7 @@ def start_node(console: Console, options: Sequence[str]) -> None:
     ran = subprocess.run(
         [*command_line(), *words, *options], stdin=subprocess.DEVNULL, capture_output=True, check=False
     )
-    if ran.returncode and lock_holder(console.home) is None:
+    if ran.returncode and not console.has_node():
         try:
             error = json.loads(ran.stdout)["error"]
         except (ValueError, KeyError):

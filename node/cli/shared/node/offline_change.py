@@ -9,7 +9,6 @@ from pathlib import Path
 
 from mesh.base.errors import MeshError, Usage
 from node.base.config.lost_settings import remember_settings
-from node.base.config.settings import load_settings
 from node.base.home.lock import make_home
 from node.base.storage.checksummed import store_object
 from node.base.system.files import opened_user_folder
@@ -36,7 +35,7 @@ def open_change(console: Console, by: str = "person") -> Iterator[dict[str, obje
         with suppress(OSError):  # NFS locks no folder.
             fcntl.flock(folder, fcntl.LOCK_EX)
         is_checked = by == "agent" and Path(home.gate_dir).exists()
-        if is_checked and read_compiled(home.gate_dir) != compile_settings(home, load_settings(home, console.environ)):
+        if is_checked and read_compiled(home.gate_dir) != compile_settings(home, console.read_settings()):
             raise unapplied_edits("up -d")
         before = _lines(console)
         outcome: dict[str, object] = {"applied": False}
@@ -44,7 +43,7 @@ def open_change(console: Console, by: str = "person") -> Iterator[dict[str, obje
         # The change may end some lessons, and only the node can tell which.
         store_object(f"{home.gate_dir}/{LESSONS_FILE}", None)
         try:
-            write_rules_file(home, load_settings(home, console.environ))
+            write_rules_file(home, console.read_settings())
             remember_settings(home)
             outcome["applied"] = True
         except Usage as error:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.resolve import NAME_HELP
 
@@ -30,7 +29,7 @@ def task_id(arguments: argparse.Namespace, console: Console, *, applied: bool = 
         return str(arguments.id)
     if not console.may_ask():
         raise Usage("the id of a task is missing", hint="list the tasks: hivemesh task list")
-    requested = [task for task in call(console.home, replies.TASKS, {"all": True}) if task.get("side") != "worked"]
+    requested = [task for task in console.call(replies.TASKS, {"all": True}) if task.get("side") != "worked"]
     newest = min(requested, key=lambda task: applied and not task.get("applied_in"), default=None)
     if newest is None:
         raise Usage("there is no task yet", hint="start one: hivemesh run MACHINE -- CMD")

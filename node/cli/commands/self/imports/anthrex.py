@@ -16,9 +16,7 @@ from hive.knowledge.by_hand import Statement, evidence_of
 from hive.redaction.redact import redact
 from hive.unit import FILES_MAX, NOT_TYPED, TEXT_BYTES_MAX, path_problem
 from mesh.base.errors import Usage
-from node.base.config.settings import load_settings
-from node.base.home.lock import lock_holder
-from node.cli.client import NodeError, call
+from node.cli.client import NodeError
 from node.cli.commands.self.imports.anthrex_files import (
     LESSONS_MAX,
     PROTECTED,
@@ -91,7 +89,7 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
     keys = keys_in(config)
     items = [_setting(console, one) if one.key else _skipped("setting", one) for one in settings_of(keys)]
     items += [item for entry in models_of(keys) for item in _general_models(console, entry)]
-    is_running = lock_holder(console.home) is not None
+    is_running = console.has_node()
     for at, folder in enumerate(folders):
         if not is_running or at >= REPOSITORIES_MAX:
             items.append(
@@ -141,7 +139,7 @@ def _general_models(console: Console, entry: Entry) -> Iterator[Item]:
     if not entry.key:
         yield _skipped("setting", entry)
         return
-    is_set = entry.key in model_rows(load_settings(console.home, console.environ).models)
+    is_set = entry.key in model_rows(console.read_settings().models)
     for field, value in entry.value.items():
         yield setting_item(console, f"{entry.origin}.{field}", f"models.{entry.key}.{field}", value, needs_yes=is_set)
 
@@ -163,7 +161,7 @@ class _Repository:
         if not isinstance(named, (str, Path)) or not os.path.isabs(named) or not os.path.isdir(named):
             raise Usage("its checkout was not found; import again from inside it")
         self._top = str(named)
-        found: Any = call(console.home, "profile.show", {"cwd": self._top})
+        found: Any = console.call("profile.show", {"cwd": self._top})
         self._now: dict[str, Any] = found
         self._name: str = self._now["project"]
 
@@ -188,7 +186,7 @@ class _Repository:
 
     def _of_models(self) -> Iterator[Item]:
         rows: Any = (
-            call(self._console.home, "models.show", {"cwd": self._top})
+            self._console.call("models.show", {"cwd": self._top})
             if (models := list(models_of(keys_in(self._folder / "models.toml"))))
             else ()
         )
@@ -199,7 +197,7 @@ class _Repository:
         if damaged:
             yield Item("lesson", f"{counted(damaged, 'line')} of {self._name}'s lessons.jsonl", note="damaged")
         known: Any = (
-            call(self._console.home, "hive.lessons", {"category": "lesson", "project": self._name, "all": True})
+            self._console.call("hive.lessons", {"category": "lesson", "project": self._name, "all": True})
             if lessons
             else ()
         )
@@ -223,7 +221,7 @@ class _Repository:
         self, kind: str, origin: str, text: str, operation: str, args: Mapping[str, object], words: list[str]
     ) -> Item:
         command = f"cd {shlex.quote(self._top)} && {self._console.advice('hivemesh ')}{shlex.join(words)}"
-        write = partial(call, self._console.home, operation, args)
+        write = partial(self._console.call, operation, args)
         return Item(
             kind,
             f"{self._name} {origin}",

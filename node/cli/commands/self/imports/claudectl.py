@@ -22,10 +22,8 @@ from mesh.base.readonly_db import WholeFile
 from node.base.agents.pricing import FILE_BYTES_MAX as PRICES_BYTES_MAX
 from node.base.agents.pricing import PRICES
 from node.base.config.gate_rules import InvalidRule, format_rule
-from node.base.home.lock import lock_holder
 from node.base.system.disk import make_folders, replace_file
 from node.base.system.files import read_plain
-from node.cli.client import call
 from node.cli.commands.rule.command import OWN_FILES
 from node.cli.commands.self.imports.claudectl_files import (
     FILE_BYTES_MAX,
@@ -139,14 +137,14 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
 
 def _listed(console: Console, may_start: bool, operation: str) -> Any:
     """Start a node that has run before, since what it keeps must not be replaced unasked."""
-    if lock_holder(console.home) is None and console.home.identity_dir.exists():
+    if not console.has_node() and console.home.identity_dir.exists():
         if may_start:
             ensure_node(console)
         else:
             console.note(
                 f"the node is down, so its {'roles' if operation == 'role.list' else 'lessons'} are not compared"
             )
-    return [] if lock_holder(console.home) is None else call(console.home, operation, timeout_s=60)
+    return [] if not console.has_node() else console.call(operation, timeout_s=60)
 
 
 def _one_too_many(path: Path) -> list[Item]:
@@ -299,7 +297,7 @@ def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
 
     def write() -> None:
         ensure_node(console)
-        call(console.home, "role.bind", {"role": role, "folder": folder}, timeout_s=60)
+        console.call("role.bind", {"role": role, "folder": folder}, timeout_s=60)
 
     command = console.advice("hivemesh mail role bind ") + shlex.join([role, "--cwd", folder])
     return Item(
@@ -394,4 +392,4 @@ def _teach(console: Console, statement: Statement) -> None:
     args = {
         name: getattr(statement, name) for name in ("text", "verdict", "tool", "subject", "project", "language")
     } | {"class": statement.class_}
-    call(console.home, "hive.teach", {name: value for name, value in args.items() if value})
+    console.call("hive.teach", {name: value for name, value in args.items() if value})

@@ -8,9 +8,7 @@ from collections import Counter
 from contextlib import suppress
 
 from mesh.base.errors import MeshError
-from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
-from node.cli.client import call
 from node.cli.commands.rule.command import add_rules
 from node.cli.commands.self.imports.plan import Item, Plan
 from node.cli.console import Console, counted, shown
@@ -31,10 +29,10 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _import(arguments: argparse.Namespace, console: Console) -> int:
-    if lock_holder(console.home) is None:
+    if not console.has_node():
         refuse_agents_here("self import", console.home, creates=False)
     else:
-        call(console.home, "rules.import")
+        console.call("rules.import")
     plan: Plan = arguments.plan(arguments, console)
     items = _distinct(plan.items)
     states = [

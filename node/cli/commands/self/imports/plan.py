@@ -10,8 +10,6 @@ from typing import NamedTuple
 from node.base.config.file import read_keys
 from node.base.config.gate_rules import masked, parse_rule_untrusted
 from node.base.config.settings import parse_setting, set_setting
-from node.base.home.lock import lock_holder
-from node.cli.client import call
 from node.cli.commands.rule.command import add_rule
 from node.cli.console import Console
 from node.cli.shared.node.offline_change import open_change
@@ -91,8 +89,8 @@ def setting_item(
         return Item("setting", origin, text, note)
 
     def write() -> None:
-        if lock_holder(console.home) is not None:
-            call(console.home, "config.set", {"key": key, "value": value, "how": "set"})
+        if console.has_node():
+            console.call("config.set", {"key": key, "value": value, "how": "set"})
         else:
             with open_change(console):
                 set_setting(console.home, key, value)

@@ -109,7 +109,7 @@ def _record(arguments: argparse.Namespace, console: Console) -> int:
         named,
         lambda id_: record_session(console.home, id_, arguments.out, period, tool_output=arguments.tool_output),
     )
-    console.json(found) if console.as_json else console.text(recorded_text(found))
+    console.show_text(found, recorded_text(found))
     _warn(console, found, tool_output=arguments.tool_output)
     return 0
 

@@ -6,7 +6,6 @@ import argparse
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import call
 from node.cli.console import Console, shown
 from query.search.question import BadQuestion, question_untrusted
 
@@ -23,7 +22,7 @@ def ask_node(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
     except BadQuestion as error:
         raise Usage(error.message, hint=error.hint) from None
     args = {"project": arguments.project, "node": arguments.node, "question": asked.text, "limit": asked.limit}
-    found: Any = call(console.home, "query.ask", args | {"also": list(asked.also)})
+    found: Any = console.call("query.ask", args | {"also": list(asked.also)})
     if found["stale"] and not console.as_json:
         console.note(
             shown(

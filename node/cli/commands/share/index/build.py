@@ -291,13 +291,9 @@ def _withdraw(arguments: argparse.Namespace, console: Console, on_wait: Callable
         console.warn(
             f"warning: {shown(one.name)} still serves it; to end that: hivemesh share index unpublish {project}"
         )
-    return console.show(
+    return console.show_line(
         {"project": project, "removed": arguments.remove, "follows": None},
-        lambda *_: console.line(
-            f"removed the index of {project}"
-            if arguments.remove
-            else f"the node no longer updates the index of {project}"
-        ),
+        f"removed the index of {project}" if arguments.remove else f"the node no longer updates the index of {project}",
     )
 
 

@@ -75,7 +75,7 @@ def _print_figures(console: Console, report: Mapping[str, Any]) -> None:
         rows = [
             [ranker["name"], *(_figure(ranker[key]) for key in ("hit_at_1", "hit_at_5", "mrr"))] for ranker in rankers
         ]
-        print_table(console, ["ranker", "hit@1", "hit@5", "mrr"], rows, empty="")
+        print_table(console, ["ranker", "hit@1", "hit@5", "mrr"], rows)
         console.line()
         console.text("In brackets: 95 % confidence intervals.")
     for before, ranker in pairwise(rankers):

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError, NotRunning, Usage
 from mesh.base.names import GrantId, base32, unbase32
-from node.cli import client
 from node.cli.console import Console, shown
 
 if TYPE_CHECKING:
@@ -73,7 +72,7 @@ def publications(console: Console) -> dict[str, Publication]:
 def all_grants(console: Console, *, is_quiet: bool = False) -> Any:
     """List the grants that the node knows; without a node, those of this machine."""
     try:
-        return client.call(console.home, "access.list", on_event=None if is_quiet else console.show_event)
+        return console.call("access.list", on_event=None if is_quiet else console.show_event)
     except NotRunning:
         if not has_grants(console):
             raise
@@ -112,7 +111,7 @@ def find_here(console: Console, grants: Register, name: str) -> GrantId:
     if not any(row.source for row in grants.list()):
         return find_grant(name, names)
     with suppress(MeshError):
-        listed: Any = client.call(console.home, "access.list")
+        listed: Any = console.call("access.list")
         labels = {row["grant"]: row["label"] for row in listed}
         names = [one._replace(label=labels.get(base32(one.grant), one.label)) for one in names]
     try:

@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import MeshError, Usage
 from mesh.base.printable import size
 from node.base.home.lock import make_home
 from node.cli.commands.share.index.build import open_progress
@@ -72,8 +72,11 @@ def _download(console: Console, files: list[ModelFile]) -> dict[ModelFile, bytes
     console.warn(
         f"{size(sum(file.stored.size for file in files))}B are kept in {shown(models_dir(console.home.index_dir))}."
     )
-    if not console.ask(f"Download {size(sum(file.source.size for file in files))}B from {hub}?"):
-        raise Refused("nothing was downloaded", reason="needs_yes")
+    console.confirm(
+        f"Download {size(sum(file.source.size for file in files))}B from {hub}?",
+        "nothing was downloaded",
+        reason="needs_yes",
+    )
     contents = {}
     for file in files:
         with open_progress(console, file.source.path, "MB") as progress:
@@ -141,7 +144,6 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     ):
         with ProjectFiles(index_dir, project).open_lock(lambda: console.note(_WAITING)):
             remove_vectors(index_dir, project)
-    return console.show(
-        {"removed": was_installed},
-        lambda *_: console.line("removed the models and all vectors" if was_installed else "no models are installed"),
+    return console.show_line(
+        {"removed": was_installed}, "removed the models and all vectors" if was_installed else "no models are installed"
     )

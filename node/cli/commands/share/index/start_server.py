@@ -10,8 +10,7 @@ from typing import NamedTuple
 from mesh.base.errors import MeshError, OurFault, Refused, explained
 from mesh.discovery.interfaces import choose_announced, read_addresses
 from node.base import replies
-from node.base.config.settings import Settings, load_settings
-from node.cli.client import call
+from node.base.config.settings import Settings
 from node.cli.console import Console, shown
 from node.machines.certificates.wording import describe_order, is_public_host
 from node.machines.query_server.dead_links import WILDCARDS, lost_address
@@ -60,12 +59,12 @@ def offer_server(console: Console) -> None:
 
 def is_server_on(console: Console) -> bool:
     """Return whether a server runs here, or is set to."""
-    return bool(load_settings(console.home, console.environ).query_serve) or is_served(console.home.grants_db.parent)
+    return bool(console.read_settings().query_serve) or is_served(console.home.grants_db.parent)
 
 
 def offer_move(console: Console) -> None:
     """Offer to move a server that has lost its address."""
-    settings = load_settings(console.home, console.environ)
+    settings = console.read_settings()
     listen = settings.query_serve
     lost = lost_address(settings, read_address(console.home.grants_db.parent), read_addresses())
     if listen is None or lost is None:
@@ -137,7 +136,7 @@ def _restart(console: Console, listen: str, host: str, certificate: str | None =
     for key, value in changes:
         # The node replies once the server has started, or after a warning with the cause.
         change = {"key": key, "value": value, "how": "set"}
-        call(console.home, "config.set", change, timeout_s=None, on_event=console.show_event)
+        console.call("config.set", change, timeout_s=None, on_event=console.show_event)
 
 
 def _choose_certificate(console: Console, place: Place, settings: Settings, *, self_signed: bool) -> str | None:
@@ -149,15 +148,15 @@ def _choose_certificate(console: Console, place: Place, settings: Settings, *, s
     # --yes has never contacted an authority here.
     if not console.asks_person():
         return None if settings.query_host == place.host else without
-    plan = call(console.home, replies.QUERY_SERVER, timeout_s=None)
-    order = partial(call, console.home, replies.QUERY_SERVER, {"order": place.host}, timeout_s=None)
+    plan = console.call(replies.QUERY_SERVER, timeout_s=None)
+    order = partial(console.call, replies.QUERY_SERVER, {"order": place.host}, timeout_s=None)
     return ordered if offer_certificate(console, plan, place.host, order) else without
 
 
 def start_server(console: Console, place: Place, *, self_signed: bool) -> None:
     """Start the server at a place; if it fails, the settings are as before."""
     listen = listen_address(place, {address.host for address in read_addresses()})
-    before = load_settings(console.home, console.environ)
+    before = console.read_settings()
     certificate = _choose_certificate(console, place, before, self_signed=self_signed)
     # A copy of the machine's own address in query.host would outlast a change of query.serve.
     _restart(console, listen, "" if listen == f"{place.host}:{place.port}" else place.host, certificate)

@@ -18,9 +18,8 @@ def test_each_undecided_machine_is_asked_about_and_only_a_linked_namesake_is_liv
         own | {"node": "dddd", "name": "refused", "label": "refused"},
     ]
     replies = {"peers": peers, "trust.gaps": {"undecided": {peer["node"]: peer["label"] for peer in peers[:-1]}}}
-    monkeypatch.setattr(right_questions, "call", lambda _home, operation, *_: replies.get(operation))
     monkeypatch.setattr(right_questions, "labelled", lambda _console, rows: rows)
-    console = Mock()
+    console = Mock(call=lambda operation, *_: replies.get(operation))
     console.ask_which.return_value = []
     right_questions.ask_about_machines(console)
     asked = [question.partition(" answer")[0] for question in console.ask_which.call_args.args[1].values()]
