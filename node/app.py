@@ -41,9 +41,8 @@ from node.jobs.feature import JOBS, SUPERVISOR_MAIL
 from node.learning.distil.feature import DISTILLER
 from node.learning.feature import ERASING, HIVE
 from node.learning.gate.feature import GATE
-from node.learning.lessons.feature import DEPARTED_LESSONS, LESSON_FILES, LESSON_SHARES, LESSONS, TRUST
-from node.learning.memory.feature import MEMORY_COMMANDS
-from node.learning.memory.switch import MEMORY_SWITCH
+from node.learning.lessons.feature import DEPARTED_LESSONS, LESSON_FILES, LESSON_SHARES, LESSONS
+from node.learning.memory.feature import MEMORY_COMMANDS, MEMORY_SWITCH
 from node.learning.model.feature import MODEL
 from node.learning.observe.feature import OBSERVER
 from node.learning.prompts.feature import CURRICULUM, TEACHER
@@ -108,7 +107,7 @@ _CORE_WORK: tuple[Feature[Any], ...] = (
     SHARE_TABLE, HIVE, WATCHER, RULES_FILE, HOOKS,
     INBOX, NOTIFIER, TASKS, DELIVERY, SAY, ANSWERS_WITHOUT_HOOKS, CALLERS, TASK_COMMANDS, SEVERAL_RUNS, CLUSTERS,
     FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
-    OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, AGENT_FILES,
+    OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, AGENT_FILES,
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, DEPARTED_LESSONS, ERASING,
 )  # fmt: skip
 _CORE_MACHINES: tuple[Feature[Any], ...] = (

@@ -26,9 +26,8 @@ from mesh.records.kinds import LESSON
 from mesh.records.record import make
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
-from node.learning.lessons.feature import LESSONS, TRUST
+from node.learning.lessons.feature import LESSONS
 from node.learning.lessons.handlers import HiveHandlers
-from node.learning.lessons.trust import ViewHandlers
 from tests.fakes.records import FakeMesh
 from tests.sim.clockwork import EPOCH_MS
 from tests.sim.disk import Disk, InlineDatabase
@@ -61,15 +60,8 @@ class Scene:
 
     def __init__(self, world):
         self.world, self.ana, self.cat = world, world.machines[0], world.machines[4]
-        services = {
-            LESSONS: HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica, "", None),
-            TRUST: ViewHandlers(self.ana.curator, self.ana.replica, ""),
-        }
-        self.verbs = {
-            one.name: getattr(service, one.handler)
-            for feature, service in services.items()
-            for one in feature.operations
-        }
+        handlers = HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica, "", None)
+        self.verbs = {one.name: getattr(handlers, one.handler) for one in LESSONS.operations}
         self.key = bytes(range(32))
 
     async def ask(self, verb, agent=None, **args):

@@ -6,7 +6,9 @@ It stores only hashes and times. What it suggests reaches no agent before a pers
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
@@ -16,25 +18,34 @@ import trio
 from msgspec.structs import replace
 
 from hive.advice.trigger import trigger_of
-from hive.distil.excerpts import Excerpt
+from hive.distil.excerpts import AGENT, PERSON, STEPS_AFTER, STEPS_BEFORE, Excerpt, Step
 from hive.distil.prompt import lessons_in, prompt_for
 from hive.distil.retries import cure_of
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
+from hive.observation.corrections import typed_part
+from hive.shell.pattern import tool_name
 from hive.unit import FAILURE, LESSON, Finding, text_pattern
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
+from mesh.base.db import Connection
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.readonly_db import read_once
+from node.base.agents.calls import diff_of
+from node.base.agents.formats import sessions_of
 from node.base.agents.registry import title_of
+from node.base.agents.transcript import BadLine, Kind, Row, ToolCall
 from node.base.projects.identity import short_id
 from node.base.storage.state_file import StateFile
 from node.hooks.provider import provider_of
 from node.learning.distil.known_lessons import known_lessons, lessons_for_model
-from node.learning.distil.read_excerpts import read_excerpts
 from node.learning.observe.repositories import first_folders, repository_at
-from node.sessions.transcripts.failures_and_corrections import Stored, known_failures, possible_corrections
+from node.sessions.transcripts import store
+from node.sessions.transcripts.failures_and_corrections import Stored, known_failures, possible_corrections, topic_key
+from node.sessions.transcripts.reader import each_row
 from node.sessions.transcripts.store import DAY_MS
+from node.sessions.transcripts.stored_text import persons_words
+from node.sessions.transcripts.transcript_state import PENDING_MAX
 
 RUNS_MAX = 10
 """Runs of an agent in 24 hours that distil sessions; further cases wait."""
@@ -297,3 +308,65 @@ class SessionDistiller:
                 for at, (source, one) in enumerate(zip(sources, case.seen, strict=True))
             ]
         )
+
+
+def read_excerpts(connection: Connection, observations: Iterable[Stored]) -> dict[bytes, Excerpt]:
+    """Return the excerpts by the ``source`` of their observations; one whose transcript is gone has none. Blocks."""
+    sessions: dict[store.Key, list[Stored]] = {}
+    for one in observations:
+        sessions.setdefault((one.agent, one.session), []).append(one)
+    found: dict[bytes, Excerpt] = {}
+    for (agent, session), wanted in sessions.items():
+        files = [store.main_position(connection, agent, session), *store.helper_positions(connection, agent, session)]
+        for file in filter(None, files if sessions_of(agent).roots else ()):
+            period_ms = range(file.state.first_ms or 0, file.last_ms + 1)
+            if inside := [one for one in wanted if one.source not in found and one.at_ms in period_ms]:
+                with suppress(OSError, BadLine):
+                    found |= _excerpts(steps_of(each_row(agent, file.path)), inside)
+    return found
+
+
+def _excerpts(steps: Iterable[Step], wanted: Sequence[Stored]) -> dict[bytes, Excerpt]:
+    found: dict[bytes, Excerpt] = {}
+    before: deque[Step] = deque(maxlen=STEPS_BEFORE)
+    for step in steps:
+        growing = [one for one in found.values() if one.cause and len(one.around) < STEPS_AFTER]
+        if not growing and len(found) == len(wanted):
+            break
+        for excerpt in growing:
+            excerpt.add_later(step)
+        for one in (one for one in wanted if one.at_ms == step.at_ms and one.source not in found):
+            if one.category != FAILURE and step.tool == PERSON:
+                found[one.source] = Excerpt(step, list(before))
+            elif one.category == FAILURE and (causes := step.causes()):
+                by_key = {topic_key(one.project, FAILURE, one.tool, cause.pattern): cause for cause in causes}
+                # An older version has stored other keys.
+                found[one.source] = Excerpt(step, [], by_key.get(one.topic or b"", causes[0]))
+        before.append(step)
+    return found
+
+
+def steps_of(rows: Iterable[Row]) -> Iterator[Step]:
+    """Convert the events of a transcript to messages and finished calls."""
+    calls: dict[str, ToolCall] = {}
+    for row in rows:
+        at_ms = row.at_ms or 0
+        if words := typed_part(persons_words(row)):
+            yield Step(at_ms, PERSON, words)
+        elif row.text and row.kind is Kind.REPLY:
+            yield Step(at_ms, AGENT, row.text)
+        calls.update((call.call_id, call) for call in row.calls)
+        while len(calls) > PENDING_MAX:
+            del calls[next(iter(calls))]
+        for result in row.results:
+            call = calls.pop(result.call_id, None)
+            if row.kind is Kind.RAN and row.text:  # Codex gives the calls of a script other ids.
+                call = ToolCall(result.call_id, "Bash", row.text)
+            elif row.edited and call is None:
+                call = ToolCall(result.call_id, "Edit", " ".join(row.edited), edits=row.edited)
+            if call is not None and (result.complete or result.blocked or result.verdict == "deny"):
+                edits = bool(call.edits) and not result.failed
+                output = (diff_of(call.tool, call.input) or "") if edits else result.output
+                yield Step(at_ms, tool_name(call.tool), call.subject, output, result.failed, edits)
+            if result.feedback:
+                yield Step(at_ms, PERSON, result.feedback)

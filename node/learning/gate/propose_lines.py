@@ -19,13 +19,44 @@ from hive.sharing.selection import reason_to_stay
 from hive.unit import ACCURACY, OwnDecision, Topic, scope_of
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import base32
+from node.base.config.gate_rules import format_rule
 from node.base.wakeup import Wakeup
 from node.hooks.gate.learned import ProposedLine, proposed_lines
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.learning.gate.accepted_lines import AUTO, OFF, Line
 from node.learning.gate.evidence import item_advice
 from node.learning.gate.gate import ADVICE, Gate
-from node.learning.gate.starter import NOTES, starter_lines
+
+NOTES = (
+    "# plain=yes: only harmless options, and plain paths in the work tree.",
+    "# Tests run the project's code, which an agent may have changed.",
+    "# For Codex, a yes runs the command outside its sandbox.",
+)
+_COMMANDS = (
+    "ls",
+    "cat",
+    "head",
+    "tail",
+    "wc",
+    "sed -n",
+    "grep",
+    "rg",
+    "find",
+    "git status",
+    "git diff",
+    "git log",
+    "git show",
+    "git grep",
+    "pytest",
+    "python -m pytest",
+    "uv run pytest",
+    "cargo test",
+    "go test",
+    "npm test",
+    "pnpm test",
+    "yarn test",
+)
+
 
 SHOWN_MAX = 3
 """Proposed lines in the inbox; further ones appear as these are answered."""
@@ -195,3 +226,11 @@ class Proposer:
 
 def _line(one: ProposedLine) -> Line:
     return Line(one.text, tuple(sorted(map(base32, one.lessons))), one.key, repositories=one.repositories)
+
+
+def starter_lines(project: str) -> list[Line]:
+    """Build the starter set of reads, searches and test runs, for one project, or with an empty name for all."""
+    reads = [{"tool": tool, "path": "**/*"} for tool in ("Read", "Grep")]
+    commands = [{"command": text} for text in ("pwd", "cd .", *(f"{start} *" for start in _COMMANDS), "make test")]
+    scope = {"plain": "yes"} | ({"project": project} if project else {})
+    return [Line(format_rule("allow", pairs | scope)) for pairs in (*reads, *commands)]

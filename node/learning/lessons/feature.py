@@ -13,7 +13,6 @@ from node.learning.lessons.departed import DepartedLessons
 from node.learning.lessons.handlers import HiveHandlers
 from node.learning.lessons.import_export import LessonFileHandlers
 from node.learning.lessons.share import LessonShareHandlers
-from node.learning.lessons.trust import ViewHandlers
 from node.learning.observe.feature import OBSERVER
 from node.sessions.feature import SHARES
 
@@ -61,6 +60,11 @@ LESSONS: Feature[HiveHandlers] = Feature(
         Operation("hive.accept", "accept", agents="refused"),
         Operation("hive.withdraw", "withdraw", agents="refused"),
         Operation(replies.HIVE_FORGET, "forget", agents="refused"),
+        Operation(replies.HIVE_SHOW, "show", agents="allowed"),
+        Operation("hive.advise", "advise", agents="allowed"),
+        Operation("hive.people", "people", agents="allowed"),
+        Operation("hive.trust", "trust", agents="refused"),
+        Operation("hive.mute", "mute", agents="refused"),
     ),
 )
 LESSON_FILES: Feature[LessonFileHandlers] = Feature(
@@ -79,16 +83,5 @@ LESSON_SHARES: Feature[LessonShareHandlers] = Feature(
         Operation("hive.share", "share", agents="refused"),
         Operation("hive.hide", "hide", agents="refused"),
         Operation("hive.preview", "preview", agents="refused"),
-    ),
-)
-TRUST: Feature[ViewHandlers] = Feature(
-    "lessons",
-    lambda node, _: ViewHandlers(node.get(HIVE), node.replica, node.home.gate_dir),
-    operations=(
-        Operation(replies.HIVE_SHOW, "show", agents="allowed"),
-        Operation("hive.advise", "advise", agents="allowed"),
-        Operation("hive.people", "people", agents="allowed"),
-        Operation("hive.trust", "trust", agents="refused"),
-        Operation("hive.mute", "mute", agents="refused"),
     ),
 )

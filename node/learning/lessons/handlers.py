@@ -1,27 +1,34 @@
-"""Handlers of ``hive status``, ``stats``, ``lessons``, ``learn``, ``accept``, ``forget`` and ``distill``."""
+"""Handlers that list, show, teach, accept and forget lessons, and set the trust in them."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
+from functools import partial
 
 import trio
 
+from hive.advice.advise import advise
 from hive.knowledge import store
 from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator
+from hive.knowledge.explain import explain
 from hive.knowledge.lessons import Lesson
-from hive.unit import CATEGORIES, CLASSES, PERMISSION, SHORT_CHARS, Unit
+from hive.knowledge.trust import UNNAMED
+from hive.unit import CATEGORIES, CLASSES, PERMISSION, SHORT_CHARS, Unit, is_language
 from mesh.base.clock import rfc3339
-from mesh.base.errors import Usage
-from mesh.base.names import base32, project_from
+from mesh.base.errors import Refused, Usage
+from mesh.base.names import base32, name_key, project_from
+from mesh.base.ports import Member
 from mesh.records.record import Verdict
 from mesh.replica.replica import Replica
 from node.base import replies
+from node.base.config.people import find_person
+from node.base.config.policy_rules import person_text
 from node.base.operations.call import Call
+from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.projects.clones import note_clones, read_clones
 from node.learning.observe.observer import Observer
 from node.learning.observe.repositories import repository_at
@@ -38,7 +45,7 @@ _REFUSALS = {Verdict.FORGED: "its signature is forged", Verdict.HOLD: "its versi
 
 @dataclass(frozen=True, slots=True)
 class HiveHandlers:
-    """Handlers that list, teach, accept and forget lessons."""
+    """Handlers of the commands for lessons."""
 
     curator: Curator
     observer: Observer
@@ -113,7 +120,9 @@ class HiveHandlers:
                 noted_s = trio.current_time()
                 await call.note(f"reading transcripts: {progress['read']} of {progress['total']}")
 
-        return {"learned": await self.observer.learn(report), **_counts(self.curator.status())}
+        learned = await self.observer.learn(report)
+        status = self.curator.status()
+        return {"learned": learned, "observations": status["observations"], "units": status["units"]}
 
     async def teach(self, call: Call) -> object:
         """Store a lesson that the user typed."""
@@ -210,6 +219,105 @@ class HiveHandlers:
             for one in current
         ]
 
+    async def show(self, call: Call) -> replies.Fields:
+        """Return one lesson with its machines and the calculation of its score; to an agent, only the words that were
+        accepted.
+        """
+        prefix = call.text("lesson", bytes_max=64)
+        lesson = self.curator.resolve(prefix)
+        found = (
+            self.curator.show(prefix) | {"text": lesson.unit.text, "files": list(lesson.unit.files)} | explain(lesson)
+        )
+        if call.agent is not None:
+            if not (lesson.mine or lesson.usable):
+                raise Refused(
+                    "an agent reads no lesson of others that is not in use", reason="agent_caller", hint=RUN_IT_YOURSELF
+                )
+            if lesson.unit.topic.project:
+                call.check_read(lesson.unit.topic.project, "this lesson")
+            if not await trio.to_thread.run_sync(readable_by(self.gate_dir, call), lesson):
+                raise Refused(
+                    "an agent reads no lesson of another repository", reason="agent_caller", hint=RUN_IT_YOURSELF
+                )
+            found |= {
+                "examples": [],
+                "source": None,
+                "warnings": [],
+                "machines": [machine | {"text": ""} for machine in found["machines"]],
+            }
+            found |= {} if lesson.accepted else {"pattern": "", "text": "", "files": []}
+        return {
+            **found,
+            "last_observed": rfc3339(found["last_observed"]),
+            "machines": [{**m, "last_observed": rfc3339(m["last_observed"])} for m in found["machines"]],
+            "examples": [{**e, "at": rfc3339(e["at"])} for e in found["examples"]],
+        }
+
+    async def advise(self, call: Call) -> object:
+        """Advise on a tool call; ``harmless`` is the gate's finding. An agent is told ``allow`` only by accepted
+        lessons.
+        """
+        project = call.optional_text("project", bytes_max=1024) or ""
+        if project:
+            call.check_read(project, "this advice")
+        work = partial(
+            advise,
+            self.curator.view,
+            call.text("tool", bytes_max=256),
+            call.text("subject", bytes_max=1 << 16),
+            project and project_from(project),
+            list(filter(is_language, call.texts("languages", count_max=32))),
+            folder=call.optional_text("folder", bytes_max=4096) or "",
+            dangerous=not call.flag("harmless"),
+        )
+        advice = await trio.to_thread.run_sync(work)
+        if call.agent is not None and advice.advice == "allow" and not advice.accepted:
+            advice = replace(advice, advice="none")
+        return advice.shown()
+
+    async def people(self, call: Call) -> object:
+        """List everybody who has lessons here or was given a trust."""
+        return (await trio.to_thread.run_sync(self.curator.view.report))["people"]
+
+    async def trust(self, call: Call) -> object:
+        """Set the trust in a person."""
+        person = self._person(call.text("person", bytes_max=256))
+        await self.curator.trust.set_level(person.owner, call.text("level", bytes_max=16))
+        return self._standing(person)
+
+    async def mute(self, call: Call) -> object:
+        """Mute or unmute a person or, if nobody has that name, a lesson."""
+        target, muted = call.text("target", bytes_max=256), not call.flag("undo")
+        names = {name_key(member.owner_name) for member in (self.replica.me, *self.replica.members())}
+        if name_key(target.partition("~")[0]) in names:
+            person = self._person(target)
+            await self.curator.trust.mute_person(person.owner, muted=muted)
+            return self._standing(person)
+        view = self.curator.view
+        if not view.starting_with(target):
+            raise Usage(
+                f"{target[:63]!r} is neither a person nor a lesson",
+                hint="list them: hivemesh lesson share trust; hivemesh lesson list",
+            )
+        lesson = view.resolve(target)
+        await self.curator.trust.mute_lesson(lesson.key, muted=muted)
+        return {"lesson": lesson.lesson, "state": (view.lesson(lesson.key) or lesson).state}
+
+    def _person(self, name: str) -> Member:
+        members = [self.replica.me, *self.replica.members()]
+        found = find_person(name, members)
+        person = next(member for member in members if person_text(member.owner_name, member.owner) == found)
+        if person.mine:
+            raise Usage(
+                "that is you; your own machines always count in full",
+                hint="to shut one out: hivemesh machine remove MACHINE",
+            )
+        return person
+
+    def _standing(self, person: Member) -> dict[str, object]:
+        trust = self.curator.view.trust.get(person.owner, UNNAMED)
+        return {"owner": person.owner_name, "trust": trust.word, "weight": trust.weight}
+
 
 def _row(lesson: Lesson) -> dict[str, object]:
     unit = lesson.unit
@@ -241,7 +349,3 @@ def _statistics(lessons: list[Lesson]) -> dict[str, object]:
         "classes": dict.fromkeys(CLASSES, 0) | Counter(lesson.unit.class_ for lesson in lessons),
         "states": dict.fromkeys(states, 0) | Counter(lesson.state for lesson in lessons),
     }
-
-
-def _counts(status: dict[str, Any]) -> dict[str, object]:
-    return {"observations": status["observations"], "units": status["units"]}

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -10,18 +11,48 @@ import trio
 
 from mesh.base.errors import Refused
 from mesh.base.ports import Incoming
+from node.base.config.live import LiveSettings
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_MEMORY
 from node.base.supervisor import Supervisor
-from node.learning.memory.switch import MEMORY_SWITCH, Switch
+from node.base.system.build import IS_TRIAL
 from node.tasks.feature import TASKS
 
 if TYPE_CHECKING:
     from node.learning.memory.service import Memory
 
 MEMORY: Feature[Memory] = Feature("memory", "node.learning.memory.service:open_memory")
+
+
+@dataclass(slots=True)
+class Switch:
+    """The setting ``hive.memory`` on a running node; ``resources`` are closed after the memory's loops have ended."""
+
+    live: LiveSettings
+    resources: AsyncExitStack
+    is_open: bool
+
+    @property
+    def is_on(self) -> bool:
+        """True while the person's consent stands, and the node is not stopping."""
+        return self.is_open and self.live.current.hive_memory == "mine"
+
+
+@asynccontextmanager
+async def _open_switch(node: Node, _: Supervisor) -> AsyncIterator[Switch]:
+    async with AsyncExitStack() as resources:
+        # A version on trial may be taken back, so it leaves the agents' files alone.
+        switch = Switch(node.live, resources, is_open=not IS_TRIAL)
+        try:
+            yield switch
+        finally:
+            # Hooks and tasks are closed later. A task that ends meanwhile keeps its home for the next start.
+            switch.is_open, node.get(TASKS).context.notes.is_known = False, trio.Event()
+
+
+MEMORY_SWITCH: Feature[Switch] = Feature("memory", _open_switch)
 
 
 @dataclass(frozen=True, slots=True)

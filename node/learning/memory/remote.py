@@ -33,9 +33,9 @@ from node.base.peers.rights import READ, SPEAK, may
 from node.base.peers.serving import request_of
 from node.base.wakeup import Wakeup
 from node.learning.memory import store
+from node.learning.memory.feature import Switch
 from node.learning.memory.merge import unpack_untrusted
 from node.learning.memory.notebooks import Notebooks
-from node.learning.memory.switch import Switch
 from node.tasks.feature import TASKS
 from node.tasks.state.task import REQUESTED, Key
 

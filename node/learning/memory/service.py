@@ -27,10 +27,10 @@ from node.hooks.server import ReplyRank
 from node.inbox.feature import INBOX
 from node.inbox.sources.questions import Question
 from node.learning.memory import folders, store, view
+from node.learning.memory.feature import MEMORY_SWITCH
 from node.learning.memory.merge import Author, layout_of
 from node.learning.memory.notebooks import Notebooks, Waiting
 from node.learning.memory.remote import Exchange
-from node.learning.memory.switch import MEMORY_SWITCH
 from node.learning.memory.task_notes import TaskNotes
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS

@@ -1,4 +1,4 @@
-"""Encrypts one message and posts it to a push service. No error contains the secret part of an address."""
+"""A browser's subscription, and the encrypted post of one message to it. No error has the secret part of an address."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import base64
 import re
 import socket
 import time
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import http_ece
@@ -14,13 +15,16 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from py_vapid import Vapid02
 
-from mesh.base.errors import MeshError, OurFault, Refused
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.printable import one_line
 from node.base.config.egress_rules import is_public
 from node.base.system.http_client import open_response, read_body
 from node.base.system.retry_after import retry_after_ms_untrusted
 from node.inbox.notices.post import POST_S
-from node.web.push.subscription import Subscription, decode_key
+
+ENDPOINT_CHARS_MAX = 2_048
+_ENDPOINT = re.compile(r"https://(?:[a-z0-9-]{1,63}\.)+[a-z][a-z0-9-]{1,62}(?::443)?/[!$-~]*", re.ASCII | re.IGNORECASE)
+
 
 REPLY_BYTES_MAX = 16_384
 """Bytes of a reply that are read."""
@@ -33,6 +37,53 @@ SIGNATURE_S = 12 * 3_600
 """Life of a signature: half of what RFC 8292 allows, in case the clocks differ."""
 CONTACT = "mailto:hivemesh@example.com"
 """Services require a contact, and Apple's refuses local and invalid domains. This one names nobody."""
+
+
+@dataclass(frozen=True, slots=True)
+class Subscription:
+    """The secret address at which a phone gets pushes, and its keys in URL-safe Base64.
+
+    Attributes:
+        finished: It also wants to know when an agent has finished.
+    """
+
+    endpoint: str = field(repr=False)
+    p256dh: str = field(repr=False)
+    auth: str = field(repr=False)
+    finished: bool = False
+
+    @property
+    def host(self) -> str:
+        """Name of the push service."""
+        return self.endpoint.split("/")[2].removesuffix(":443").lower()
+
+    @property
+    def takes_silent_pushes(self) -> bool:
+        """False for Safari and Firefox, which end a subscription after some pushes that show nothing."""
+        return not self.host.endswith((".push.apple.com", ".mozilla.com"))
+
+
+def decode_key(text: str) -> bytes:
+    """Decode Base64 with or without padding; raises ValueError."""
+    return base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
+
+
+def subscription_untrusted(endpoint: str, p256dh: str, auth: str, finished: bool = False) -> Subscription:
+    """Check the form of a subscription. The addresses of its host are checked at each use.
+
+    Raises:
+        Usage: It is malformed.
+    """
+    if len(endpoint) > ENDPOINT_CHARS_MAX or not _ENDPOINT.fullmatch(endpoint):
+        raise Usage("a push service's address must be https://NAME/PATH, without a port or a user")
+    try:
+        point, secret = decode_key(p256dh), decode_key(auth)
+        ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256R1(), point)
+    except ValueError:
+        point = secret = b""
+    if (len(point), len(secret)) != (65, 16):
+        raise Usage("a subscription needs a P-256 key of 65 bytes and a secret of 16 bytes, in URL-safe Base64")
+    return Subscription(endpoint, p256dh, auth, finished)
 
 
 class Reply(NamedTuple):

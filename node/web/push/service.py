@@ -20,8 +20,7 @@ from node.inbox.notices.feature import NOTICES
 from node.inbox.notices.triggers import Notice, Trigger
 from node.web.feature import WEB
 from node.web.push.message import CONFIRMATION, Message, message_of
-from node.web.push.send import new_key, public_addresses, public_key, send
-from node.web.push.subscription import Subscription, subscription_untrusted
+from node.web.push.send import Subscription, new_key, public_addresses, public_key, send, subscription_untrusted
 from node.web.route import Request
 
 LIFE_S = 3_600

@@ -14,8 +14,7 @@ from node.cli.commands.self.imports.claudectl_files import lessons_untrusted
 from node.hooks.gate.rules.claudectl_file import parse_lines_untrusted
 from node.hooks.gate.rules.claudectl_import import convert_untrusted
 from node.inbox.notices.notices import sent_untrusted
-from node.web.push.send import RETRY_AFTER_S_MAX, reply_untrusted
-from node.web.push.subscription import subscription_untrusted
+from node.web.push.send import RETRY_AFTER_S_MAX, reply_untrusted, subscription_untrusted
 from tests.fakes.push_service import KEYS
 from tests.fuzz.target import Target
 
@@ -76,7 +75,7 @@ def take_subscription(data: bytes) -> None:
 
 NOTICES = {
     "node.web.push.send.reply_untrusted": Target(take_push_reply, (b"Fri, 15 Jan 2027 08:01:00 GMT",)),
-    "node.web.push.subscription.subscription_untrusted": Target(
+    "node.web.push.send.subscription_untrusted": Target(
         take_subscription, (f"https://push.example.test/a {KEYS['p256dh']} {KEYS['auth']}".encode(),)
     ),
     "node.hooks.gate.rules.claudectl_file.parse_lines_untrusted": Target(

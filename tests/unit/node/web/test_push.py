@@ -6,8 +6,7 @@ from mesh.base.errors import Usage
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.inbox.notices.triggers import Notice, Trigger
 from node.web.push.message import PADDED_BYTES, Message, message_of
-from node.web.push.send import reply_untrusted
-from node.web.push.subscription import subscription_untrusted
+from node.web.push.send import reply_untrusted, subscription_untrusted
 from tests.fakes.push_service import KEYS
 
 

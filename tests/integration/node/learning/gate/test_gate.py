@@ -34,8 +34,7 @@ from node.learning.gate.accepted_lines import DECLINED_MS, LINES_MAX, GateState,
 from node.learning.gate.evidence import item_advice
 from node.learning.gate.gate import INTERRUPTIONS_MAX, Gate
 from node.learning.gate.prompt import ModelAnswer, Prompt
-from node.learning.gate.propose_lines import SHOWN_MAX, Proposer
-from node.learning.gate.starter import starter_lines
+from node.learning.gate.propose_lines import SHOWN_MAX, Proposer, starter_lines
 from node.tasks.agent.prompt_format import read_question_untrusted
 from node.tasks.agent.prompts import OpenPrompt
 from tests.fakes import gate as rules

@@ -26,7 +26,7 @@ def follow(folder: Path) -> None:
     from node.machines.update.databases import restore_migrated, save_databases
     from node.machines.upkeep.databases import Upkeep
     from node.machines.upkeep.purge import purge_home
-    from node.web.metrics.handlers import STORES
+    from node.web.metrics.feature import STORES
     from tests.unit.node.machines.backup.homes import back_up, empty, founded, restore
 
     home = founded(empty(folder / "home"))

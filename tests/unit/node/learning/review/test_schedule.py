@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import trio
 
 from mesh.base.errors import OurFault
-from node.learning.review.schedule import DAY_S, FIRST_S, PAUSE_FACTOR, run_searching
+from node.learning.review.feature import DAY_S, FIRST_S, PAUSE_FACTOR, run_searching
 
 
 async def test_daily_and_every_ten_decisions_with_pauses_also_after_an_error(autojump_clock, nursery):

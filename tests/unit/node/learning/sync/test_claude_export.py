@@ -14,8 +14,7 @@ from hive.observation.text import without_recalled
 from hive.unit import text_pattern
 from mesh.base.errors import Refused
 from node.learning.sync import files
-from node.learning.sync.export import Exports, Plan
-from node.learning.sync.translate import note_of, rule_of
+from node.learning.sync.export import Exports, Plan, note_of, rule_of
 from tests.fakes.lessons import accepting, by, view_of
 
 

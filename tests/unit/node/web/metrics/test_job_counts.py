@@ -7,7 +7,7 @@ from pathlib import Path
 
 from mesh.base.db import Database
 from node.tasks.state.store import SCHEMA
-from node.web.metrics.job_counts import FINISHED_MAX, count_jobs
+from node.web.metrics.feature import FINISHED_MAX, count_jobs
 from node.web.metrics.series import Values
 
 

@@ -13,8 +13,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from node.base.journal.store import Entry
 from node.base.messages.tasks import STATES
 from node.jobs.state.job import JobState, StepState
-from node.web.metrics.event_counts import count_event
 from node.web.metrics.exposition import render
+from node.web.metrics.feature import count_event
 from node.web.metrics.grafana import dashboard
 from node.web.metrics.series import JOB_STATES, OLD_STATES, SERIES, STEP_STATES, Values, add, completed
 from tests.fakes.agents import needs
