@@ -6,7 +6,7 @@ from functools import partial
 
 from mesh.base.errors import Usage
 from node.base import replies
-from node.web.route import Request, Route, pass_on
+from node.web.route import Request, Route, get, pass_on, post
 from node.web.start_arguments import START_FIELDS, start_arguments
 
 _ORDERS = {
@@ -46,7 +46,7 @@ async def _listed(request: Request) -> object:
 
 def job_routes() -> list[Route]:
     """Return their part of the table."""
-    get, post, one = partial(Route, "GET"), partial(Route, "POST"), "/api/jobs/{job}"
+    one = "/api/jobs/{job}"
     fields = {"step": str, "text": str}
     return [
         get(

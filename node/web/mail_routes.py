@@ -4,9 +4,7 @@ rights.
 
 from __future__ import annotations
 
-from functools import partial
-
-from node.web.route import Request, Route, pass_on
+from node.web.route import Request, Route, get, pass_on, post
 
 MESSAGES_MAX = 100
 """Open messages in a reply, and as many that were sent from this machine."""
@@ -25,7 +23,6 @@ async def _messages(request: Request) -> object:
 
 def mail_routes() -> list[Route]:
     """Return their part of the table."""
-    get, post = partial(Route, "GET"), partial(Route, "POST")
     return [
         get(
             "/api/mail",

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import base64
 import secrets
 from dataclasses import dataclass, field
-from functools import partial
 
 import trio
 
@@ -15,7 +13,7 @@ from node.base.agents.prompt_text import COMPACT
 from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
 from node.sessions.say.typed import NOT_FULL, approval_note, command_refusal, meant_command
 from node.web.left_orders import MESSAGE, LeftOrders
-from node.web.route import Request, Route, pass_on
+from node.web.route import Request, Route, data_of, get, pass_on, post
 from node.web.tokens import FULL, ORDINARY_ONLY, START
 
 FILE_BYTES_MAX = 20_000_000
@@ -99,10 +97,7 @@ class _Uploads:
     async def take_piece(self, request: Request) -> object:
         request.operations.check("put", {}, request.pids)
         args = request.args
-        try:
-            piece = base64.b64decode(args["data_b64"], validate=True)
-        except ValueError:
-            raise Usage("data_b64 must be base64") from None
+        piece = data_of(request)
         id_ = args.get("upload") or await self._begin(request)
         upload = self._open.get(id_)
         if upload is None or (upload.token, upload.session) != (request.token.id, args["session"]):
@@ -151,7 +146,6 @@ async def _put(request: Request, upload: _Upload) -> str:
 
 def message_routes(orders: LeftOrders) -> list[Route]:
     """Return their part of the table."""
-    post = partial(Route, "POST")
     return [
         post(
             "/api/sessions/{session}/say",
@@ -162,8 +156,7 @@ def message_routes(orders: LeftOrders) -> list[Route]:
             {"text": str, "resume": bool, "as_text": bool, "after_turn": bool},
             ("text",),
         ),
-        Route(
-            "GET",
+        get(
             "/api/sessions/{session}/say",
             "read",
             _before_saying,
@@ -180,8 +173,7 @@ def message_routes(orders: LeftOrders) -> list[Route]:
             is_typed=True,
             is_long=True,
         ),
-        Route(
-            "GET",
+        get(
             "/api/messages",
             "read",
             pass_on("session.say.list"),
@@ -195,8 +187,7 @@ def message_routes(orders: LeftOrders) -> list[Route]:
             "Withdraw a message that still waits.",
             {"node": str},
         ),
-        Route(
-            "GET",
+        get(
             "/api/messages/{message}",
             "read",
             _message,

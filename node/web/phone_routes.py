@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from node.web.route import Request, Route, pass_on
+from node.web.route import Request, Route, get, pass_on, post
 from node.web.tokens import CONSENTS
 
 _WAY: dict[str, type] = {"via": str, "host": str, "lan": str}
@@ -28,15 +28,14 @@ def phone_routes() -> list[Route]:
     """List the routes."""
     fields = {"name": str, **_WAY, **dict.fromkeys(CONSENTS, bool)}
     return [
-        Route("GET", "/api/phones", "always", pass_on("phone.list"), "The paired phones.", reply="Object[]"),
-        Route(
-            "POST",
+        get("/api/phones", "always", pass_on("phone.list"), "The paired phones.", reply="Object[]"),
+        post(
             "/api/phones/way",
             "always",
             pass_on("phone.way"),
             "Describe the best way to pair a phone, and its risk.",
             _WAY,
         ),
-        Route("POST", "/api/phones", "always", _pair, "Make the link and the QR code for a new phone.", fields),
-        Route("POST", "/api/phones/{device}/revoke", "always", pass_on("phone.revoke"), "End a phone's access."),
+        post("/api/phones", "always", _pair, "Make the link and the QR code for a new phone.", fields),
+        post("/api/phones/{device}/revoke", "always", pass_on("phone.revoke"), "End a phone's access."),
     ]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import base64
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Usage
 from node.base.operations.call import OnEvent
 from node.base.replies import Name, Reply
 from node.web.operations import Operations
@@ -79,6 +81,14 @@ def no_consent(phone: Token, right: str) -> Refused:
     return Refused("this phone is not allowed to do that", reason="rights", hint=hint)
 
 
+def data_of(request: Request) -> bytes:
+    """Decode the field ``data_b64``; raises ``Usage``."""
+    try:
+        return base64.b64decode(request.args["data_b64"], validate=True)
+    except ValueError:
+        raise Usage("data_b64 must be base64") from None
+
+
 def pass_on(operation: Name[Any], finish: Callable[[Any], object] | None = None) -> Handler:
     """Make the handler that runs an operation with the request's fields; ``finish`` completes its row, or each of its
     rows.
@@ -118,3 +128,7 @@ class Route:
     status: int = 200
     is_typed: bool = False
     is_long: bool = False
+
+
+get = partial(Route, "GET")
+post = partial(Route, "POST")

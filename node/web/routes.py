@@ -30,7 +30,7 @@ from node.web.mail_routes import mail_routes
 from node.web.message_routes import message_routes
 from node.web.phone_routes import phone_routes
 from node.web.ports import WebParts
-from node.web.route import Raw, Request, Route, Stream, pass_on
+from node.web.route import Raw, Request, Route, Stream, get, pass_on, post
 from node.web.start_arguments import START_FIELDS, callers_limit, start_arguments
 from node.web.start_routes import sandboxed_answer, start_routes
 from node.web.stop_routes import stop_routes
@@ -252,7 +252,6 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         await parts.tokens.revoke(request.token.id)
         return {}
 
-    get, post, text = partial(Route, "GET"), partial(Route, "POST"), {"text": str}
     task = {
         "node": str,
         "prompt": str,
@@ -370,7 +369,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "work",
             parts.orders.noting(TASK, _say_to_task),
             "Continue an agent's task as a new one.",
-            text | {"answers": dict},
+            {"text": str, "answers": dict},
             ("text",),
             "Task",
             201,

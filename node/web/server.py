@@ -28,6 +28,16 @@ def _load_service(parts: WebParts) -> Service:
     return Service(parts)
 
 
+async def next_connection(listener: trio.SocketListener) -> trio.SocketStream:
+    """Accept a connection; after an error, such as too many open files, try again."""
+    while True:
+        try:
+            return await listener.accept()
+        except OSError as error:
+            _log.warning("a connection of a page or phone cannot be accepted: %s", error.strerror)
+            await trio.sleep(ACCEPT_PAUSE_S)
+
+
 class WebServer:
     """Serves the HTTP interface on any number of listeners.
 
@@ -68,12 +78,7 @@ class WebServer:
     async def _accept(self, listener: trio.SocketListener, entrance: Entrance) -> None:
         async with trio.open_nursery() as connections:
             while True:
-                try:
-                    stream = await listener.accept()
-                except OSError as error:
-                    _log.warning("the HTTP interface cannot accept a connection: %s", error.strerror)
-                    await trio.sleep(ACCEPT_PAUSE_S)
-                    continue
+                stream = await next_connection(listener)
                 with contained("the HTTP interface") as failure:
                     await (await self._load()).accept(stream, entrance, connections)
                 if failure.error is not None:

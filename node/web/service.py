@@ -31,7 +31,7 @@ from node.web.page_files import PageFile, read_page
 from node.web.ports import WebParts
 from node.web.repeats import Repeats, Work
 from node.web.request_filter import BODY_BYTES_MAX
-from node.web.route import Raw, Request, Route, Send, Stream, encode, no_consent, sse
+from node.web.route import Raw, Request, Route, Send, Stream, encode, get, no_consent, post, sse
 from node.web.routes import make_routes, me
 from node.web.socket_owner import Peer
 from node.web.tokens import CONSENTS, HANDOVER_S, PERSONS_RIGHTS, Token
@@ -104,8 +104,7 @@ class Service:
         app.url_map.merge_slashes = False
         public: tuple[tuple[Route, _Run], ...] = (
             (
-                Route(
-                    "POST",
+                post(
                     "/api/login",
                     None,
                     None,
@@ -117,8 +116,7 @@ class Service:
                 self._login,
             ),
             (
-                Route(
-                    "POST",
+                post(
                     "/api/proof",
                     None,
                     None,
@@ -129,17 +127,14 @@ class Service:
                 ),
                 self._proof,
             ),
+            (get("/healthz", None, None, "A sign that the node runs."), partial(_constant, lambda: {"ok": True})),
             (
-                Route("GET", "/healthz", None, None, "A sign that the node runs."),
-                partial(_constant, lambda: {"ok": True}),
-            ),
-            (
-                Route("GET", "/api/openapi.json", None, None, "This document."),
+                get("/api/openapi.json", None, None, "This document."),
                 partial(_constant, lambda: openapi_document(self.routes)),
             ),
         )
-        handover = Route(
-            "POST", "/api/handover", "read", self._handover, "Make a single-use code for this phone's installed page."
+        handover = post(
+            "/api/handover", "read", self._handover, "Make a single-use code for this phone's installed page."
         )
         served: list[tuple[Route, _Run]] = [
             *((route, self._authorized) for route in (*make_routes(parts, self._feed), handover)),

@@ -12,7 +12,7 @@ from mesh.base.errors import Usage
 from node.base import replies
 from node.base.messages.inbox import IN_SANDBOX
 from node.inbox.sources.questions import chosen
-from node.web.route import Request, Route
+from node.web.route import Request, Route, get, post
 from node.web.tokens import ORDINARY_ONLY, START
 
 
@@ -40,16 +40,14 @@ def start_routes() -> list[Route]:
     """Return their part of the table."""
     fields = dict.fromkeys(("node", "project", "agent", "model", "prompt", "name", "worktree"), str)
     return [
-        Route(
-            "GET",
+        get(
             "/api/start",
             START,
             partial(_pass_on, "session.offer"),
             "A machine's installed agents with their models, and its recent projects.",
             {"node": str},
         ),
-        Route(
-            "POST",
+        post(
             "/api/start",
             START,
             partial(_with_prompt, "session.start"),
@@ -59,8 +57,7 @@ def start_routes() -> list[Route]:
             status=201,
             is_long=True,
         ),
-        Route(
-            "POST",
+        post(
             "/api/sessions/{session}/continue",
             START,
             partial(_with_prompt, "session.continue"),
@@ -69,8 +66,7 @@ def start_routes() -> list[Route]:
             status=201,
             is_long=True,
         ),
-        Route(
-            "POST",
+        post(
             "/api/terminals/{terminal}/branch",
             START,
             partial(_pass_on, "terminal.branch"),

@@ -14,7 +14,7 @@ from typing import Literal
 from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.limits.hold.stop import Ask, Outcome, Row, pause_session, resume_all, resume_session, stop_all, stop_task
-from node.web.route import Request, Route, no_consent, pass_on
+from node.web.route import Request, Route, no_consent, pass_on, post
 from node.web.tokens import CHOOSE
 
 _WHO_RESUMES = "Needs `manage`, or `choose` for a phone's own."
@@ -118,9 +118,9 @@ def stop_routes() -> list[Route]:
     )
     fields = {_stop_session: {"now": bool}, _stop_all: {"now": bool}}
     routes = [
-        Route("POST", path, right, partial(_reported, work), summary, fields.get(work, {}))
+        post(path, right, partial(_reported, work), summary, fields.get(work, {}))
         for path, right, work, summary in table
     ]
     summary = "List the commands that a session has left in the background. With `pid`, first end that one."
     handler = pass_on("session.background")
-    return [*routes, Route("POST", "/api/sessions/{session}/background", "manage", handler, summary, {"pid": int})]
+    return [*routes, post("/api/sessions/{session}/background", "manage", handler, summary, {"pid": int})]

@@ -4,7 +4,6 @@ machine checks rights and late keys as it does for the full screen.
 
 from __future__ import annotations
 
-import base64
 import secrets
 from collections.abc import Iterator, Mapping
 from functools import partial
@@ -24,7 +23,7 @@ from node.base.messages.screen import (
     ViewSize,
 )
 from node.base.system.late_keys import KEYS_BYTES_MAX, Stamp
-from node.web.route import Request, Route, Send, Stream, pass_on, sse
+from node.web.route import Request, Route, Send, Stream, data_of, get, pass_on, post, sse
 from node.web.start_arguments import START_FIELDS, start_arguments
 
 WAITING_MAX = 64
@@ -36,7 +35,7 @@ SCROLLBACK_LINES = 2_000
 
 class _View(NamedTuple):
     token: str
-    post: trio.MemorySendChannel[bytes]
+    to_terminal: trio.MemorySendChannel[bytes]
 
 
 class _Views:
@@ -51,14 +50,14 @@ class _Views:
         return Stream(partial(self._run, request))
 
     async def _run(self, request: Request, send: Send) -> None:
-        post, messages = trio.open_memory_channel[bytes](WAITING_MAX)
+        to_terminal, messages = trio.open_memory_channel[bytes](WAITING_MAX)
         id_ = secrets.token_hex(16)
 
         async def pass_on(frame: Mapping[str, Any]) -> None:
             await send(sse("frame", {**frame, "view": id_}))
-            await post.send(SCREEN_MESSAGES.encode(Taken()))
+            await to_terminal.send(SCREEN_MESSAGES.encode(Taken()))
 
-        self._open[id_] = _View(request.token.id, post)
+        self._open[id_] = _View(request.token.id, to_terminal)
         try:
             await request.operations.run("terminal.view", request.args, request.pids, pass_on, messages.receive)
         except MeshError as error:
@@ -70,10 +69,7 @@ class _Views:
     async def type(self, request: Request) -> object:
         args = request.args
         stamp = Stamp(args["typed_ms"], args["seen_ms"], args["drops"])
-        try:
-            data = base64.b64decode(args["data_b64"], validate=True)
-        except ValueError:
-            raise Usage("data_b64 must be base64") from None
+        data = data_of(request)
         if not all(0 <= number <= STAMP_MAX for number in stamp):
             raise Usage("typed_ms, seen_ms and drops are from the frames")
         return await self._post(request, list(_messages(stamp, data, is_paste=args.get("paste", False))))
@@ -88,7 +84,7 @@ class _Views:
             if view is None or view.token != request.token.id:
                 raise trio.BrokenResourceError
             for message in messages:
-                await view.post.send(SCREEN_MESSAGES.encode(message))
+                await view.to_terminal.send(SCREEN_MESSAGES.encode(message))
         except trio.BrokenResourceError:
             raise Refused("there is no connection to the terminal", reason="closed") from None
         return {}
@@ -121,7 +117,7 @@ async def _scrollback(request: Request) -> object:
 
 def terminal_routes() -> list[Route]:
     """Return their part of the table."""
-    views, post, size = _Views(), partial(Route, "POST"), {"cols": int, "rows": int}
+    views, size = _Views(), {"cols": int, "rows": int}
     new = {"node": str, "agent": str, "prompt": str, "name": str, **START_FIELDS, "install": str}
     new |= {"model": str, "worktree": str}
     keys = {"data_b64": str, "typed_ms": int, "seen_ms": int, "drops": int}
@@ -133,8 +129,7 @@ def terminal_routes() -> list[Route]:
             pass_on("terminal.kill"),
             "End a terminal with all its processes.",
         ),
-        Route(
-            "GET",
+        get(
             "/api/terminals/{terminal}/view",
             "terminal",
             views.open,
@@ -143,7 +138,7 @@ def terminal_routes() -> list[Route]:
             tuple(size),
             "Events",
         ),
-        Route("GET", "/api/terminals/{terminal}/scrollback", "terminal", _scrollback, "A terminal's last lines."),
+        get("/api/terminals/{terminal}/scrollback", "terminal", _scrollback, "A terminal's last lines."),
         post(
             "/api/views/{view}/keys",
             "terminal",

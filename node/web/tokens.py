@@ -362,8 +362,8 @@ class TokenStore:
             kept = [old for old in self._tokens.values() if old not in surplus + replaced]
             await self._keep([*kept, token], write=token.stored)
         for old in replaced:
-            self._record("token.revoked", token=old.id, kind=old.kind, label=old.name)
-        self._record("token.issued", token=token.id, kind=token.kind, label=token.name, rights=sorted(token.rights))
+            self._record_event("token.revoked", old)
+        self._record_event("token.issued", token, rights=sorted(token.rights))
         return secret, token
 
     async def set_consents(self, device: Token, wanted: Mapping[str, bool]) -> Token:
@@ -376,9 +376,7 @@ class TokenStore:
             had = self._tokens.get(device.digest, device).consents
             changed = replace(device, consents=frozenset(one for one in CONSENTS if wanted.get(one, one in had)))
             await self._keep([changed if one == device else one for one in self._tokens.values()], write=True)
-        self._record(
-            "token.changed", token=device.id, kind=device.kind, label=device.name, rights=sorted(changed.rights)
-        )
+        self._record_event("token.changed", device, rights=sorted(changed.rights))
         await self.after_loss()
         return changed
 
@@ -418,7 +416,10 @@ class TokenStore:
                 write=any(token.stored for token in tokens),
             )
         for token in tokens:
-            self._record("token.revoked", token=token.id, kind=token.kind, label=token.name)
+            self._record_event("token.revoked", token)
+
+    def _record_event(self, event: str, token: Token, **more: object) -> None:
+        self._record(event, token=token.id, kind=token.kind, label=token.name, **more)
 
     async def _keep(self, tokens: list[Token], *, write: bool) -> None:
         tokens = [token for token in tokens if self._left_s(token) > 0]

@@ -73,6 +73,20 @@ class StateFile(Generic[T]):
                     await trio.to_thread.run_sync(partial(self.write, state, durable=durable))
 
 
+def typed_file(path: str, empty: T, shape: type[T], field: str = "") -> StateFile[T]:
+    """Open a file whose state msgspec converts; the state is the whole file, or the value of its one ``field``."""
+    import msgspec  # It loads slowly.
+
+    if not field:
+        return StateFile(path, empty, partial(msgspec.convert, type=shape), msgspec.to_builtins)
+    return StateFile(
+        path,
+        empty,
+        lambda fields: msgspec.convert(fields[field], shape),
+        lambda state: {field: msgspec.to_builtins(state)},
+    )
+
+
 def _decoding_errors() -> tuple[type[Exception], ...]:
     from msgspec import ValidationError  # It loads slowly, and Python calls this only once an error has occurred.
 

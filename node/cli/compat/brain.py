@@ -69,7 +69,7 @@ def has_starter(console: Console) -> bool:
     """Return whether the gate's lines for reads, searches and test runs are accepted."""
     from node.learning.gate.accepted_lines import Lines
 
-    return any(not line.key for line in Lines(console.home.gate_dir).listed())
+    return any(not line.key for line in Lines(console.home.gate_dir).state.lines)
 
 
 def removals(console: Console, unwanted: list[str]) -> list[NewLine]:

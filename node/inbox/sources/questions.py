@@ -8,7 +8,7 @@ accepted on a machine that may speak here, and one about a right on a machine th
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -293,6 +293,22 @@ class NodeQuestions:
             alike = sum(other.is_question and other.mode == one.mode for other in self._items)
             if alike < limit and self._items.add(one):
                 del self._backlog[key]
+
+
+class QuestionGroup:
+    """The questions that one part of the node keeps in the inbox."""
+
+    def __init__(self, box: NodeQuestions) -> None:
+        self._box = box
+        self._keys: set[str] = set()
+
+    async def show(self, questions: Collection[Question | Proposal]) -> None:
+        """Ask these, and withdraw the group's earlier ones."""
+        earlier, self._keys = self._keys, {question.key for question in questions}
+        for key in earlier - self._keys:
+            self._box.withdraw(key)
+        for question in questions:
+            await self._box.ask_person(question)
 
 
 async def _decide(question: Question, answerer: Member, option: str, words: str) -> str:

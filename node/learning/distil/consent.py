@@ -21,7 +21,7 @@ from hive.distil.recurring import Message
 from mesh.base.errors import Refused
 from mesh.base.printable import counted
 from node.base.messages.inbox import PROPOSAL
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.hooks.provider import provider_of
 from node.inbox.items.choices import Asked, Choice, as_lines
 from node.inbox.items.ticks import ALL, read_ticks
@@ -132,9 +132,7 @@ class MessageConsent:
         self._logins = logins
         self._now_ms = now_ms
         self._on_answer = on_answer
-        self._file = StateFile(
-            f"{gate_dir}/read-messages.json", _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins
-        )
+        self._file = typed_file(f"{gate_dir}/read-messages.json", _State(), _State)
         self._open: dict[str, Question] = {}
         self._lock = trio.Lock()
         self.sessions_elsewhere: Callable[[str], int] = lambda _: 0

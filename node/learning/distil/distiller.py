@@ -36,7 +36,7 @@ from node.base.agents.formats import sessions_of
 from node.base.agents.registry import title_of
 from node.base.agents.transcript import BadLine, Kind, Row, ToolCall
 from node.base.projects.identity import short_id
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.hooks.provider import provider_of
 from node.learning.distil.known_lessons import known_lessons, lessons_for_model
 from node.learning.observe.repositories import first_folders, repository_at
@@ -129,9 +129,7 @@ class SessionDistiller:
     ) -> None:
         self._curator, self._sessions_db, self._ask, self._may_ask = curator, sessions_db, ask, may_ask
         self._gate_dir, self._providers, self._retire = gate_dir, providers, retire
-        self._file = StateFile(
-            f"{gate_dir}/distilled.json", _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins
-        )
+        self._file = typed_file(f"{gate_dir}/distilled.json", _State(), _State)
         self._lock = trio.Lock()
         self.troubles: dict[str, tuple[int, str]] = {}
         self.without_model = 0

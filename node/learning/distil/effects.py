@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from hive.knowledge.curator import Curator
 from hive.unit import Unit, short_id_of
 from node.base import replies
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 
 SESSIONS_MAX = 400
 """The latest sessions that count for a lesson, before its acceptance and again since."""
@@ -75,12 +75,7 @@ class LessonEffects:
 
     def __init__(self, curator: Curator, path: str) -> None:
         self._curator = curator
-        self._file = StateFile[dict[str, Effect]](
-            path,
-            {},
-            lambda fields: msgspec.convert(fields["lessons"], dict[str, Effect]),
-            lambda effects: {"lessons": msgspec.to_builtins(effects)},
-        )
+        self._file = typed_file(path, {}, dict[str, Effect], "lessons")
 
     def all(self) -> Mapping[str, Effect]:
         """Return them."""

@@ -23,7 +23,7 @@ from mesh.base.db import Connection
 from mesh.base.errors import Refused
 from node.base.messages.inbox import EDIT, PROPOSAL
 from node.base.projects.identity import short_id
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.inbox.items.choices import Asked, Choice, as_lines
 from node.inbox.items.ticks import ALL, read_ticks
 from node.inbox.sources.questions import NodeQuestions, Question
@@ -112,7 +112,7 @@ class LessonProposals:
 
     def __init__(self, curator: Curator, box: NodeQuestions, path: str, left_out: LeftOut) -> None:
         self._curator, self._box, self._left_out = curator, box, left_out
-        self._file = StateFile(path, _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins)
+        self._file = typed_file(path, _State(), _State)
         self._open: dict[str, tuple[object, Question]] = {}
         self._lock = trio.Lock()
         self.on_reworded: Callable[[Unit, Unit], Awaitable[None]] = _nothing

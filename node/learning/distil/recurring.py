@@ -27,7 +27,7 @@ from mesh.base.errors import Refused, Unreachable
 from node.base.agents.extras import LIBRARY
 from node.base.agents.registry import title_of
 from node.base.git.command import Git, GitFailed
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.hooks.provider import session_entry
 from node.learning.distil.consent import Readable
 from node.learning.distil.distiller import PAUSE_MS, RUNS_MAX, SessionDistiller
@@ -93,12 +93,7 @@ class RecurringLessons:
         self._gate_dir = gate_dir
         self._distiller = distiller
         self._proposals = proposals
-        self._file = StateFile[dict[str, Progress]](
-            f"{gate_dir}/recurring.json",
-            {},
-            lambda fields: msgspec.convert(fields["runs"], dict[str, Progress]),
-            lambda runs: {"runs": msgspec.to_builtins(runs)},
-        )
+        self._file = typed_file(f"{gate_dir}/recurring.json", {}, dict[str, Progress], "runs")
 
     def progress(self, readable: Readable) -> Progress:
         """Return the state of the runs for a project and login."""

@@ -12,7 +12,7 @@ from hive.sharing.selection import reason_to_stay
 from hive.unit import Unit, short_id_of
 from mesh.base.errors import Refused
 from node.base.messages.inbox import EDIT, PROPOSAL
-from node.inbox.sources.questions import NodeQuestions, Question
+from node.inbox.sources.questions import NodeQuestions, Question, QuestionGroup
 from node.learning.distil.effects import Effect, LessonEffects
 from node.learning.distil.proposals import EDIT_BYTES_MIN, LessonProposals
 from node.learning.lessons.wording import repeats_in_words
@@ -27,10 +27,9 @@ class StillRepeated:
         self, curator: Curator, box: NodeQuestions, effects: LessonEffects, proposals: LessonProposals
     ) -> None:
         self._curator = curator
-        self._box = box
+        self._asked = QuestionGroup(box)
         self._effects = effects
         self._proposals = proposals
-        self._open: set[str] = set()
 
     async def show(self, *, is_on: bool) -> None:
         """Bring the inbox up to date."""
@@ -40,11 +39,7 @@ class StillRepeated:
             if is_on and effect.is_still_repeated and not effect.is_answered:
                 units = (self._proposals.in_use(lesson.key) for lesson in self._curator.view.starting_with(name))
                 questions += [self._question(unit, effect) for unit in units if unit is not None]
-        earlier, self._open = self._open, {question.key for question in questions}
-        for key in earlier - self._open:
-            self._box.withdraw(key)
-        for question in questions:
-            await self._box.ask_person(question)
+        await self._asked.show(questions)
 
     def _question(self, unit: Unit, effect: Effect) -> Question:
         name = short_id_of(unit.topic.key)

@@ -167,10 +167,6 @@ class Lines(StateFile[GateState]):
     def __init__(self, gate_dir: str) -> None:
         super().__init__(f"{gate_dir}/learned.json", GateState(), parse_state_untrusted, asdict)
 
-    def listed(self) -> list[Line]:
-        """List the accepted lines, oldest first."""
-        return list(self.state.lines)
-
     def mode(self, project: str, default: str) -> str:
         """Return a project's mode. With a damaged file it is never ``auto``, since the project may have had another
         one.

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import secrets
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from mesh.base.names import OwnerId
 from node.base.journal.journal import Journal
@@ -130,3 +131,9 @@ class Decisions:
 
 def _by_rules(event: HookEvent) -> bool:
     return text_of(event.decision or {}, "verdict") in ("allow", "ask")
+
+
+def cause_ids(fields: Mapping[str, Any]) -> list[str]:
+    """List the ids of the reasons in a decision's row, which may have any JSON type."""
+    causes = fields.get("because")
+    return [text_of(cause, "id") for cause in causes if isinstance(cause, dict)] if isinstance(causes, list) else []

@@ -23,8 +23,8 @@ def _open(node: Node, nursery: Supervisor) -> GateHandlers:
     node.get(HOOKS).observe(gate.decisions.observe)
     sessions.consider = gate.consider
     sessions.on_answer(gate.decisions.answered_in_inbox)
-    observer.on_answer(gate.decisions.answered_in_dialog)
-    observer.on_outcome(gate.decisions.ended)
+    observer.on_answer.append(gate.decisions.answered_in_dialog)
+    observer.on_outcome.append(gate.decisions.ended)
     node.get(TASKS).add_gate(gate)
     curator.on_forget.append(gate.forget)
     live.on_reload(proposer.wake)

@@ -32,7 +32,7 @@ from node.hooks.report import text_of
 from node.inbox.items.call_text import ASKING_TOOL, PLAN_TOOL
 from node.inbox.sources.sessions import Opinion
 from node.learning.gate.accepted_lines import AUTO, OFF, Line, Lines
-from node.learning.gate.decisions import RECENT_MAX, Decision, Decisions
+from node.learning.gate.decisions import RECENT_MAX, Decision, Decisions, cause_ids
 from node.learning.gate.evidence import Evidence, item_advice, weigh
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.tasks.agent.prompts import OpenPrompt
@@ -333,10 +333,8 @@ class Gate:
 
     async def _end_opposed(self, decision: Mapping[str, Any], one: Decision) -> list[str]:
         """End the lines and acceptances that gave the other answer, and those that would give it now."""
-        causes, opposite = decision.get("because"), "deny" if one.person == "allow" else "allow"
-        named = (
-            {text_of(cause, "id") for cause in causes if isinstance(cause, dict)} if isinstance(causes, list) else set()
-        )
+        opposite = "deny" if one.person == "allow" else "allow"
+        named = set(cause_ids(decision))
         view, cwd, ended = self._curator.view, text_of(decision, "cwd"), []
         lines = [line for line in self.lines.state.lines if line.id in named and line.rule["action"] == opposite]
         accepted = (view.lesson(key) for key in view.accepted if short_id_of(key) in named)

@@ -99,7 +99,7 @@ class GateHandlers:
                 "line": line.text,
             }
             | {"accepted_at": rfc3339(line.accepted_ms)}
-            for line in self.gate.lines.listed()
+            for line in self.gate.lines.state.lines
         ]
         for lesson in map(self.curator.view.lesson, self.curator.view.accepted):
             if lesson and lesson.accepted and lesson.category == PERMISSION:
@@ -137,7 +137,7 @@ class GateHandlers:
                     hint="list them: hivemesh rule list --accepted",
                 )
             chosen |= {row["id"]: row for row in found}
-        await self.gate.remove([line for line in self.gate.lines.listed() if line.id in chosen])
+        await self.gate.remove([line for line in self.gate.lines.state.lines if line.id in chosen])
         for lesson in [self.curator.view.lesson(key) for key in self.curator.view.accepted]:
             if lesson and lesson.lesson in chosen:
                 await self.curator.withdraw_acceptance(lesson.key)

@@ -22,7 +22,7 @@ from mesh.base.names import base32
 from node.base.config.gate_rules import format_rule
 from node.base.wakeup import Wakeup
 from node.hooks.gate.learned import ProposedLine, proposed_lines
-from node.inbox.sources.questions import NodeQuestions, Proposal
+from node.inbox.sources.questions import NodeQuestions, Proposal, QuestionGroup
 from node.learning.gate.accepted_lines import AUTO, OFF, Line
 from node.learning.gate.evidence import item_advice
 from node.learning.gate.gate import ADVICE, Gate
@@ -86,7 +86,7 @@ class Proposer:
         self._rules = rules
         self._found: dict[str, tuple[int, list[ProposedLine]]] = {}
         self._learned = 0
-        self._shown: set[str] = set()
+        self._shown = QuestionGroup(box)
         self._showing = trio.Lock()
         self._woken = Wakeup()
 
@@ -163,11 +163,7 @@ class Proposer:
             wanted = [self._proposal(one) for one in self.waiting()[:SHOWN_MAX]]
             if (project := self._gate.lines.state.starter) is not None:
                 wanted.append(self._starter(project))
-            before, self._shown = self._shown, {proposal.key for proposal in wanted}
-            for key in before - self._shown:
-                self._box.withdraw(key)
-            for proposal in wanted:
-                await self._box.ask_person(proposal)
+            await self._shown.show(wanted)
 
     def _starter(self, project: str) -> Proposal:
         text = "\n".join([*(line.text for line in starter_lines(project)), *NOTES])

@@ -24,7 +24,7 @@ from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.peers.machine_names import title
 from node.base.peers.member_changes import MEMBER_CHANGED
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.inbox.sources.questions import NodeQuestions, Proposal
 
 SAVED_MAX = 3_000
@@ -58,12 +58,7 @@ class DepartedLessons:
         self._curator = curator
         self._questions = questions
         self._given_up: Collection[NodeId] = ()
-        self._file = StateFile[dict[bytes, Saved]](
-            f"{node.home.gate_dir}/saved-lessons.json",
-            {},
-            lambda fields: msgspec.convert(fields["lessons"], dict[bytes, Saved]),
-            lambda saved: {"lessons": msgspec.to_builtins(saved)},
-        )
+        self._file = typed_file(f"{node.home.gate_dir}/saved-lessons.json", {}, dict[bytes, Saved], "lessons")
 
     async def run(self) -> None:
         """Save and ask after each change of lessons or members, until cancelled."""

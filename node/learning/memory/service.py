@@ -25,7 +25,7 @@ from node.hooks.feature import HOOKS
 from node.hooks.protocol import SESSION_START, STOP
 from node.hooks.server import ReplyRank
 from node.inbox.feature import INBOX
-from node.inbox.sources.questions import Question
+from node.inbox.sources.questions import Question, QuestionGroup
 from node.learning.memory import folders, store, view
 from node.learning.memory.feature import MEMORY_SWITCH
 from node.learning.memory.merge import Author, layout_of
@@ -64,7 +64,7 @@ class Memory:
     def __init__(self, node: Node, books: Notebooks) -> None:
         self._node, self._books = node, books
         self._questions = node.get(INBOX).questions
-        self._asked: dict[str, str] = {}
+        self._asked = QuestionGroup(self._questions)
         self._asking = trio.Lock()
         self._warnings: list[str] = []
         self._look = Wakeup()
@@ -141,10 +141,7 @@ class Memory:
         """Bring the inbox up to date; returns all waiting changes, with the names of their notes."""
         async with self._asking:
             waiting = await self._books.run(self._list_waiting) if self.exchange.is_on else []
-            wanted = {question.key: question for _, _, question in waiting[:QUESTIONS_MAX]}
-            for key in self._asked.keys() - wanted.keys():
-                self._questions.withdraw(key)
-            self._asked = {key: await self._questions.ask_person(question) for key, question in wanted.items()}
+            await self._asked.show([question for _, _, question in waiting[:QUESTIONS_MAX]])
             return waiting
 
     def _list_waiting(self) -> list[tuple[Waiting, list[str], Question]]:

@@ -57,14 +57,16 @@ class Observer:
         gate_dir: Has the notes of the calls that a person has undone.
         task_repository: Returns the identity of a task's repository.
         note_clones: Gets pairs of identity and project name, in a thread.
+        on_answer: Get each decision of a person, after the hive has stored it.
+        on_outcome: Get agent, session, call id and outcome of recent calls; a bad outcome can follow ``ok``.
     """
 
     def __init__(self, curator: Curator, watcher: Watcher, clock: Callable[[], Now]) -> None:
         self._curator, self._watcher, self._database, self._clock = curator, watcher, watcher.database, clock
         self._dialogs = Dialogs(watcher.listed)
         self._queued: deque[tuple[PromptDecision, str]] = deque(maxlen=QUEUED_MAX)
-        self._on_answer: list[Callable[[PromptDecision], None]] = []
-        self._on_outcome: list[Callable[[str, str, str, Outcome], None]] = []
+        self.on_answer: list[Callable[[PromptDecision], None]] = []
+        self.on_outcome: list[Callable[[str, str, str, Outcome], None]] = []
         self._transferring = trio.Lock()
         self._due, self.observed = Wakeup(), Wakeup()
         self._learned = 0
@@ -73,14 +75,6 @@ class Observer:
         self.note_clones: Callable[[list[tuple[str, str]]], object] = lambda _: None
         watcher.on_read.append(self._due.set)
         curator.on_forget.append(self._erase)
-
-    def on_answer(self, listener: Callable[[PromptDecision], None]) -> None:
-        """Call a function with each decision of a person, after the hive has stored it."""
-        self._on_answer.append(listener)
-
-    def on_outcome(self, listener: Callable[[str, str, str, Outcome], None]) -> None:
-        """Call a function with agent, session, call id and outcome of recent calls; a bad outcome can follow ``ok``."""
-        self._on_outcome.append(listener)
 
     def progress(self) -> dict[str, int] | None:
         """Return how many transcripts are read, while a long scan is under way."""
@@ -179,7 +173,7 @@ class Observer:
             source = store.source_id(agent, call_id)
             if self._database.read(store.has_decision, source=source):
                 await self._curator.amend(source, outcome)
-            for listener in self._on_outcome:
+            for listener in self.on_outcome:
                 listener(agent, session, call_id, outcome)
 
     async def _transfer_undone(self) -> None:
@@ -203,7 +197,7 @@ class Observer:
             self._learned += await self._curator.observe(observations)
             await self._watcher.take_decisions(waiting)
             for decision in waiting:
-                for listener in self._on_answer:
+                for listener in self.on_answer:
                     listener(decision)
 
     async def _transfer_observations(self) -> None:

@@ -17,7 +17,7 @@ from node.base.operations.server import HandlerOf
 from node.base.recent import put_newest
 from node.base.replies import Reply
 from node.base.storage.checksummed import digest
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
 from node.learning.prompts.teacher import Teacher
@@ -48,12 +48,7 @@ class LessonUse:
 
     def __init__(self, teacher: Teacher, curator: Curator, path: str) -> None:
         self._teacher, self._curator = teacher, curator
-        self._file = StateFile[dict[str, Use]](
-            path,
-            {},
-            lambda fields: msgspec.convert(fields["lessons"], dict[str, Use]),
-            lambda uses: {"lessons": msgspec.to_builtins(uses)},
-        )
+        self._file = typed_file(path, {}, dict[str, Use], "lessons")
         self._uses, self._changed = dict(self._file.state), Wakeup()
         self._at_start: dict[tuple[str, ...], set[str]] = {}
 

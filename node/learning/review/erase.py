@@ -26,6 +26,7 @@ from node.base.agents.transcript import encodable
 from node.base.journal.journal import Journal
 from node.base.journal.store import Entry, read_backwards
 from node.hooks.report import text_of
+from node.learning.gate.decisions import cause_ids
 
 RULED_CALLS_MAX = 5_000
 """Different calls decided by rules alone, which teach nothing, that are compared with forgotten lessons; older ones
@@ -55,7 +56,7 @@ def without_texts(fields: Mapping[str, Any]) -> dict[str, Any]:
     return (
         left
         | {"forgotten": True}
-        | ({"because": [{"id": name, "text": ""} for name in _causes(fields)]} if "because" in left else {})
+        | ({"because": [{"id": name, "text": ""} for name in cause_ids(fields)]} if "because" in left else {})
     )
 
 
@@ -107,7 +108,7 @@ class _Search:
             and text_of(fields, "decision") not in self._reviewed
         )
         for tool, text in _calls(entry):
-            if not self._ids.isdisjoint(_causes(fields)) or self._is_new_match(
+            if not self._ids.isdisjoint(cause_ids(fields)) or self._is_new_match(
                 project, tool, text, text_of(fields, "cwd"), is_ruled
             ):
                 self.texts |= {hash((project, text)), hash((project, escaped_exactly(text)))}
@@ -168,11 +169,6 @@ def may_teach(text: str, topics_words: Iterable[tuple[str, ...]]) -> bool:
     """Return whether a call has the required words of some topic, in any quoting, or could get them by an expansion."""
     letters = _NO_LETTERS.sub("", text.lower())
     return any(_SPELLING.search(text) or all(map(letters.__contains__, words)) for words in topics_words)
-
-
-def _causes(fields: Mapping[str, Any]) -> list[str]:
-    causes = fields.get("because")
-    return [text_of(cause, "id") for cause in causes if isinstance(cause, dict)] if isinstance(causes, list) else []
 
 
 def _calls(entry: Entry) -> list[tuple[str, str]]:

@@ -8,7 +8,7 @@ from node.sessions.record.feature import RECORD
 
 SKILLS: Feature[object] = Feature(
     "skills",
-    "node.learning.skills.handlers:open_skills",
+    "node.learning.skills.handlers:SkillHandlers",
     operations=(
         Operation("skills.list", "listed", agents="refused"),
         Operation("skills.show", "show", agents="refused"),

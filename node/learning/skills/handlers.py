@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,8 +12,7 @@ import trio
 from mesh.base.codec import Malformed, Struct, encode
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
-from mesh.base.ports import Channels, Member
-from mesh.replica.replica import Replica
+from mesh.base.ports import Member
 from node.base.agents.extras import LIBRARY_AGENT
 from node.base.agents.transcript import Row
 from node.base.features import Node
@@ -26,7 +24,6 @@ from node.base.peers.machine_names import find_machine
 from node.base.supervisor import Supervisor, contained
 from node.learning.skills import library
 from node.learning.skills.repeats import Repeat, find_repeats
-from node.sessions.conversations import Conversations
 from node.sessions.record.feature import RECORD
 from node.sessions.record.remote import Send, ask
 from node.sessions.transcripts import store
@@ -42,15 +39,17 @@ ASKED_MAX = 16
 """Machines that are asked at the same time."""
 
 
-@dataclass(frozen=True, slots=True)
 class SkillHandlers:
     """Handlers of ``skills``. Nothing is stored: each call asks the other machines again."""
 
-    agent_dir: Callable[[], Path]
-    conversations: Conversations
-    replica: Replica
-    channels: Channels
-    _disk: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(1))
+    def __init__(self, node: Node, _: Supervisor) -> None:
+        self._node = node
+        self._disk = trio.CapacityLimiter(1)
+        node.get(RECORD).answers[AskSkills] = self.answer  # Skills share the channel of conversations.
+
+    def agent_dir(self) -> Path:
+        """Return the user's Claude Code folder."""
+        return self._node.live.current.agent_folders[LIBRARY_AGENT][0]
 
     async def answer(self, request: AskSkills, send: Send) -> None:
         """Send another machine the list of this one's skills and commands, or one of them."""
@@ -111,7 +110,8 @@ class SkillHandlers:
         return shown | {"installed": True}
 
     def _others(self, named: str | None) -> list[Member]:
-        mine = [one for one in self.replica.members() if one.is_in_fleet and one.node != self.replica.me.node]
+        replica = self._node.replica
+        mine = [one for one in replica.members() if one.is_in_fleet and one.node != replica.me.node]
         return mine if named is None else [find_machine(named, mine)]
 
     async def _lists(self, members: Sequence[Member]) -> tuple[list[tuple[Member, SkillEntry]], list[dict[str, str]]]:
@@ -142,11 +142,11 @@ class SkillHandlers:
                 raise Malformed(f"{member.label} sent an invalid answer about its skills")
             found.append(message)
 
-        await ask(self.channels, member, AskSkills(name), take)
+        await ask(self._node.channels, member, AskSkills(name), take)
         return found
 
     async def _repeats(self, taken: set[str]) -> list[Repeat]:
-        reader, since_ms = self.conversations.database.reader, round(1000 * time.time()) - RECENT_MS
+        reader, since_ms = self._node.get(RECORD).conversations.database.reader, round(1000 * time.time()) - RECENT_MS
         positions = (
             store.main_position(reader, one.agent, one.session)
             for one in store.sessions_since(reader, since_ms, SESSIONS_MAX)
@@ -195,13 +195,3 @@ def _rows(paths: Sequence[tuple[str, str]]) -> Iterator[Row]:
             rows = last_rows(agent, path, TAIL_BYTES_MAX)
             if all(row.person is not False for row in rows):
                 yield from rows
-
-
-def open_skills(node: Node, nursery: Supervisor) -> SkillHandlers:
-    """Create the handlers, and answer other machines on the channel that they share with conversations."""
-    record = node.get(RECORD)
-    handlers = SkillHandlers(
-        lambda: node.live.current.agent_folders[LIBRARY_AGENT][0], record.conversations, node.replica, node.channels
-    )
-    record.answers[AskSkills] = handlers.answer
-    return handlers

@@ -12,7 +12,7 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory
 from node.base.wakeup import Wakeup
-from node.inbox.sources.questions import NodeQuestions, Proposal
+from node.inbox.sources.questions import NodeQuestions, Proposal, QuestionGroup
 from node.learning.sync.offer import RULES, decode_offer_untrusted
 from node.learning.sync.received import Received
 
@@ -27,7 +27,7 @@ class OfferProposer:
 
     def __init__(self, received: Received, box: NodeQuestions, directory: Directory, lock: trio.Lock) -> None:
         self._received = received
-        self._box = box
+        self._asked = QuestionGroup(box)
         self._directory = directory
         self._lock = lock
         self._shown: dict[str, Proposal] = {}
@@ -68,12 +68,8 @@ class OfferProposer:
         return {member.node.hex(): member.name for member in self._directory.members() if member.is_in_fleet}
 
     async def _show(self) -> None:
-        wanted = await trio.to_thread.run_sync(self._proposals, self._senders())
-        for key in self._shown.keys() - wanted.keys():
-            self._box.withdraw(self._shown[key].key)
-        self._shown = wanted
-        for proposal in wanted.values():
-            await self._box.ask_person(proposal)
+        self._shown = await trio.to_thread.run_sync(self._proposals, self._senders())
+        await self._asked.show(self._shown.values())
 
     def _proposals(self, senders: dict[str, str]) -> dict[str, Proposal]:
         """Build the proposals, those already shown first; an offer that changes nothing, or whose sender is out, is

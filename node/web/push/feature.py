@@ -9,7 +9,7 @@ from mesh.base.errors import Usage
 from node.base.features import Feature, Node
 from node.base.supervisor import Supervisor
 from node.web.feature import WEB
-from node.web.route import Request, Route
+from node.web.route import Request, get, post
 
 
 def _prepare(node: Node, nursery: Supervisor) -> None:
@@ -21,9 +21,8 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
 
     node.get(WEB).server.routes.extend(
         [
-            Route("GET", "/api/push", "read", partial(handle, "show"), "This phone's subscription to Web Push."),
-            Route(
-                "POST",
+            get("/api/push", "read", partial(handle, "show"), "This phone's subscription to Web Push."),
+            post(
                 "/api/push",
                 "read",
                 partial(handle, "subscribe"),
@@ -31,7 +30,7 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
                 {"endpoint": str, "p256dh": str, "auth": str, "finished": bool, "renewed": bool},
                 ("endpoint", "p256dh", "auth"),
             ),
-            Route("POST", "/api/push/off", "read", partial(handle, "unsubscribe"), "End this phone's subscription."),
+            post("/api/push/off", "read", partial(handle, "unsubscribe"), "End this phone's subscription."),
         ]
     )
     if os.access(node.home.tokens_dir / "push.json", os.F_OK):

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+import msgspec
 import trio
 
 from mesh.base.errors import OurFault, Refused
@@ -59,11 +60,6 @@ class _Stored:
     ended: tuple[str, ...] = ()
 
 
-def _decode(fields: dict[str, Any]) -> _Stored:
-    phones = {id_: Subscription(**one) for id_, one in fields["phones"].items()}
-    return _Stored(fields["key"], phones, tuple(fields.get("ended", ())))
-
-
 def _encode(stored: _Stored) -> dict[str, Any] | None:
     return asdict(stored) if stored.phones or stored.ended else None
 
@@ -94,7 +90,7 @@ class WebPush:
         self._outboxes: dict[str, _Outbox] = {}
         self._has_shown = Wakeup()
         path = str(node.home.tokens_dir / "push.json")
-        self._file = StateFile(path, _Stored(new_key(), {}), _decode, _encode)
+        self._file = StateFile(path, _Stored(new_key(), {}), lambda fields: msgspec.convert(fields, _Stored), _encode)
 
     async def run(self) -> None:
         """Forget the subscription of each phone that is removed, until cancelled."""

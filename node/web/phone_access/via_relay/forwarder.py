@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import logging
 from collections import defaultdict
 from contextlib import suppress
 
@@ -18,20 +17,18 @@ from node.base.peers.asking import open_channel
 from node.base.peers.channels import Conversation
 from node.base.peers.purposes import PURPOSE_PHONE_PIPE
 from node.base.peers.serving import request_of
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.base.supervisor import Supervisor
 from node.machines.query_server.feature import QUERY_SERVER
 from node.machines.query_server.places import ordered_host
 from node.web.phone_access.listener import listen
 from node.web.phone_access.via_relay.admission import Admission, ports_for
 from node.web.phone_access.via_relay.pipe import run_pipe
-from node.web.server import ACCEPT_PAUSE_S
+from node.web.server import next_connection
 
 CHALLENGE_S = 180.0
 """Seconds after which the port for an authority's challenge is closed."""
 _REFUSALS: dict[int | None, str] = {errno.EADDRINUSE: "taken", errno.EACCES: "privileged"}
-
-_log = logging.getLogger(__name__)
 
 
 class Forwarder:
@@ -39,12 +36,7 @@ class Forwarder:
 
     def __init__(self, node: Node, _: Supervisor) -> None:
         self._node = node
-        self._assigned = StateFile[dict[str, int]](
-            str(node.home.forwarded_ports_file),
-            {},
-            lambda fields: {member: int(port) for member, port in fields["ports"].items()},
-            lambda ports: {"ports": ports},
-        )
+        self._assigned = typed_file(str(node.home.forwarded_ports_file), {}, dict[str, int], "ports")
         self._scopes: dict[tuple[NodeId, str], trio.CancelScope] = {}
         self._turns = defaultdict[tuple[NodeId, str], trio.Lock](trio.Lock)
         self._outsiders_host = ordered_host(node.home, node.live.current)
@@ -117,13 +109,7 @@ class Forwarder:
     async def _accept(self, listener: trio.SocketListener, member: NodeId, use: str, nursery: trio.Nursery) -> None:
         admission = Admission(trio.current_time())
         while True:
-            try:
-                stream = await listener.accept()
-            except OSError as error:
-                _log.warning("a connection for a phone cannot be accepted: %s", error.strerror)
-                await trio.sleep(ACCEPT_PAUSE_S)
-            else:
-                nursery.start_soon(self._pass_on, stream, member, use, admission)
+            nursery.start_soon(self._pass_on, await next_connection(listener), member, use, admission)
 
     async def _pass_on(self, stream: trio.SocketStream, member: NodeId, use: str, admission: Admission) -> None:
         with stream.socket, suppress(OSError, Unreachable):

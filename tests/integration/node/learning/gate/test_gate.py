@@ -179,7 +179,7 @@ async def test_reads_greps_and_test_runs_pass_once_the_starter_set_is_accepted(d
     assert await desk.verdict("pytest") == "none"
     desk.restart()
     await desk.answer(*await desk.proposals())
-    assert [line.text for line in desk.gate.lines.listed()] == [line.text for line in starter_lines("")]
+    assert [line.text for line in desk.gate.lines.state.lines] == [line.text for line in starter_lines("")]
     passing = (
         "pytest",
         "python -m pytest -q src",
@@ -371,7 +371,7 @@ async def test_agents_are_stopped_at_the_file_of_lines_and_an_edited_one_answers
         assert (desk.rules.verdict(*call), await desk.verdict(*call)) == ("ask", "none")
     path.write_text(path.read_text().replace("Write", "Edit"))
     lines = Lines(desk.rules.dir)
-    assert (lines.listed(), lines.mode("shop", "auto"), len(lines.warnings())) == ([], "advise", 1)
+    assert (lines.state.lines, lines.mode("shop", "auto"), len(lines.warnings())) == ((), "advise", 1)
 
 
 async def test_a_tasks_prompt_gets_advice_whatever_it_holds_and_stays_one_decision(desk: Desk) -> None:
@@ -430,4 +430,4 @@ async def test_an_old_file_of_lines_allows_nothing_that_was_forgotten_and_nothin
     assert await desk.verdict("cargo test a") == "none"
     await desk.gate.start(is_restored=lambda: True)
     desk.restart()
-    assert [line.text for line in desk.gate.lines.listed()] == ['deny command="make b"']
+    assert [line.text for line in desk.gate.lines.state.lines] == ['deny command="make b"']

@@ -181,7 +181,7 @@ async def test_the_yes_of_a_rule_to_codex_never_counts_however_slow_the_hook_is(
 async def test_in_codex_an_answer_from_the_inbox_counts_once_and_the_nodes_own_never(machine, identified):
     made, heard = Codex("s"), []
     made.start()
-    machine.observer.on_answer(lambda one: heard.append(one.subject))
+    machine.observer.on_answer.append(lambda one: heard.append(one.subject))
     for command in ("make own", "make inbox", "make dialog"):
         call = made.call(command, escalated=True)
         event = HookEvent(
@@ -276,7 +276,7 @@ async def test_patches_of_codex_are_approved_reverted_and_declined(machine):
 
 async def test_a_dialog_shows_a_yes_that_the_transcript_lacks_but_hooks_alone_teach_nothing(machine):
     made, outcomes = session("s", 0), []
-    machine.observer.on_outcome(lambda *one: outcomes.append(one[3]))
+    machine.observer.on_outcome.append(lambda *one: outcomes.append(one[3]))
     for command, end in (
         ("make old", made.result),
         ("make hooked", lambda call: made.approved(call, "hook")),
