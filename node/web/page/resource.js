@@ -1,5 +1,6 @@
 // Answers of the node that only one view needs: fetched when they are drawn, and again when they may have changed.
 
+import { get } from "./api.js";
 import { redraw, state } from "./state.js";
 
 const KEPT = 24;
@@ -29,3 +30,6 @@ export function resource(name, load, { version = "", maxAgeMs = Infinity } = {})
   }
   return entry;
 }
+
+/** The reply to a GET, as a resource. */
+export const fetched = (url, options) => resource(url, () => get(url), options);

@@ -43,9 +43,17 @@ export const loading = () => h("p.empty", { "aria-busy": true }, "Loading…");
 export const problem = (error) => error && h("div.problem", { role: "alert" }, errorText(error));
 export const button = (label, onclick, props) => h("button", { type: "button", onclick, ...props }, label);
 
+/** A button that says yes, and so is inert for a moment after it has appeared or moved. */
+export const armedButton = (name, label, agree, props) =>
+  button(label, () => isArmed(name) && agree(), { "data-guard": name, "aria-disabled": String(!isArmed(name)), ...props });
+
+/** A row of a list that opens an address. */
+export const listRow = (look, key, href, chosen, ...cells) =>
+  h("li", { key }, h(`a.row.${look}`, { href, "data-row": true, "aria-current": chosen && "true" }, cells));
+
 /** A question of the node, with a button for the yes that is inert at first. */
 export const confirmation = (name, text, label, agree, other) =>
-  h("div.parts", problem({ message: text }), h("div.tools", button(label, () => isArmed(name) && agree(), { "data-guard": name, "aria-disabled": String(!isArmed(name)) }), other));
+  h("div.parts", problem({ message: text }), h("div.tools", armedButton(name, label, agree), other));
 
 /** The lines of a small diff in their colours; the first names the file. */
 export function diffLines(text, paint = (line, marked) => marked) {

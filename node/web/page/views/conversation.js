@@ -4,7 +4,7 @@ import { get, path } from "../api.js";
 import { inProject, isFileTool, pathLine, toolName } from "../calls.js";
 import { h } from "../dom.js";
 import { cut, dayAndClock } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { agentName, belongsTo, state } from "../state.js";
 import { markRead } from "../unread.js";
 import { action, badge, button, dot, empty, loading, meta, problem } from "../widgets.js";
@@ -88,8 +88,8 @@ function waitingCalls(parts, /** @type {Session} */ row) {
 function item(part, before, /** @type {Session} */ row, isHit, isWaiting) {
   const role = part.role === "user" && part.plain ? "notice" : part.role;
   const begins = role === "user" || (role !== "notice" && before?.role !== role);
-  const fetched = part.output && action(`output ${row.session} ${part.output}`);
-  const look = [begins, isHit, isWaiting, row.stale, fetched?.result?.length, fetched?.error?.message].join();
+  const fetching = part.output && action(`output ${row.session} ${part.output}`);
+  const look = [begins, isHit, isWaiting, row.stale, fetching?.result?.length, fetching?.error?.message].join();
   if (drawn.get(part)?.look !== look) {
     const head = begins && meta(role === "user" ? "You" : agentName(row), part.at && dayAndClock(part.at), part.rewound && "rewound");
     const props = { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)} ${isHit}`, class: `${role}${isHit ? " found" : ""}${part.rewound ? " rewound" : ""}`, created: isHit && ((one) => one.scrollIntoView({ block: "center" })) };
@@ -106,7 +106,7 @@ export function conversation(/** @type {Session} */ row, hitMs) {
   // A hook reports a prompt before the agent writes it down, and the row may not change again until the model replies.
   const awaitsModel = row.status === "working" && !row.doing && performance.now() - open.changedAt > WRITTEN_MS;
   const version = [activity, awaitsModel].join();
-  const { value, error } = resource(`turns ${row.session}`, () => get(`${path("sessions", row.session, "turns")}?count=${LAST_PARTS}`), { version });
+  const { value, error } = fetched(`${path("sessions", row.session, "turns")}?count=${LAST_PARTS}`, { version });
   const shown = open;
   if (value && !error) markRead(row);
   if (value && shown.value !== value) {

@@ -5,18 +5,17 @@ import { h } from "../dom.js";
 import { age, sessionLink, sessionTitle } from "../format.js";
 import { resource } from "../resource.js";
 import { agentName, machineName, projectName, redraw } from "../state.js";
-import { dot, loading, meta, problem, unheard } from "../widgets.js";
+import { dot, listRow, loading, meta, problem, unheard } from "../widgets.js";
 
 const PAUSE_MS = 600;
 let typed = {};
 
 function hitRow(hit, chosen) {
-  return h("li", { key: `${hit.node} ${hit.session}` },
-    h("a.row.task.hit", { href: sessionLink(hit, hit.at), "data-row": true, "aria-current": hit.session === chosen && "true" },
-      dot(""),
-      h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(projectName(hit), hit.role === "user" ? "you" : agentName(hit), hit.rewound && "rewound")),
-      h("span.dim", machineName(hit)),
-      h("span.dim.number", age(hit.at))));
+  return listRow("task.hit", `${hit.node} ${hit.session}`, sessionLink(hit, hit.at), hit.session === chosen,
+    dot(""),
+    h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(projectName(hit), hit.role === "user" ? "you" : agentName(hit), hit.rewound && "rewound")),
+    h("span.dim", machineName(hit)),
+    h("span.dim.number", age(hit.at)));
 }
 
 function hitList({ hits, ranked }, chosen) {

@@ -1,12 +1,12 @@
 // The hive: lessons, and one of them in full, to accept or forget.
 
-import { get, path, post } from "../api.js";
+import { path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, link } from "../format.js";
 import { isArmed } from "../guard.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { may, state } from "../state.js";
-import { action, badge, button, detail, draft, empty, facts, heading, loading, matching, meta, openAfter, paged, problem, refusal, search } from "../widgets.js";
+import { action, badge, button, detail, draft, empty, facts, heading, listRow, loading, matching, meta, openAfter, paged, problem, refusal, search } from "../widgets.js";
 import { details } from "../wording.js";
 
 function stateOf(row) {
@@ -17,14 +17,13 @@ function stateOf(row) {
 }
 
 function lessonRow(row, chosen) {
-  return h("li", { key: row.lesson },
-    h("a.row.lesson", { href: link("hive", row.lesson), "data-row": true, "aria-current": chosen && "true" },
-      h("span.what", h("span.sentence", row.sentence), h("span.hint", [row.place, row.evidence, row.use].filter(Boolean).join(" · "))),
-      h("span.number", badge(stateOf(row)))));
+  return listRow("lesson", row.lesson, link("hive", row.lesson), chosen,
+    h("span.what", h("span.sentence", row.sentence), h("span.hint", [row.place, row.evidence, row.use].filter(Boolean).join(" · "))),
+    h("span.number", badge(stateOf(row))));
 }
 
 function lessonDetail(id) {
-  const { value: row, error } = resource(`lesson ${id}`, () => get(path("hive", "lessons", id)), { version: state.lessonChanges });
+  const { value: row, error } = fetched(path("hive", "lessons", id), { version: state.lessonChanges });
   const frame = { key: id, title: `${row?.listed_as === "rule" ? "Rule" : "Lesson"} ${id}`, close: "#/hive" };
   if (!row) return detail(frame, problem(error) ?? loading());
   const teaching = action(`lesson ${id}`);
@@ -53,7 +52,7 @@ function lessonDetail(id) {
 }
 
 export function hiveView(id) {
-  const { value, error } = resource("lessons", () => get(path("hive", "lessons")), { version: state.lessonChanges });
+  const { value, error } = fetched(path("hive", "lessons"), { version: state.lessonChanges });
   const rows = matching("lessons", value ?? [], (row) => [row.sentence, row.place, stateOf(row), row.evidence]);
   const [lessons, rules] = ["lesson", "rule"].map((kind) => rows.filter((row) => row.listed_as === kind));
   const list = (name, all) => paged(name, all, (shown) => h("ul.panel.list", shown.map((row) => lessonRow(row, row.lesson === id))));

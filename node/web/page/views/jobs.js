@@ -1,12 +1,12 @@
 // Jobs: the list, and one job with its steps, its plan or its diff. The buttons are the actions that the node lists.
 
-import { get, path, post } from "../api.js";
+import { path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, counted, cut, dollars, duration, link, shortId, words } from "../format.js";
 import { readReady } from "../live.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { away, drafts, machineName, may, projectName, state, agentName } from "../state.js";
-import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
+import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, heading, lazy, listRow, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
 import { banner, explained, remark } from "../wording.js";
 import { listed, request } from "./inbox.js";
 import { newJob } from "./start.js";
@@ -19,18 +19,17 @@ const WITH_REASON = ["retry", "override", "discard"];
 const diffView = lazy("diff", "diffView", (text) => text);
 let ordered = 0;
 
-const current = (name, url) => resource(name, () => get(url), { version: `${state.jobChanges} ${ordered}`, maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
+const current = (url) => fetched(url, { version: `${state.jobChanges} ${ordered}`, maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
 const stateOf = (/** @type {Job} */ job) => (job.inbox.length ? "needs_you" : job.stuck ? "stuck" : job.state === "held" || (job.paused && job.state === "running") ? "paused" : job.state);
 const colour = (/** @type {Job} */ job) => ({ ready: "blue", stuck: "amber" })[stateOf(job)] ?? tone(stateOf(job));
 const progress = (/** @type {Job} */ job) => job.steps.length > 0 && `${job.steps.filter((step) => step.state === "done").length} of ${counted(job.steps.length, "step")}`;
 
 function jobRow(/** @type {Job} */ job, chosen) {
-  return h("li", { key: job.job },
-    h("a.row.task", { href: link("jobs", job.job), "data-row": true, "aria-current": chosen && "true" },
-      h("span.dot", { class: colour(job), "aria-hidden": true }),
-      h("span.what", h("span.line.title", job.title), meta(machineName(job), projectName(job), progress(job), dollars(job.cost_usd))),
-      h("span.toned.number", { class: colour(job) }, words(stateOf(job))),
-      h("span.dim.number", age(job.created))));
+  return listRow("task", job.job, link("jobs", job.job), chosen,
+    h("span.dot", { class: colour(job), "aria-hidden": true }),
+    h("span.what", h("span.line.title", job.title), meta(machineName(job), projectName(job), progress(job), dollars(job.cost_usd))),
+    h("span.toned.number", { class: colour(job) }, words(stateOf(job))),
+    h("span.dim.number", age(job.created)));
 }
 
 /** The outcome of Accept: its warnings, or its refusal with the ways on. */
@@ -129,19 +128,19 @@ function steps(/** @type {Job} */ job, chosen) {
 
 function plan(/** @type {Job} */ job) {
   const url = path("jobs", job.job, "documents", job.gate?.kind === "spec" ? "spec" : "plan");
-  const { value, error } = resource(url, () => get(url), { version: `${job.gate?.digest} ${job.steps.length} ${job.round}`, maxAgeMs: 30_000 });
+  const { value, error } = fetched(url, { version: `${job.gate?.digest} ${job.steps.length} ${job.round}`, maxAgeMs: 30_000 });
   return problem(error) ?? (value ? h("pre.command", value.text) : loading());
 }
 
 // An address is written out, since the page has no links that lead elsewhere.
 function pullRequests(/** @type {Job} */ job) {
-  const { value, error } = current(`prs ${job.job}`, path("jobs", job.job, "prs"));
+  const { value, error } = current(path("jobs", job.job, "prs"));
   const opened = value?.prs.filter((one) => one.url).map((one) => h("p", h("code", one.url), ` ${one.state}`));
   return problem(error) ?? (opened?.length === 0 ? "none yet" : opened);
 }
 
 function jobDetail(id, part, chosen) {
-  const /** @type {Fetched<Job>} */ { value: job, error } = current(`job ${id}`, path("jobs", id));
+  const /** @type {Fetched<Job>} */ { value: job, error } = current(path("jobs", id));
   if (!job) return detail({ key: id, title: "Job", close: "#/jobs" }, problem(error) ?? loading());
   const requests = listed().filter(({ item }) => job.inbox.includes(item.id));
   const top = h("div.tools", badge(stateOf(job), colour(job)), meta(machineName(job), projectName(job), shortId(job.job)));
@@ -171,7 +170,7 @@ function jobDetail(id, part, chosen) {
 }
 
 export function jobsView(id, part, step) {
-  const { value, error } = current("jobs", path("jobs"));
+  const { value, error } = current(path("jobs"));
   const rows = matching("jobs", /** @type {Job[]} */ (value ?? []), (job) => [job.text, job.title, machineName(job), job.project, projectName(job), job.state, job.job]);
   const none = draft("jobs") ? empty("No job matches", "Try fewer words.") : !away().length && empty("No jobs yet", "A job is a goal that agents plan, carry out and review on your machines.");
   return [

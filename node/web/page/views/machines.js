@@ -1,9 +1,9 @@
 // Machines: the map, and the same as a table.
 
-import { get, path } from "../api.js";
+import { path } from "../api.js";
 import { h } from "../dom.js";
 import { bytes, counted, duration, isOver, roundTrip } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { machineName, may, state } from "../state.js";
 import { badge, empty, heading, meta, paged, table } from "../widgets.js";
 import { details } from "../wording.js";
@@ -33,7 +33,7 @@ function cells(/** @type {Peer & {self?: boolean}} */ machine) {
 
 export function machinesView() {
   const { node } = state.status;
-  const /** @type {Fetched<WorkerMachine[]>} */ { value: workers } = resource("workers", () => get(path("workers")), { maxAgeMs: 5000 });
+  const /** @type {Fetched<WorkerMachine[]>} */ { value: workers } = fetched(path("workers"), { maxAgeMs: 5000 });
   const { slots, running, disk_free_mb } = workers?.[0] ?? {};
   const /** @type {Peer[]} */ all = [{ ...node, slots, slots_used: running, disk_free_mb, node: node.id, version: [node.version, node.build?.slice(0, 8)].filter(Boolean).join("+"), self: true, state: "live" }, ...state.peers.filter((peer) => peer.state !== "expelled")];
   const key = (kind, text) => h("span", h("svg.map", { viewBox: "0 0 28 4", "aria-hidden": true }, h("path.edge.own", { class: kind, d: "M1 2h26" })), text);

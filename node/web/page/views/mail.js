@@ -3,16 +3,16 @@
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, clock, cut, link, shortId, words } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { away, drafts, may, state } from "../state.js";
-import { action, badge, button, detail, draft, empty, facts, field, form, heading, loading, matching, meta, paged, problem, search, table, tabs, unheard } from "../widgets.js";
+import { action, badge, button, detail, draft, empty, facts, field, form, heading, listRow, loading, matching, meta, paged, problem, search, table, tabs, unheard } from "../widgets.js";
 import { banner, explained } from "../wording.js";
 
 const AGAIN_MS = 2000;
 const COLOURS = { waiting: "amber", arrived: "violet", shown: "green", taken: "green", done: "blue", expired: "red", refused: "red" };
 let changes = 0;
 
-const current = (name) => resource(name, () => get(path(name)), { version: String(changes), maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
+const current = (name) => fetched(path(name), { version: String(changes), maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
 const change = (url, body) => post(url, body).then((found) => ((changes += 1), found));
 const who = (party) => ({ person: "person", node: "hivemesh" })[party.kind] ?? party.role ?? (party.session ?? party.task ?? "person").slice(0, 8);
 const to = (message) => (message.to_session ? message.to.slice(0, 8) : message.to);
@@ -51,12 +51,11 @@ async function addressOf(typed) {
 }
 
 function messageRow(message, chosen) {
-  return h("li", { key: message.message },
-    h("a.row.task", { href: link("mail", "messages", message.message), "data-row": true, "aria-current": chosen && "true" },
-      h("span.dot", { class: COLOURS[message.state], "aria-hidden": true }),
-      h("span.what", h("span.line.title", cut(message.text, 200)), meta(`${who(message.from)} → ${to(message)}`, message.project, message.kind)),
-      h("span.toned.number", { class: COLOURS[message.state] }, message.state),
-      h("span.dim.number", age(message.created_at))));
+  return listRow("task", message.message, link("mail", "messages", message.message), chosen,
+    h("span.dot", { class: COLOURS[message.state], "aria-hidden": true }),
+    h("span.what", h("span.line.title", cut(message.text, 200)), meta(`${who(message.from)} → ${to(message)}`, message.project, message.kind)),
+    h("span.toned.number", { class: COLOURS[message.state] }, message.state),
+    h("span.dim.number", age(message.created_at)));
 }
 
 function messageDetail(message) {

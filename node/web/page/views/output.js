@@ -1,6 +1,6 @@
 // A task's output. The page holds one window of it: the end, which grows, or an earlier part.
 
-import { get, path } from "../api.js";
+import { get, path, pause } from "../api.js";
 import { h } from "../dom.js";
 import { bytes, isOver } from "../format.js";
 import { redraw, state } from "../state.js";
@@ -12,7 +12,6 @@ const BLOCK_CHARS = 8192;
 const WAIT_S = 20;
 const PAUSE_MS = 100;
 const RETRY_MS = 3000;
-const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 let shown = null;
 
 class OutputWindow {

@@ -1,11 +1,10 @@
 // The paired phones, and the pairing of another one. The node chooses the way and words its risk.
 
-import { get, path, post } from "../api.js";
+import { path, post } from "../api.js";
 import { h } from "../dom.js";
-import { isArmed } from "../guard.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { redraw } from "../state.js";
-import { action, button, loading, meta, panel, problem } from "../widgets.js";
+import { action, armedButton, button, loading, meta, panel, problem } from "../widgets.js";
 
 const CONSENTS = { say: "answer questions and write to agents", manage: "end commands, cancel tasks and resume paused work", start: "start agents and continue sessions", spend: "raise a spending limit that is reached (through a relay, once a day)", edits: "let an agent edit without asking, for one session" };
 const ASKED = ["allow_asked", "allow what only your own rules ask about, such as a commit"];
@@ -31,7 +30,7 @@ function question(offer, making) {
   const tick = ([right, words]) => h("label.consent", { key: right },
     h("input", { type: "checkbox", checked: Boolean(consents[right]), onchange: (event) => ((consents[right] = event.target.checked), redraw()) }),
     `It may also ${words}`);
-  const agree = () => isArmed(guard) && making.run(() => post(path("phones"), { ...offer.args, ...consents }));
+  const agree = () => making.run(() => post(path("phones"), { ...offer.args, ...consents }));
   return [
     offer.text.map((paragraph) => h("p", paragraph)),
     h("p", "The phone may read your sessions, allow or deny prompts, and pause agents."),
@@ -40,7 +39,7 @@ function question(offer, making) {
     isRelayed && tick(ASKED),
     problem(making.error),
     h("div.tools",
-      button("Show the code", agree, { class: "primary", disabled: making.blocked, "data-guard": guard, "aria-disabled": String(!isArmed(guard)) }),
+      armedButton(guard, "Show the code", agree, { class: "primary", disabled: making.blocked }),
       offer.way === "relay" && button("Only at home", () => begin({ lan: "" }), { disabled: making.blocked }),
       closer("Cancel"),
       making.busy && h("span.dim", { role: "status" }, offer.way === "relay" ? "Getting a certificate…" : "Working…")),
@@ -79,7 +78,7 @@ function row(phone) {
 }
 
 export function phonesPanel() {
-  const { value: phones = [], error } = resource("phones", () => get(path("phones")), { version: changes, maxAgeMs: pairing ? 1000 : 30_000 });
+  const { value: phones = [], error } = fetched(path("phones"), { version: changes, maxAgeMs: pairing ? 1000 : 30_000 });
   return panel("Phones", !pairing && button("Pair a phone", () => begin({})),
     h("div.parts.phones", problem(error), phones.map(row), pairing ? steps(phones) : phones.length === 0 && h("p.dim", "No phone is paired with this machine.")));
 }

@@ -1,9 +1,9 @@
 // Bar plots of the spend by day.
 
-import { get, path } from "../api.js";
+import { path } from "../api.js";
 import { h } from "../dom.js";
 import { compact, counted, dollars, spent } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 
 const DAY_MS = 86_400_000;
 const MEASURES = {
@@ -11,7 +11,7 @@ const MEASURES = {
   sessions: { axis: compact, exact: (row) => counted(row.sessions, "session"), least: 2 },
 };
 
-export const spendBy = (by, count, maxAgeMs = 30_000) => resource(`spend ${by} ${count}`, () => get(`${path("spend")}?by=${by}&days=${count}`), { maxAgeMs });
+export const spendBy = (by, count, maxAgeMs = 30_000) => fetched(`${path("spend")}?by=${by}&days=${count}`, { maxAgeMs });
 export const dayName = (key) => new Date(key).toLocaleDateString("en", { month: "short", day: "numeric", timeZone: "UTC" });
 
 /** List every day up to today in the node's time zone, also those without use. */

@@ -2,9 +2,8 @@
 
 import { h } from "../dom.js";
 import { counted } from "../format.js";
-import { isArmed } from "../guard.js";
 import { redraw } from "../state.js";
-import { button, problem } from "../widgets.js";
+import { armedButton, button, problem } from "../widgets.js";
 
 const LABELS = { yes: "Yes", no: "No", choose: "Choose" };
 /** The paths that are ticked, by the digest of the question for which the person is choosing. */
@@ -26,7 +25,7 @@ export function problemOrQuestion({ error, sent }, repeat) {
     redraw();
   };
   const guarded = (label, act, isUsual) =>
-    button(label, () => isArmed(digest) && act(), { key: label, class: isUsual && "primary", "data-guard": digest, "aria-disabled": String(!isArmed(digest)), created: (one) => isUsual && one.focus() });
+    armedButton(digest, label, act, { key: label, class: isUsual && "primary", created: (one) => isUsual && one.focus() });
   const tick = (/** @type {SentPath} */ { path, files }) => {
     const onchange = () => (going.delete(path) || going.add(path), redraw());
     return h("li", h("label", h("input", { type: "checkbox", checked: going.has(path), onchange }), path), files > 1 && h("span.dim", counted(files, "file")));

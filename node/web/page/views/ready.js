@@ -3,16 +3,15 @@
 import { h } from "../dom.js";
 import { age, counted, link, sessionLink, sessionTitle } from "../format.js";
 import { machineName, projectName, state } from "../state.js";
-import { dot, meta } from "../widgets.js";
+import { dot, listRow, meta } from "../widgets.js";
 
 export function waitingRow(key, href, title, facts, word, since, said) {
-  return h("li", { key },
-    h("a.row.task", { href, "data-row": true },
-      dot("needs_you"),
-      h("span.what", h("span.line.title", title), meta(...facts)),
-      h("span.toned.number.amber", word),
-      h("span.dim.number", age(since)),
-      said && h("span.words.dim", said)));
+  return listRow("task", key, href, false,
+    dot("needs_you"),
+    h("span.what", h("span.line.title", title), meta(...facts)),
+    h("span.toned.number.amber", word),
+    h("span.dim.number", age(since)),
+    said && h("span.words.dim", said));
 }
 
 export const readyRows = () =>

@@ -3,7 +3,7 @@
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { isPaused, link } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched, resource } from "../resource.js";
 import { drafts, machineName, may, redraw, state } from "../state.js";
 import { action, button, draft, field, form, openAfter, refusal } from "../widgets.js";
 import { explained, remark } from "../wording.js";
@@ -45,7 +45,7 @@ export function recipient(kind, id, /** @type {Omit<Session, "asks">} */ row) {
     if (sent.state === "dropped") throw new Error(outcome(sent));
     return sent;
   }
-  const textNote = () => kind === "sessions" && resource(`way ${id}`, () => get(path(kind, id, "say")), { maxAgeMs: WAY_MS }).value?.approval_note;
+  const textNote = () => kind === "sessions" && fetched(path(kind, id, "say"), { maxAgeMs: WAY_MS }).value?.approval_note;
   // A file goes to the terminals of the session's machine, which may be closed.
   const filesTo = kind === "sessions" && refusal(row, "open") === "" && id;
   const refused = may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null;

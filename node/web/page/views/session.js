@@ -1,10 +1,10 @@
 // One session: its conversation with its requests and a field to write to it, or its terminal, or its diff.
 
-import { get, path, post } from "../api.js";
+import { path, post } from "../api.js";
 import { h } from "../dom.js";
 import { remarksOn } from "../drafts.js";
 import { age, clock, compact, dollars, duration, hasOwnChanges, healthOf, isPaused, link, sessionLink, sessionTitle, statusOf } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { agentName, belongsTo, byUrgency, machineName, may, projectName, redraw, successorOf } from "../state.js";
 import { action, badge, button, changedLines, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
 import { details, explained, remark } from "../wording.js";
@@ -59,7 +59,7 @@ function figures(/** @type {Session} */ row) {
 
 /** A session that the lists no longer have, such as one that a search has found. */
 function unlisted(id) {
-  const { value, error } = resource(`session ${id}`, () => get(path("sessions", id)));
+  const { value, error } = fetched(path("sessions", id));
   return value ? (value.state ?? { ...value, status: "ended", health: [], findings: [], subagents: [], tokens: null }) : error && null;
 }
 

@@ -1,10 +1,10 @@
 // The first view: all sessions by status, and first those that need me. On a wide screen the machines, the cost and the tasks stand beside them.
 
-import { get, path } from "../api.js";
+import { path } from "../api.js";
 import { briefCall } from "../calls.js";
 import { h } from "../dom.js";
 import { age, dollars, hasOwnChanges, healthOf, isPaused, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { agentName, away, belongsTo, byUrgency, machineName, may, projectName, redraw, state, successorOf, waitingCount } from "../state.js";
 import { BOLD } from "../text.js";
 import { isUnread } from "../unread.js";
@@ -117,7 +117,7 @@ export function sessionsView(node, id, part) {
   const isChosen = (/** @type {Session} */ row) => row.node === node && [row.session, row.terminal].includes(id);
   const present = state.sessions.map(withRequests);
   followClear(node, id);
-  const everything = () => resource("ended", () => get(`${path("sessions")}?all=1`), { version: state.sessions.length, maxAgeMs: 30_000 });
+  const everything = () => fetched(`${path("sessions")}?all=1`, { version: state.sessions.length, maxAgeMs: 30_000 });
   const /** @type {Fetched<Session[]>} */ older = withEnded || (id && !state.sessions.some(isChosen)) ? everything() : {};
   const live = new Set(state.sessions.map((row) => `${row.node} ${sessionId(row)}`));
   const ended = (older.value ?? []).filter((row) => row.status === "ended" && !live.has(`${row.node} ${sessionId(row)}`));

@@ -1,9 +1,9 @@
 // Spend: the quotas, cost and sessions over time, and where the cost comes from.
 
-import { get, path } from "../api.js";
+import { path } from "../api.js";
 import { h } from "../dom.js";
 import { compact, dayAndClock, dollars, spent } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { projectName } from "../state.js";
 import { choice, heading, loading, panel, problem, table } from "../widgets.js";
 import { banner, worded } from "../wording.js";
@@ -56,7 +56,7 @@ function limits(all) {
 const WINDOWS = { "5h": "5 hours", "7d": "Week" };
 
 function quotas() {
-  const { value, error } = resource("quota", () => get(path("quota")), { maxAgeMs: AGAIN_MS });
+  const { value, error } = fetched(path("quota"), { maxAgeMs: AGAIN_MS });
   const bar = ({ window, used_pct: used, resets_at: reset }) =>
     share([WINDOWS[window] ?? window, reset && h("span.dim", ` · resets ${dayAndClock(reset)}`)], `${used}%`, used / 100, used >= 80 ? "red" : "green");
   const login = (one) => panel(`Quota of ${one.title}`, h("span.line", [one.name, one.machines.join(", ")].filter(Boolean).join(" on ")), h("ul", one.windows.map(bar)));

@@ -1,10 +1,10 @@
 // The forms that start a task, a session or a job, or continue a session.
 
-import { get, path, post } from "../api.js";
+import { path, post } from "../api.js";
 import { h } from "../dom.js";
 import { keepRemarks } from "../drafts.js";
 import { link } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { drafts, machineName, may, redraw, state } from "../state.js";
 import { action, choice, detail, draft, empty, field, form, openAfter, problem, refusal } from "../widgets.js";
 import { details } from "../wording.js";
@@ -19,8 +19,8 @@ const given = (fields) => Object.fromEntries(Object.entries(fields).filter(([, v
 const typed = (name) => draft(name).trim();
 const budget = (name) => Number(typed(name));
 const budgetField = (name) => labelled("Budget in dollars", field("input", name, { type: "number", min: 0.01, step: "any", placeholder: "such as 5" }));
-const /** @type {() => Fetched<WorkerMachine[]>} */ workers = () => resource("workers", () => get(path("workers")), { maxAgeMs: 5000 });
-const projects = () => resource("projects", () => get(path("projects")), { maxAgeMs: 5000 });
+const /** @type {() => Fetched<WorkerMachine[]>} */ workers = () => fetched(path("workers"), { maxAgeMs: 5000 });
+const projects = () => fetched(path("projects"), { maxAgeMs: 5000 });
 
 // A chosen option that is gone stays chosen: work must not go to another machine or tree than the person picked.
 function select(name, options, changed) {
@@ -92,7 +92,7 @@ export function newTask() {
 
 /** The start of the value of a project that the chosen machine has itself. */
 const OWN = "own ";
-const offerOf = (host) => resource(`offer ${host}`, () => get(`${path("start")}${host && `?node=${encodeURIComponent(host)}`}`), { maxAgeMs: 30_000 });
+const offerOf = (host) => fetched(`${path("start")}${host && `?node=${encodeURIComponent(host)}`}`, { maxAgeMs: 30_000 });
 
 function chooseHost() {
   drafts.delete("model");

@@ -3,7 +3,7 @@
 import { h } from "../dom.js";
 import { age, bytes, counted, cut, dollars, isOver, link, taskTitle, words } from "../format.js";
 import { agentName, machineName, projectName } from "../state.js";
-import { dot, meta, tone } from "../widgets.js";
+import { dot, listRow, meta, tone } from "../widgets.js";
 
 export const stateWord = (/** @type {Task} */ task) => (task.cancel_requested && !isOver(task) ? "cancelling" : words(task.state));
 
@@ -22,12 +22,11 @@ export const attemptWord = (/** @type {Task} */ task) => task.attempt > 1 && `at
 export function taskRow(/** @type {Task} */ task, chosen) {
   const changed = task.result?.files_changed;
   const left = task.output_deleted ? 0 : task.left?.paths.reduce((sum, path) => sum + path.bytes, 0);
-  return h("li", { key: `${task.task} ${task.attempt}` },
-    h("a.row.task", { href: link("tasks", task.task), "data-row": true, "aria-current": chosen && "true" },
-      dot(task.state),
-      h("span.what",
-        h("span.line", { class: task.prompt || task.job ? "title" : "mono" }, cut(taskTitle(task), 200)),
-        meta(attemptWord(task), task.parts?.machines.join(", ") ?? machineName(task), projectName(task), agentName(task), task.exit_code > 0 && `exit ${task.exit_code}`, changed > 0 && counted(changed, "file"), left > 0 && `${bytes(left)} output`, dollars(task.cost_usd))),
-      h("span.toned.number", { class: tone(task.state) }, stateWord(task)),
-      h("span.dim.number", age(task.ended_at ?? task.started_at ?? task.created_at))));
+  return listRow("task", `${task.task} ${task.attempt}`, link("tasks", task.task), chosen,
+    dot(task.state),
+    h("span.what",
+      h("span.line", { class: task.prompt || task.job ? "title" : "mono" }, cut(taskTitle(task), 200)),
+      meta(attemptWord(task), task.parts?.machines.join(", ") ?? machineName(task), projectName(task), agentName(task), task.exit_code > 0 && `exit ${task.exit_code}`, changed > 0 && counted(changed, "file"), left > 0 && `${bytes(left)} output`, dollars(task.cost_usd))),
+    h("span.toned.number", { class: tone(task.state) }, stateWord(task)),
+    h("span.dim.number", age(task.ended_at ?? task.started_at ?? task.created_at)));
 }

@@ -1,10 +1,10 @@
 // Tasks: the list, and one task with its output or its diff.
 
-import { get, path, post } from "../api.js";
+import { path, post } from "../api.js";
 import { h } from "../dom.js";
 import { remarksOn } from "../drafts.js";
 import { counted, cut, dollars, duration, isOver, link, shardOf, shortId, taskTitle } from "../format.js";
-import { resource } from "../resource.js";
+import { fetched } from "../resource.js";
 import { agentName, machineName, may, now, projectName, redraw, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
 import { aboutTask, banner, explained, remark } from "../wording.js";
@@ -45,7 +45,7 @@ function adviceOn(/** @type {Task} */ task) {
 
 function taskDetail(id, shown) {
   const listedTask = state.tasks.find((one) => one.task === id);
-  const /** @type {Fetched<Task>} */ { value: task, error } = listedTask ? { value: listedTask } : resource(`task ${id}`, () => get(path("tasks", id)), { maxAgeMs: 10_000 });
+  const /** @type {Fetched<Task>} */ { value: task, error } = listedTask ? { value: listedTask } : fetched(path("tasks", id), { maxAgeMs: 10_000 });
   if (!task) return detail({ key: id, title: "Task", close: "#/tasks" }, problem(error) ?? loading());
   const to = recipient("tasks", id, task);
   const title = taskTitle(task);
@@ -86,7 +86,7 @@ function taskDetail(id, shown) {
 }
 
 export function tasksView(id, part) {
-  const /** @type {Fetched<Task[]>} */ older = withOlder ? resource("older tasks", () => get(`${path("tasks")}?all=1`), { maxAgeMs: 60_000 }) : {};
+  const /** @type {Fetched<Task[]>} */ older = withOlder ? fetched(`${path("tasks")}?all=1`, { maxAgeMs: 60_000 }) : {};
   const recent = new Set(state.tasks.map((task) => task.task));
   const all = lastAttempts([...state.tasks, ...(older.value ?? []).filter((task) => !recent.has(task.task))]);
   const rows = matching("tasks", withOlder || draft("tasks") ? all : all.filter((task) => isListed(task) || task.task === id), (task) => [taskTitle(task), machineName(task), task.project, projectName(task), task.state, task.task]);
