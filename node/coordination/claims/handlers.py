@@ -12,7 +12,7 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.errors import AMBIGUOUS, Refused, Usage
 from mesh.base.ports import Incoming
-from mesh.base.printable import escaped
+from mesh.base.printable import escaped, truncate
 from node.base.messages.claims import CLAIM_MESSAGES, ClaimsRequest
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
@@ -101,12 +101,7 @@ class ClaimHandlers:
         if len(found) > 1:
             raise Usage(f"several sessions begin with {escaped(text)}", reason=AMBIGUOUS, hint="hivemesh fleet")
         if not found:
-            await call.event(
-                {
-                    "kind": "warning",
-                    "text": f"no session {escaped(text)} runs on this machine, so the claim is your own",
-                }
-            )
+            await call.warn(f"no session {escaped(text)} runs on this machine, so the claim is your own")
         return self.claims.claimant(self._roles.party(*found[0])) if found else who
 
     def _own_folder(self, call: Call, party: Party) -> str:
@@ -127,11 +122,8 @@ class ClaimHandlers:
         minutes = call.optional_integer("minutes", low=LIFE_S_MIN // 60, high=LIFE_S_MAX // 60)
         life_s = 60 * minutes if minutes else call.optional_integer("life_s", low=LIFE_S_MIN, high=LIFE_S_MAX) or LIFE_S
         wait_s = call.optional_integer("wait_s", low=0, high=WAIT_S_MAX) or 0
-        why = (
-            redact((call.optional_text("why", bytes_max=WHY_BYTES_MAX) or "").encode(errors="replace").decode())
-            .encode()[:WHY_BYTES_MAX]
-            .decode(errors="ignore")
-        )
+        why = (call.optional_text("why", bytes_max=WHY_BYTES_MAX) or "").encode(errors="replace").decode()
+        why = truncate(redact(why), WHY_BYTES_MAX)
         who = await self._holder(call)
         cwd = call.optional_text("cwd", bytes_max=4096) or self._own_folder(call, who.party)
         if not cwd.isprintable():

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Any
 
-from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.errors import Refused, Usage, write_fault
 from node.base import replies
 from node.base.agents.catalog import GATE
 from node.base.features import Node
@@ -170,7 +170,7 @@ class Results:
                 with overwrite_file(at, name) as file:
                     file.write(patch)
         except OSError as error:
-            raise OurFault(f"the changes cannot be written: {error.strerror}", hint="check the disk") from None
+            raise write_fault("the changes", error, hint="check the disk") from None
         return {
             "id": one.id,
             "applied_in": None,

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
-from functools import partial
 
 import msgspec
 import trio
@@ -132,12 +131,12 @@ class History:
         job, read = origin.job, self._database.read
         if state == "ready":
             await self._lessons.credit_clean_job(job)
-        rows, troubles = read(partial(store.rows_of_job, job=job)), read(partial(store.troubles, job=job))
+        rows, troubles = read(store.rows_of_job, job=job), read(store.troubles, job=job)
         if state == "discarded":
             await self._database.write(store.delete_merges, job=job)
             title, teaches = "The person's reason for discarding its work", bool(reason)
         elif state == "failed":
-            title, teaches = "Reason why it failed", bool(troubles or read(partial(store.failures, job=job)))
+            title, teaches = "Reason why it failed", bool(troubles or read(store.failures, job=job))
         else:
             title, teaches = "Its end", bool(troubles) and state != "cancelled"
         if teaches and any(agent for *_, agent in rows):  # A job of commands alone never spends money.

@@ -5,8 +5,6 @@ Serious findings become one fix step, which has a review of its own. The others 
 
 from __future__ import annotations
 
-from itertools import count
-
 from node.jobs.plan.agent_reports import Verdict
 from node.jobs.plan.patterns import matches_any
 from node.jobs.plan.plan import StepPlan
@@ -15,7 +13,7 @@ from node.jobs.state.job import Job, Step
 from node.jobs.state.lead import Finding
 from node.jobs.steps import full_check, prompts, review
 from node.jobs.steps.commands import protected_by_steps
-from node.jobs.steps.turn import Turn, brief
+from node.jobs.steps.turn import Turn, brief, unused_name
 
 
 def is_due(job: Job) -> bool:
@@ -60,7 +58,7 @@ def on_verdict(turn: Turn, verdict: Verdict, owns: list[str]) -> None:
     turn.log("", f"the review of the whole {'asks for changes' if serious else 'is done'}")
     if not serious:
         return
-    name = next(name for number in count(1) if (name := f"fix-review-{number}") not in job.steps)
+    name = unused_name(job, "fix-review")
     plan = StepPlan(
         name,
         prompts.review_fix_brief([prompts.finding_line(one) for one in serious]),

@@ -12,6 +12,7 @@ from typing import Final, Literal
 from msgspec.structs import replace
 
 from mesh.base.clock import rfc3339
+from mesh.base.printable import truncate
 from node.base import replies
 from node.jobs.lead import answers, change, decisions, documents, final_review, gates, lead_turns, results
 from node.jobs.lead.orders import on_answer, on_order, refusal
@@ -48,7 +49,7 @@ def predecessor_of(earlier: Job) -> Predecessor:
     report = documents.document_of(earlier, "report")
     if any(one.outside for one in earlier.steps.values()):
         report = report.partition("\nStep ")[0]
-    return Predecessor(earlier.lead.conversation, earlier.lead.outside, report.encode()[:4000].decode(errors="ignore"))
+    return Predecessor(earlier.lead.conversation, earlier.lead.outside, truncate(report, 4000))
 
 
 def advance(turn: Turn) -> None:

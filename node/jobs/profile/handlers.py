@@ -216,7 +216,7 @@ class ProfileHandlers:
 
     async def _follow(self, call: Call, repository: Repository) -> object:
         if not call.flag("detach"):
-            await self.profiles.follow(repository, lambda text: call.event({"kind": "note", "text": text}))
+            await self.profiles.follow(repository, call.note)
         return await self.profiles.show(repository)
 
 

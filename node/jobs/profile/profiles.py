@@ -594,7 +594,7 @@ class Profiles:
                     version, tried = await detection.run(self._around.now_ms), detection.tried
             trouble = detection.why_none()
         except MeshError as fault:
-            trouble = "; ".join(filter(None, (fault.message, fault.hint)))
+            trouble = fault.message_and_hint
 
         def finish(record: Record) -> Record:
             found = version and _with_edits_of(record.used, version)

@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import Final
 
 from node.jobs.plan.plan import StepPlan
-from node.jobs.state.actions import Ask
 from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import STEP_ACTIVE, Check, Job, Obstacle, Pending, RedStart, Step
 from node.jobs.steps import checks, commands, escalation, graph, prompts, red_start
@@ -93,8 +92,7 @@ def advance(turn: Turn) -> None:
         text = "\n".join([output, "", *choice_lines(job), "`cancel` ends the job."])
         # A plain yes takes the first option, and must tolerate nothing.
         options = (*reversed(red_start.choices(job)), "cancel")
-        title = brief(job.base_failure, 160)
-        turn.emit(Ask(id=turn.new_id("", RED_START), kind="problem", step="", title=title, text=text, options=options))
+        turn.ask(RED_START, brief(job.base_failure, 160), text, options)
     elif items and not stopped:
         turn.cancel(items[0])
 
@@ -144,13 +142,5 @@ def on_merge(job: Job, step: Step) -> None:
 
 def _ask(turn: Turn, obstacle: Obstacle) -> None:
     meanings = "`retry` checks again.\n`accept` continues, if the job itself is to repair this.\n`cancel` ends the job."
-    turn.emit(
-        Ask(
-            id=turn.new_id("", "base"),
-            kind="problem",
-            step="",
-            title=obstacle.reason,
-            text=f"No step starts, because the check cannot run on the job's files.\n\n{obstacle.text}\n\n{meanings}",
-            options=("retry", "accept", "cancel"),
-        )
-    )
+    text = f"No step starts, because the check cannot run on the job's files.\n\n{obstacle.text}\n\n{meanings}"
+    turn.ask("base", obstacle.reason, text, ("retry", "accept", "cancel"))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime
-from itertools import count
 
 from msgspec.structs import replace
 
@@ -15,7 +14,7 @@ from node.jobs.state.actions import WriteFiles
 from node.jobs.state.events import Failed, Merged
 from node.jobs.state.job import Job, Obstacle, Step
 from node.jobs.steps import escalation
-from node.jobs.steps.turn import Turn
+from node.jobs.steps.turn import Turn, unused_name
 
 
 def add(turn: Turn, stage: int) -> None:
@@ -26,7 +25,7 @@ def add(turn: Turn, stage: int) -> None:
     if not is_in_tree(folder) or not is_exact(folder):
         turn.log("", "the documents are not committed: jobs.docs_dir is no folder of the repository")
         return
-    name = next(name for number in count(1) if (name := f"documents-{number}") not in job.steps)
+    name = unused_name(job, "documents")
     plan = StepPlan(
         name,
         run="(no command: the node writes these files)",

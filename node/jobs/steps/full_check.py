@@ -6,7 +6,6 @@ from itertools import count
 from typing import Final
 
 from node.jobs.plan.plan import StepPlan, Verifier
-from node.jobs.state.actions import Ask
 from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import STEP_ENDED, Bisect, Check, Failure, Job, Obstacle, Pending, Step
 from node.jobs.steps import checks, commands, escalation, graph, prompts, stages
@@ -142,13 +141,4 @@ def _ask(turn: Turn, reason: str, tail: str) -> None:
         "Other words go to a new fix step."
     )
     text = "\n\n".join(filter(None, (reason, tail and prompts.quoted("the check", tail, 2000), meanings)))
-    turn.emit(
-        Ask(
-            id=turn.new_id("", "red"),
-            kind="problem",
-            step="",
-            title=brief(reason, 160),
-            text=text,
-            options=("retry", "accept", "cancel"),
-        )
-    )
+    turn.ask("red", brief(reason, 160), text, ("retry", "accept", "cancel"))

@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from mesh.base.printable import truncate
 from node.jobs.plan.agent_reports import Verdict, parse_pass_untrusted, parse_verdict_untrusted
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.patterns import matches_any
@@ -219,7 +220,7 @@ def _conclude(turn: Turn, step: Step, result: Result) -> None:
     checks.keep(turn, step, replace(result, text=brief(check.text, 200), reasons=reasons))
     if result.passed:
         return
-    output = "\n".join(result.reasons).encode(errors="replace")[:4000].decode(errors="ignore")
+    output = truncate("\n".join(result.reasons), 4000)
     is_review = check.kind == "review"
     reason = "The review asks for changes." if is_review else f"{checks.label(check)} did not pass."
     failure = Failure(

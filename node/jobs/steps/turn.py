@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from mesh.base.printable import first_few
 from node.jobs.state.actions import Action, Ask, Cancel, Record, RunAgent
 from node.jobs.state.job import LOG_MAX, Check, Entry, Job, Pending, Step, StepState
 
@@ -41,6 +42,10 @@ class Turn:
             check=check,
             title=action.title if isinstance(action, Ask) else "",
         )
+
+    def ask(self, stage: str, title: str, text: str, options: tuple[str, ...]) -> None:
+        """Put a problem of the whole job into the inbox."""
+        self.emit(Ask(id=self.new_id("", stage), kind="problem", step="", title=title, text=text, options=options))
 
     def cancel(self, action: str) -> None:
         """End an action's task or withdraw its item; its result reaches nobody."""
@@ -95,6 +100,14 @@ def is_working(job: Job) -> bool:
     return any(one.kind != "Ask" and not (awaits_approval and one.stage == "base") for one in job.pending.values())
 
 
+def unused_name(job: Job, stem: str) -> str:
+    """Name a step that the engine adds: a stem with the first number that no step has."""
+    number = 1
+    while f"{stem}-{number}" in job.steps:
+        number += 1
+    return f"{stem}-{number}"
+
+
 def brief(text: str, chars_max: int = 400) -> str:
     """Make text fit on one line."""
     text = " ".join(text[: chars_max * 4].split())
@@ -103,5 +116,4 @@ def brief(text: str, chars_max: int = 400) -> str:
 
 def listed(items: Collection[str], shown: int = 5) -> str:
     """Name the first items, and count the others."""
-    names = ", ".join(list(items)[:shown])
-    return names if len(items) <= shown else f"{names} and {len(items) - shown} more"
+    return first_few(list(items), shown)

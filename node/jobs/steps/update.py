@@ -7,7 +7,6 @@ and its base change when the step is merged, so a step that is given up leaves t
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import count
 
 from msgspec.structs import replace
 
@@ -18,7 +17,7 @@ from node.jobs.state.job import STEP_ENDED, Check, Failure, Job, Step
 from node.jobs.state.update import Update
 from node.jobs.steps import commands, graph
 from node.jobs.steps.commands import protected_by_steps
-from node.jobs.steps.turn import Turn, listed
+from node.jobs.steps.turn import Turn, listed, unused_name
 
 _BRIEF = """\
 The user has made new commits while this job ran. The checkout has the job's finished work on top of them, and the two \
@@ -148,7 +147,7 @@ def _plan(job: Job, update: Update, owns: Sequence[str]) -> StepPlan:
     protect = protected_by_steps(job)
     return replace(
         own_checks(job),
-        name=next(name for number in count(1) if (name := f"update-{number}") not in job.steps),
+        name=unused_name(job, "update"),
         title=f"Fit the job to the new commits of {branch_of(job)}",
         prompt=_BRIEF.format(base=update.base[:12]),
         owns=tuple(dict.fromkeys((*owns, *update.conflicts))),

@@ -7,7 +7,7 @@ from typing import Literal, cast
 from mesh.base.codec import Malformed
 from mesh.base.names import base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
-from mesh.base.printable import one_line
+from mesh.base.printable import one_line, truncate
 from node.base.messages.keeper import KEEPER_MESSAGES, Answer, Ask, Changes, Entry, Note, Wish
 from node.coordination.claims.claim import LIFE_S_MIN
 from node.coordination.claims.exclusive.turn import LATE_MS
@@ -57,7 +57,7 @@ def size_of(wish: Wish) -> int:
 
 def _word(text: str) -> str:
     printable = text if text.isprintable() else "".join(filter(str.isprintable, one_line(text, 256)))
-    return printable.encode()[:256].decode(errors="ignore")
+    return truncate(printable, 256)
 
 
 def wish_of(claim: ExclusiveClaim, life_s: int) -> Wish:
