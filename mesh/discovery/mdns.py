@@ -35,6 +35,7 @@ from zeroconf import (  # type: ignore[attr-defined]
 from zeroconf.asyncio import AsyncZeroconf
 
 from mesh.base.errors import OurFault
+from mesh.base.recent import put_newest
 from mesh.discovery.announcements import ADDRESSES_READ_MAX, SERVICE_TYPE, SIGHTINGS_MAX, TEXT_VERSION, RawAnnouncement
 
 MDNS_PORT = 5353
@@ -102,10 +103,7 @@ class AnnouncementInbox:
     def put(self, name: str, raw: RawAnnouncement | None) -> None:
         """Add an announcement, from any thread."""
         with self._lock:
-            self._waiting.pop(name, None)
-            self._waiting[name] = raw
-            if len(self._waiting) > SIGHTINGS_MAX:
-                del self._waiting[next(iter(self._waiting))]
+            put_newest(self._waiting, name, raw, SIGHTINGS_MAX)
         with suppress(trio.RunFinishedError):
             self.token.run_sync_soon(self._wake, idempotent=True)
 

@@ -35,6 +35,7 @@ from mesh.base.crypto import (
 )
 from mesh.base.errors import PeerFault, Refused
 from mesh.base.names import MeshId, NodeId
+from mesh.base.recent import put_newest
 from mesh.records.certificates import Certified
 from mesh.records.clone_proof import Statement, signed_bytes
 from mesh.records.members import Expelled, Replaced
@@ -328,9 +329,7 @@ class HelloCache:
             del self._seen[key]
         if ephemeral in self._seen:
             return False
-        if len(self._seen) >= HELLO_CACHE_MAX:
-            del self._seen[next(iter(self._seen))]
-        self._seen[ephemeral] = now.steady_s
+        put_newest(self._seen, ephemeral, now.steady_s, HELLO_CACHE_MAX)
         return True
 
 

@@ -14,13 +14,12 @@ import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Protocol
 
 import trio
 
 from mesh.base.clock import Now, read_clock
 from mesh.base.errors import MeshError, OurFault, PortTaken, Refused
-from mesh.link.handshake import Incompatible, Session
+from mesh.link.handshake import Incompatible, Responder
 from mesh.link.link import Link, confirm_link, run_link
 from mesh.link.transport import JOIN_BYTES_MAX, JOIN_PATH, PIPED, SUBPROTOCOL, Pipe, open_server_pipe, remote_of, tune
 from mesh.link.upgrade import (
@@ -53,21 +52,6 @@ _MISTAKES = (ArithmeticError, AssertionError, AttributeError, LookupError, Runti
 """Exceptions that a bug in this program may raise. They end only the connection that caused them, not the node."""
 
 
-class HandshakeResponder(Protocol):
-    """The accepting side of a handshake; implemented by :class:`mesh.link.handshake.Responder`."""
-
-    refusal: bytes | None
-    """The message to send to a peer that :meth:`finish_untrusted` refused."""
-
-    def accept_untrusted(self, hello: bytes) -> bytes:
-        """Process the initiator's first handshake message (1); returns the answer (2)."""
-        ...
-
-    def finish_untrusted(self, closing: bytes) -> Session:
-        """Process the initiator's last handshake message (3); returns the session."""
-        ...
-
-
 @dataclass(frozen=True, slots=True)
 class ListenerHandlers:
     """Functions that the listener calls to serve connections.
@@ -83,7 +67,7 @@ class ListenerHandlers:
         has_web_server: True if this machine is advertised behind a web server.
     """
 
-    responder: Callable[[], HandshakeResponder]
+    responder: Callable[[], Responder]
     join_open: Callable[[], bool]
     join: Callable[[Pipe, Callable[[], None]], Awaitable[None]]
     host_names: Callable[[], Collection[str]]

@@ -7,15 +7,14 @@ A foreign Host means that somebody's DNS name points at this machine (docs/inter
 
 from __future__ import annotations
 
-import binascii
 import ipaddress
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections import deque
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from mesh.base.errors import Refused
+from mesh.base.recent import RateLimit
 from mesh.link.address import Address
 
 HEAD_BYTES_MAX = 8 * 1024
@@ -147,7 +146,7 @@ def read_notice_untrusted(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
             if len(text) <= HEAD_BYTES_MAX and re.fullmatch(rb"[A-Za-z0-9_=-]+", text)
             else b""
         )
-    except (binascii.Error, ValueError):
+    except ValueError:
         return b""
 
 
@@ -157,7 +156,7 @@ def _hello_untrusted(headers: dict[bytes, bytes]) -> bytes:
         raise UpgradeRefused("the request contains no valid first handshake message")
     try:
         return urlsafe_b64decode(text + b"=" * (-len(text) % 4))
-    except (binascii.Error, ValueError):
+    except ValueError:
         raise UpgradeRefused("the request contains no valid first handshake message") from None
 
 
@@ -199,7 +198,7 @@ class PendingLimit:
     def __init__(self, *, has_web_server: bool = False) -> None:
         self._has_web_server = has_web_server
         self._unauthenticated: dict[int, float] = {}
-        self._recent: dict[str, deque[float]] = {}
+        self._recent = RateLimit(CONNECTIONS_MAX, CONNECTIONS_WINDOW_S, ADDRESSES_MAX)
         self._last_number = 0
 
     def enter(self, address: str, now_s: float) -> PendingSlot | None:
@@ -231,23 +230,14 @@ class PendingLimit:
         self._unauthenticated.pop(number, None)
 
     def _in_rate(self, address: str, now_s: float) -> bool:
-        key = _network_of(address)
+        key = network_of(address)
         ip = Address(address, 0).ip
         if key is None or (self._has_web_server and ip and not ip.is_global):
             return True
-        times = self._recent.pop(key, None) or deque(maxlen=CONNECTIONS_MAX)
-        while times and times[0] <= now_s - CONNECTIONS_WINDOW_S:
-            times.popleft()
-        allowed = len(times) < CONNECTIONS_MAX
-        if allowed:
-            times.append(now_s)
-        if len(self._recent) >= ADDRESSES_MAX:
-            del self._recent[next(iter(self._recent))]
-        self._recent[key] = times
-        return allowed
+        return self._recent.take(key, now_s)
 
 
-def _network_of(address: str) -> str | None:
+def network_of(address: str) -> str | None:
     """Return the network that the rate limit applies to: an IPv4 address or an IPv6 /64; None for this
     machine itself.
     """
@@ -257,7 +247,7 @@ def _network_of(address: str) -> str | None:
         return address
     if isinstance(parsed, ipaddress.IPv6Address):
         if parsed.ipv4_mapped is not None:
-            return _network_of(str(parsed.ipv4_mapped))
+            return network_of(str(parsed.ipv4_mapped))
         if not parsed.is_loopback:
             return str(ipaddress.ip_network((int(parsed) >> 64 << 64, 64)))
     return None if parsed.is_loopback else address

@@ -37,12 +37,6 @@ UNPROVED_A_S_MAX = 1.0
 """Maximum number of connections per second to addresses where no key was ever proved."""
 UNPROVED_BURST = 8
 """Maximum number of connections to addresses where no key was ever proved that can be made at once after a pause."""
-ACCEPTED_MAX = 6
-"""Maximum number of connections of one machine that are accepted in ACCEPTED_S; a further one is closed at once."""
-ACCEPTED_S = 60.0
-"""The time over which accepted connections of one machine are counted."""
-ACCEPTED_KEPT_MAX = 1024
-"""Maximum number of machines that are counted; the one whose last connection is oldest is forgotten first."""
 ADDRESSES_KEPT_MAX = 512
 """Maximum number of machines or addresses whose failures are remembered; beyond that, the one due first is
 forgotten and starts again."""
@@ -170,30 +164,6 @@ class TokenBucket:
         allowed = self.wait_s(now_s) == 0
         if allowed:
             self._left -= 1
-        return allowed
-
-
-class InboundLimit:
-    """Limits how often each machine may connect. It keeps counting after a link has ended."""
-
-    def __init__(self) -> None:
-        self._at_s: dict[NodeId, list[float]] = {}
-
-    def let_in(self, node: NodeId, now_s: float) -> bool:
-        """Return whether to accept a connection from a machine; at most ACCEPTED_MAX in ACCEPTED_S.
-
-        Args:
-            node: The machine, authenticated by its key.
-            now_s: Steady clock.
-        """
-        lately = [at_s for at_s in self._at_s.pop(node, ()) if now_s - at_s < ACCEPTED_S]
-        allowed = len(lately) < ACCEPTED_MAX
-        if allowed:
-            lately.append(now_s)
-        self._at_s[node] = lately
-        if len(self._at_s) > ACCEPTED_KEPT_MAX:
-            # Forget the machine whose last connection is oldest.
-            del self._at_s[next(iter(self._at_s))]
         return allowed
 
 

@@ -22,6 +22,7 @@ from mesh.base.db import Database
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
+from mesh.base.recent import put_newest
 from mesh.link.connector import NOT_TRIED
 from mesh.link.dial import ADDRESSES_MAX, HandshakeInitiator, run_dial
 from mesh.link.handshake import HandshakeRefused
@@ -41,6 +42,7 @@ from mesh.overlay.dial_policy import (
     dialable,
 )
 from mesh.overlay.faster_path import TimedInitiator, time_to_beat_s
+from mesh.overlay.held_link import HeldLink
 from mesh.overlay.peer_selection import (
     Neighbour,
     OtherMember,
@@ -98,34 +100,6 @@ class Initiators(Protocol):
         ...
 
 
-class KeptLink(Protocol):
-    """The properties of an existing link that the scheduler uses."""
-
-    @property
-    def since(self) -> Now:
-        """When the link was established."""
-        ...
-
-    @property
-    def address(self) -> str | None:
-        """The address this machine connected to; None if the peer connected, and for a circuit."""
-        ...
-
-    @property
-    def is_direct(self) -> bool:
-        """True if it is a direct link, not a circuit. A circuit does not replace attempts to connect directly."""
-        ...
-
-    @property
-    def busy(self) -> bool:
-        """True if channels are open on the link."""
-        ...
-
-    def let_go(self, reason: str) -> None:
-        """Close the link."""
-        ...
-
-
 @dataclass(slots=True)
 class _Wanted:
     """A connection that a caller waits for."""
@@ -162,7 +136,7 @@ class DialScheduler:
         *,
         gates: Callable[[], int],
         loopback: bool,
-        links: Mapping[NodeId, KeptLink],
+        links: Mapping[NodeId, HeldLink],
         keep: Callable[[Link], Awaitable[None]],
     ) -> None:
         self._replica = replica
@@ -275,9 +249,7 @@ class DialScheduler:
     def sighted(self, instance: str, addresses: tuple[str, ...]) -> None:
         """Record an announcement on the local network that carries this mesh's tag; an empty tuple removes it."""
         if addresses:
-            if instance not in self._sighted and len(self._sighted) >= SIGHTED_MAX:
-                del self._sighted[next(iter(self._sighted))]
-            self._sighted[instance] = addresses
+            put_newest(self._sighted, instance, addresses, SIGHTED_MAX)
             self._sightings.announced(addresses, self._read_clock().steady_s)
             self._look_now.set()
         else:
@@ -421,7 +393,7 @@ class DialScheduler:
         return {
             node: Neighbour(
                 held.address is not None,
-                held.busy or self._wanted_until_s.get(node, now_s) > now_s,
+                held.link.busy or self._wanted_until_s.get(node, now_s) > now_s,
                 now_s - held.since.steady_s,
                 links_stated(self._replica.heard, node),
             )
@@ -431,7 +403,7 @@ class DialScheduler:
 
     def _let_go(self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour]) -> None:
         for node in surplus(self._me, members, links):
-            self._links[node].let_go(self.refusal(node))
+            self._links[node].link.close_nowait(self.refusal(node))
 
     def refusal(self, asking: NodeId) -> str:
         """Make the reason for refusing a link for lack of room, with the ids of machines that have room."""
@@ -481,7 +453,7 @@ class DialScheduler:
         machine.
         """
         # A direct link would replace a circuit, and so end the command that it was wanted for.
-        wanted = {node for node in self._wanted_now() if node not in self._links or not self._links[node].busy}
+        wanted = {node for node in self._wanted_now() if node not in self._links or not self._links[node].link.busy}
         chosen = choose(self._me, self._others(members, now_s), links, self._connecting, wanted)
         found: list[tuple[object, tuple[str, ...], NodeId | None]] = [
             (node, self._addresses_of(node, now_s), node) for node in chosen

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
 
@@ -20,14 +19,16 @@ from mesh.base.db import Database
 from mesh.base.errors import MeshError, Unreachable
 from mesh.base.names import NodeId, suffix
 from mesh.base.ports import NOT_SERVED, Channel, Incoming, Member
+from mesh.base.recent import RateLimit
 from mesh.link.handshake import Responder
 from mesh.link.link import Link
 from mesh.link.messages import CIRCUIT_PURPOSE, FROZEN_PURPOSES, OFFER_PURPOSE
 from mesh.link.ticks import next_tick
 from mesh.link.transport import PIPED
 from mesh.overlay.clone_guard import ANSWER_S, CloneGuard
-from mesh.overlay.dial_policy import MOVED, InboundLimit, LinkFacts, newer_wins
+from mesh.overlay.dial_policy import MOVED, LinkFacts, newer_wins
 from mesh.overlay.dial_scheduler import DialScheduler, Initiators
+from mesh.overlay.held_link import HeldLink
 from mesh.overlay.peer_selection import may_enter
 from mesh.overlay.presence_publisher import LocalPresence, PresencePublisher
 from mesh.overlay.relay import RelayService, RelaySettings
@@ -39,6 +40,12 @@ from mesh.replica.group_keys import GroupKeys
 from mesh.replica.replica import Replica
 from mesh.replica.sync import PeerSync, RecordSync
 
+ACCEPTED_MAX = 6
+"""Maximum number of connections of one machine that are accepted in ACCEPTED_S; a further one is closed at once."""
+ACCEPTED_S = 60.0
+"""The time over which accepted connections of one machine are counted."""
+ACCEPTED_KEPT_MAX = 1024
+"""Maximum number of machines that are counted; the one whose last connection is oldest is forgotten first."""
 INCOMING_WAITING_MAX = 64
 """Maximum number of channels opened by peers that may wait per range of purposes, over all
 links; a further one is refused."""
@@ -51,52 +58,6 @@ MEMBERSHIP_CHECK_S = 10.0
 after each change of records."""
 
 log = logging.getLogger(__name__)
-
-
-@dataclass(slots=True, eq=False)
-class HeldLink:
-    """A link that this node keeps.
-
-    Attributes:
-        via: The relays it goes through, the nearest first; empty for a direct link.
-    """
-
-    link: Link
-    since: Now
-    exchange: PeerSync
-    via: Route = ()
-    reduced: str = ""
-    """Why the link carried control records only at the last check; empty if it carried everything."""
-    probed: trio.Event | None = None
-    """Set once it is known whether the link has survived the last change of network."""
-    local_host: str = ""
-    """This machine's IP address on the link, or on the one to its first relay."""
-    lost_address: bool = False
-
-    @property
-    def is_direct(self) -> bool:
-        """True if it is a direct link, not a circuit."""
-        return not self.via
-
-    @property
-    def address(self) -> str | None:
-        """The address this machine connected to; None if the peer connected, and for a circuit."""
-        return self.link.remote if self.link.initiator and self.is_direct else None
-
-    async def wait_settled(self) -> None:
-        """Wait until channels can be opened on the link."""
-        await self.exchange.settled.wait()
-        if self.probed is not None:
-            await self.probed.wait()
-
-    @property
-    def busy(self) -> bool:
-        """True if channels are open on the link."""
-        return self.link.busy
-
-    def let_go(self, reason: str) -> None:
-        """Close the link."""
-        self.link.close_nowait(reason)
 
 
 def _is_closed(held: HeldLink, purpose: int) -> bool:
@@ -159,7 +120,7 @@ class Overlay:
         """All links, the oldest first. Besides those in ``links``, some stay until their channels have ended: suspended
         ones, and those that a faster path has replaced."""
         self._routes: dict[range, tuple[trio.MemorySendChannel[Incoming], trio.MemoryReceiveChannel[Incoming]]] = {}
-        self._arrivals = InboundLimit()
+        self._arrivals = RateLimit(ACCEPTED_MAX, ACCEPTED_S, ACCEPTED_KEPT_MAX)
         self._moved = trio.Event()
         self._sync = RecordSync(replica, keyring, read_clock, self.draw)
         self._publisher = PresencePublisher(replica, place, self._since_s, read_clock, self.draw)
@@ -330,7 +291,7 @@ class Overlay:
         """Return the reason for refusing a link that another machine opened; None to accept it."""
         if link.initiator or via:
             return None
-        if not self._arrivals.let_in(link.peer, self._read_clock().steady_s):
+        if not self._arrivals.take(link.peer, self._read_clock().steady_s):
             return "connected too often; try again in a minute"
         inbound = sum(held.is_direct and not held.link.initiator for held in self.links.values())
         held = self.links.get(link.peer)

@@ -28,6 +28,7 @@ from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer,
 from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import MOVED
 from mesh.overlay.faster_path import AGAIN_S, LostTrial, TimedInitiator, time_to_beat_s
+from mesh.overlay.held_link import HeldLink
 from mesh.overlay.peer_selection import DEGREE_MAX
 from mesh.overlay.relay_routes import (
     ASKED_S,
@@ -88,29 +89,6 @@ class RelaySettings(Protocol):
         ...
 
 
-class RoutedLink(Protocol):
-    """The properties of an existing link that relaying uses."""
-
-    @property
-    def link(self) -> Link:
-        """The link itself."""
-        ...
-
-    @property
-    def since(self) -> Now:
-        """When the link was established."""
-        ...
-
-    @property
-    def via(self) -> Route:
-        """The relays it goes through; empty for a direct link."""
-        ...
-
-    async def wait_settled(self) -> None:
-        """Wait until channels can be opened on the link."""
-        ...
-
-
 class RouteRefused(Unreachable):
     """A machine on the route, or the one at its end, refuses this circuit."""
 
@@ -139,7 +117,7 @@ class RelayService:
         read_clock: Callable[[], Now],
         draw: Callable[[], float],
         settings: RelaySettings,
-        links: Mapping[NodeId, RoutedLink],
+        links: Mapping[NodeId, HeldLink],
         keep: Callable[[Link, Route], Awaitable[None]],
     ) -> None:
         self._replica = replica

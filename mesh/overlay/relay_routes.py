@@ -12,7 +12,6 @@ Source: decisions/0014; docs/internals/protocol.md, section 9.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -21,6 +20,7 @@ from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.base.ports import KEPT_S_MAX
+from mesh.base.recent import RateLimit, put_newest
 from mesh.link.messages import CIRCUIT_MESSAGES, HOPS_MAX, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.overlay.dial_policy import BackoffSchedule
 from mesh.records.certificates import Certified
@@ -38,6 +38,10 @@ OPENS_A_MINUTE_MAX = 10
 reconnecting does not reset the count."""
 OPENS_WINDOW_S = 60.0
 """The time over which requests for circuits are counted."""
+
+OPENERS_MAX = 1024
+"""Maximum number of neighbours whose requests are counted; far more than a machine has."""
+
 PEER_RATES = 2
 """Bandwidth for all capped circuits of one neighbour, as a multiple of one circuit's; beyond it the sender waits."""
 TOTAL_RATES = 4
@@ -209,10 +213,7 @@ class RouteBook:
 
     def ask_for(self, node: NodeId, now_s: float) -> None:
         """Record that a link to this machine is needed now."""
-        self._asked_s.pop(node, None)
-        if len(self._asked_s) >= ASKED_MAX:
-            del self._asked_s[next(iter(self._asked_s))]
-        self._asked_s[node] = now_s
+        put_newest(self._asked_s, node, now_s, ASKED_MAX)
         self._tries.sighted(node, now_s)
 
     def asked(self, node: NodeId, now_s: float) -> bool:
@@ -271,9 +272,7 @@ class RouteBook:
 
     def disbelieve(self, link: tuple[NodeId, NodeId], now_s: float) -> None:
         """Exclude a link that proved not to exist from routes for FALSE_LINK_S."""
-        if len(self._false_links) >= FALSE_LINKS_MAX:
-            del self._false_links[next(iter(self._false_links))]
-        self._false_links[link] = now_s + FALSE_LINK_S
+        put_newest(self._false_links, link, now_s + FALSE_LINK_S, FALSE_LINKS_MAX)
 
     def refused_since(self, link: tuple[NodeId, NodeId], since_s: float) -> bool:
         """Return whether an excluded link proved not to exist at or after a time."""
@@ -358,7 +357,7 @@ class RelayTable:
         self._me = me
         self._next = 1
         self.circuits: dict[int, Circuit] = {}
-        self._opens: dict[NodeId, deque[float]] = {}
+        self._opens = RateLimit(OPENS_A_MINUTE_MAX, OPENS_WINDOW_S, OPENERS_MAX)
         self._peer_shares: dict[NodeId, BandwidthShare] = {}
         self._share = BandwidthShare()
 
@@ -382,7 +381,7 @@ class RelayTable:
         route: Route = tuple(NodeId(node) for node in opened.route)
         if not _is_sound(route, opened.at, self._me, peer):
             return RefusalReason.MALFORMED
-        if not self._may_open(peer, now_s):
+        if not self._opens.take(peer, now_s):
             return RefusalReason.TOO_OFTEN
         if not all(around.current(node) for node in route if node != self._me):
             return RefusalReason.NOT_A_MEMBER
@@ -399,15 +398,6 @@ class RelayTable:
         self._next += 1
         self.circuits[circuit.number] = circuit
         return circuit
-
-    def _may_open(self, peer: NodeId, now_s: float) -> bool:
-        opens = self._opens.setdefault(peer, deque())
-        while opens and now_s - opens[0] >= OPENS_WINDOW_S:
-            opens.popleft()
-        if len(opens) >= OPENS_A_MINUTE_MAX:
-            return False
-        opens.append(now_s)
-        return True
 
     def _count(self, peer: NodeId | None) -> int:
         if peer is None:
@@ -459,9 +449,7 @@ class RelayTable:
                 found.append((circuit, "there was no traffic for two minutes"))
         busy = {peer for circuit in self.circuits.values() for peer in (circuit.before, circuit.after)}
         self._peer_shares = {peer: share for peer, share in self._peer_shares.items() if peer in busy}
-        self._opens = {
-            peer: opens for peer, opens in self._opens.items() if opens and now_s - opens[-1] < OPENS_WINDOW_S
-        }
+
         return found
 
 

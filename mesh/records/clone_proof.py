@@ -18,7 +18,7 @@ nobody can make without the key.
 from __future__ import annotations
 
 import functools
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Annotated
@@ -27,6 +27,7 @@ from mesh.base.clock import version_ms
 from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted
 from mesh.base.crypto import SIGNATURE_BYTES, Context, Entropy, verify
 from mesh.base.names import MeshId, NodeId, node_id
+from mesh.base.recent import put_newest
 from mesh.records.kinds import COPY_PROOF, PRESENCE
 from mesh.records.presence import read_untrusted
 from mesh.records.record import Record, parse_untrusted
@@ -192,7 +193,7 @@ class CloneWitness:
     """Remembers what other machines signed about themselves, and finds conflicts that prove a cloned identity."""
 
     def __init__(self) -> None:
-        self._seen: OrderedDict[bytes, _Seen] = OrderedDict()
+        self._seen: dict[bytes, _Seen] = {}
 
     def see(self, public_key: bytes, source: Statement | Record) -> ProofBody | None:
         """Compare a signed statement, whose signature was verified, with earlier ones of that key.
@@ -207,10 +208,8 @@ class CloneWitness:
         sign = sign_of(source)
         if sign is None:
             return None
-        seen = self._seen.setdefault(public_key, _Seen())
-        self._seen.move_to_end(public_key)
-        if len(self._seen) > MACHINES_KEPT_MAX:
-            self._seen.popitem(last=False)
+        seen = self._seen.get(public_key, _Seen())
+        put_newest(self._seen, public_key, seen, MACHINES_KEPT_MAX)
         against = seen.add(sign)
         return None if against is None else _proof(public_key, against.source, source)
 

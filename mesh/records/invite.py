@@ -7,7 +7,6 @@ new machine joins (``mesh.join.protocol``). Its signature reveals typos and trun
 from __future__ import annotations
 
 import base64
-import binascii
 import re
 from dataclasses import dataclass
 from typing import Annotated
@@ -152,7 +151,7 @@ def read_link_untrusted(text: str) -> InviteBody:
         if base64.urlsafe_b64encode(raw).decode().rstrip("=") != coded:
             raise Malformed("the link has trailing bits")
         return _read_signed_untrusted(raw)
-    except (Malformed, binascii.Error, ValueError):
+    except (Malformed, ValueError):
         raise _typo() from None
 
 

@@ -20,6 +20,7 @@ from mesh.base.clock import Now
 from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId
+from mesh.base.recent import put_newest
 from mesh.records.record import Record
 
 REVISION = 10
@@ -291,10 +292,7 @@ class LinkDamper:
 
     def ended(self, node: NodeId, now_s: float) -> None:
         """Record that the link to a machine ended."""
-        self._ended_s.pop(node, None)
-        self._ended_s[node] = now_s
-        if len(self._ended_s) > self.kept_max:
-            del self._ended_s[next(iter(self._ended_s))]
+        put_newest(self._ended_s, node, now_s, self.kept_max)
 
     def wait_s(self, node: NodeId, since_s: float, now_s: float) -> float:
         """Return in how many seconds the presence record may list a link; 0 for now.

@@ -11,6 +11,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from mesh.base.names import NodeId
+from mesh.base.recent import put_newest
 from mesh.records.kinds import PRESENCE, Category, rule_of
 from mesh.records.record import Record
 
@@ -300,10 +301,7 @@ class Outbox:
             self._held[register] = (record, source)
             return True
         self._held.pop(register, None)
-        self._sent_s.pop(register, None)
-        self._sent_s[register] = now_s
-        while len(self._sent_s) > HELD_BACK_MAX:
-            del self._sent_s[next(iter(self._sent_s))]
+        put_newest(self._sent_s, register, now_s, HELD_BACK_MAX)
         return False
 
     def _sorted(self, records: Iterable[Record], source: NodeId | None, *, can_wait: bool = False) -> NewRecords:
@@ -317,10 +315,8 @@ class Outbox:
     def _only_repeats(self, record: Record) -> bool:
         if record.kind != PRESENCE:
             return False
-        last_body = self._last_bodies.pop(record.author, None)
-        self._last_bodies[record.author] = record.body
-        if len(self._last_bodies) > HELD_BACK_MAX:
-            del self._last_bodies[next(iter(self._last_bodies))]
+        last_body = self._last_bodies.get(record.author)
+        put_newest(self._last_bodies, record.author, record.body, HELD_BACK_MAX)
         return last_body == record.body
 
 
@@ -342,11 +338,9 @@ class ComparisonBudget:
         cost = records + CUT_COST
         if owed >= INDEX_FREE_MAX or (owed > 0 and shared >= INDEX_SHARED_MAX):
             return False
-        self._debts.pop(peer, None)
-        self._debts[peer] = (owed + cost, now_s)
+        put_newest(self._debts, peer, (owed + cost, now_s), PEERS_COUNTED_MAX)
         self._shared = (shared + cost, now_s)
-        if len(self._debts) > PEERS_COUNTED_MAX:
-            del self._debts[next(iter(self._debts))]
+
         return True
 
     @staticmethod

@@ -25,6 +25,7 @@ from typing import Protocol
 
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
+from mesh.base.recent import put_newest
 from mesh.link.messages import (
     CUTS_MAX,
     END_VERSION_MAX,
@@ -513,9 +514,8 @@ class Reconciler:
 
     def on_rejected(self, record_id: bytes, category: Category, version: int, until_ms: int | None) -> None:
         """Remember that this store refused a record from this peer, and until when at most."""
-        if len(self._rejected) >= REJECTED_MAX:
-            del self._rejected[next(iter(self._rejected))]
-        self._rejected[record_id[:NAME_BYTES]] = _Rejected(category, version, record_id, until_ms)
+        rejected = _Rejected(category, version, record_id, until_ms)
+        put_newest(self._rejected, record_id[:NAME_BYTES], rejected, REJECTED_MAX)
 
     def give_up_waiting(self) -> None:
         """Stop waiting for requested records that did not arrive; the next comparison requests them again."""

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import IO, Generic, TypeVar
 
-from node.base.recent import put_newest
+from mesh.base.recent import put_newest
 
 LARGE_FILE_BYTES = 4 << 20
 """Size from which a file travels in pieces."""

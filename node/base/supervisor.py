@@ -18,8 +18,8 @@ from typing import Any, NoReturn, TypeVarTuple
 import trio
 
 from mesh.base.errors import MeshError, OurFault, Unreachable, mesh_error_in
+from mesh.base.recent import put_newest
 from node.base.home.preflight import sql_fault_in
-from node.base.recent import put_newest
 from node.base.system.build import is_replaced
 
 Ts = TypeVarTuple("Ts")

@@ -21,12 +21,12 @@ from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, OurFault, Refused, U
 from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Member, Records
+from mesh.base.recent import put_newest
 from node.base import replies
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import Picks
 from node.base.messages.tasks import ANSWER_LIFE_MS_MAX, Answer, AnswerBody, Answered, WaitingBody
 from node.base.operations.call import Call
-from node.base.recent import put_newest
 from node.base.supervisor import run_supervised, unfilled
 from node.inbox.check_answer import ALLOW, DENY, checked_digest
 from node.inbox.history import item_fields, late_answer

@@ -23,7 +23,8 @@ from mesh.join.invite_issuer import InviteIssuer
 from mesh.link.http_proxy import PLAIN_PROXY, PROXY, read_proxy
 from mesh.link.link import Link
 from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
-from mesh.overlay.overlay import HeldLink, Overlay
+from mesh.overlay.held_link import HeldLink
+from mesh.overlay.overlay import Overlay
 from mesh.overlay.presence_publisher import LocalPresence
 from mesh.records.clone_proof import make_boot
 from mesh.records.kinds import Role

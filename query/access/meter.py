@@ -10,6 +10,7 @@ from dataclasses import replace
 from mesh.base.crypto import derive, digest, same
 from mesh.base.db import Connection
 from mesh.base.names import GRANT_ID_BYTES, GrantId
+from mesh.base.recent import put_newest
 from query.access import audit, tables
 from query.access.audit_log import AuditLog
 from query.access.grants import AccessAttempt, Denied, Permit
@@ -62,11 +63,9 @@ class _Throttle:
         if wall_ms < self._newest_ms - CLOCK_BACK_MS_MAX:  # The owner has reset the clock.
             self._buckets.clear()
         self._newest_ms = wall_ms
-        before = self._buckets.pop(source, None) or Budget(per_min, self._per_day)
+        before = self._buckets.get(source) or Budget(per_min, self._per_day)
         after = charge(before, wall_ms)
-        self._buckets[source] = before if isinstance(after, Wait) else after
-        if len(self._buckets) > SOURCES_MAX:
-            del self._buckets[next(iter(self._buckets))]
+        put_newest(self._buckets, source, before if isinstance(after, Wait) else after, SOURCES_MAX)
         return after if isinstance(after, Wait) else None
 
 

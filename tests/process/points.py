@@ -239,8 +239,9 @@ def _watch_work_trees(line: Line) -> None:
 def _allow_haste() -> None:
     """Lift what keeps machines from linking again every second: here they must."""
     from mesh.overlay import dial_policy as topology
+    from mesh.overlay import overlay
 
-    topology.ACCEPTED_MAX = 1_000_000
+    overlay.ACCEPTED_MAX = 1_000_000
     named = topology.BackoffSchedule.__init__.__kwdefaults__
     named["backoff_s_min"], named["backoff_s_max"] = 0.05, 0.2
 

@@ -14,9 +14,9 @@ from typing import TypeVar
 from mesh.base.crypto import content_id
 from mesh.base.errors import Refused
 from mesh.base.names import project_from
+from mesh.base.recent import put_newest
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.parallel import run_both
-from node.base.recent import put_newest
 
 T = TypeVar("T")
 

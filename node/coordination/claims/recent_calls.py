@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 
-from node.base.recent import put_newest
+from mesh.base.recent import put_newest
 from node.coordination.claims.claim import Claim
 from node.coordination.claims.paths import covers
 from node.coordination.claims.reported_writes import Write, tops_untrusted, writes_untrusted

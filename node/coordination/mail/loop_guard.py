@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from node.base.recent import put_newest
+from mesh.base.recent import put_newest
 from node.coordination.mail.message import ANSWER, Address, Message
 from node.coordination.roles.proven_caller import Party
 

@@ -14,10 +14,10 @@ from typing import Final, NamedTuple, cast
 
 from mesh.base.clock import Now, parse_rfc3339_ms
 from mesh.base.crypto import digest
+from mesh.base.recent import put_newest
 from node.base import replies
 from node.base.config.gate_rules import SESSION_ACTS, Rule, format_rule
 from node.base.config.project_names import names_of
-from node.base.recent import put_newest
 from node.sessions.share.named_repositories import RESTRICTING_ACTS
 from node.sessions.status.summary import BACKGROUND_WAIT_S
 

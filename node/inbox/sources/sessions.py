@@ -12,12 +12,12 @@ from functools import partial
 import trio
 
 from mesh.base.ports import Directory, Member
+from mesh.base.recent import put_newest
 from node.base.agents.parts.prompts import Decision
 from node.base.agents.registry import hook_of
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
-from node.base.recent import put_newest
 from node.base.supervisor import contained
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import ASK_AGAIN, COUNT, WAS_UNCOUNTED

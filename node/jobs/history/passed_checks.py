@@ -10,8 +10,8 @@ import msgspec
 from mesh.base.crypto import digest
 from mesh.base.db import Database
 from mesh.base.errors import Refused
+from mesh.base.recent import put_newest
 from node.base.git.command import Git, GitFailed
-from node.base.recent import put_newest
 from node.jobs.history import store
 from node.jobs.history.store import Origin
 from node.jobs.plan.profile import Profile

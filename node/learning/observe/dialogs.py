@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from hive.unit import APPROVE, DENY
+from mesh.base.recent import put_newest
 from node.base.agents.calls import QUESTION_TOOLS, tool_call
-from node.base.recent import put_newest
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE, UNCOUNTED, WAS_UNCOUNTED
 from node.inbox.items.dialog import call_key

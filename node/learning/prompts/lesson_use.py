@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from hive.advice.trigger import trigger_of
 from hive.knowledge.curator import Curator
 from hive.unit import short_id_of
+from mesh.base.recent import put_newest
 from node.base.operations.call import Call
 from node.base.operations.server import HandlerOf
-from node.base.recent import put_newest
 from node.base.replies import Reply
 from node.base.storage.checksummed import digest
 from node.base.storage.state_file import typed_file

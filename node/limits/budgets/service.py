@@ -14,11 +14,11 @@ import trio
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
+from mesh.base.recent import put_newest
 from node.base.agents.extras import QUOTAS
 from node.base.agents.formats import sessions_of
 from node.base.agents.registry import names_with
 from node.base.config.project_names import names_of
-from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.pauses import LIMITS

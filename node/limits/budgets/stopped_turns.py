@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, replace
 
+from mesh.base.recent import put_newest
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import Kind
-from node.base.recent import put_newest
 from node.base.storage.state_file import StateFile
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PRE_TOOL_USE, USER_PROMPT

@@ -16,11 +16,11 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.errors import MeshError, OurFault
+from mesh.base.recent import put_newest
 from node.base.agents.formats import sessions_of
 from node.base.agents.registry import names_with
 from node.base.agents.transcript import BadLine, Kind, Row
 from node.base.journal.journal import Journal
-from node.base.recent import put_newest
 from node.base.supervisor import Supervisor
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import SESSION_START, USER_PROMPT

@@ -17,6 +17,7 @@ from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
+from mesh.base.recent import put_newest
 from mesh.records.kinds import ACCEPTANCE, HOLD
 from node.base.agents.formats import sessions_of
 from node.base.journal.journal import Journal
@@ -24,7 +25,6 @@ from node.base.messages.hold import HELD_REPOSITORIES_MAX, PROJECT, ROUND_MAX, S
 from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
 from node.base.projects.clones import note_clones, read_clones
 from node.base.projects.identity import portable
-from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
 from node.limits.hold.merge import (
     PAGES_MAX,

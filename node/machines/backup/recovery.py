@@ -18,7 +18,7 @@ from mesh.base.clock import Now, read_clock
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.link.ticks import next_tick
-from mesh.overlay.overlay import HeldLink
+from mesh.overlay.held_link import HeldLink
 from mesh.records.clone_proof import boot_start_ms
 from mesh.replica.replica import Replica
 from node.base.operations.call import Call

@@ -16,7 +16,7 @@ from mesh.join.invite_issuer import InviteIssuer
 from mesh.link.address import Address, endpoint_of
 from mesh.link.dial import parse_address
 from mesh.overlay.dial_policy import dialable
-from mesh.overlay.overlay import HeldLink
+from mesh.overlay.held_link import HeldLink
 from mesh.records.invite import TTL_S_MAX, InviteBody
 from mesh.replica.replica import Replica
 from node.base.peers.asking import ask_all, open_channel

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.base.recent import put_newest
+from mesh.base.recent import put_newest
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import MOD_OFF
 from node.hooks.server import LINE_S

@@ -21,13 +21,13 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
+from mesh.base.recent import put_newest
 from node.base.agents.formats import sessions_of
 from node.base.agents.prompt_text import Author, prompt_for, without_command
 from node.base.agents.registry import find_hook, title_of
 from node.base.agents.say_label import LABEL, with_label
 from node.base.agents.transcript import encodable
 from node.base.messages.say import TEXT_BYTES_MAX
-from node.base.recent import put_newest
 from node.base.supervisor import Supervisor, explain, open_supervisor, run_supervised
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks

@@ -14,6 +14,7 @@ from typing import Annotated
 from hive.observation.command_kinds import checksum
 from hive.observation.tracker import NEW, Checksum, TrackerState
 from mesh.base.codec import Count, Range, Size, added_later
+from mesh.base.recent import put_newest
 from node.base.agents.formats import sessions_of
 from node.base.agents.last_words import SAID_BYTES_MAX, end_of
 from node.base.agents.say_label import HELD, without_labels
@@ -29,7 +30,6 @@ from node.base.agents.transcript import (
     ToolResult,
     fit,
 )
-from node.base.recent import put_newest
 from node.hooks.protocol import MAIL_SENTENCE
 from node.sessions.transcripts.activity import NO_ACTIVITY, Activity
 from node.sessions.transcripts.call_tracker import CallTracker, absolute, checksums

@@ -11,8 +11,8 @@ from pathlib import Path
 from stat import S_ISDIR
 
 from mesh.base.printable import escaped_exactly, first_few, truncate
+from mesh.base.recent import put_newest
 from node.base.git.repository import Repository
-from node.base.recent import put_newest
 from node.tasks.requester.clone_answer import first_named
 from node.tasks.requester.ignored_here import settings_first
 from node.tasks.requester.ignored_secrets import is_log

@@ -16,6 +16,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Channel
+from mesh.base.recent import put_newest
 from node.base.git.bare import add_alternate, quoted, read_alternates
 from node.base.git.command import Git, GitFailed, feed_all
 from node.base.git.compression import NO_COMPRESSION, has_mostly_incompressible
@@ -25,7 +26,6 @@ from node.base.git.parallel import run_both
 from node.base.git.snapshot import explain
 from node.base.messages.tasks import TASK_MESSAGES, packed_commit
 from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk, WantPack
-from node.base.recent import put_newest
 from node.tasks.state.context import TaskContext
 from node.tasks.state.pack_prefix import hash_prefix
 from node.tasks.state.ref_store import WAITING, RefStore, store_of

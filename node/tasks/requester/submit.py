@@ -15,6 +15,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
+from mesh.base.recent import put_newest
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_bare
 from node.base.git.repository import Repository, find_repository
@@ -39,7 +40,6 @@ from node.base.messages.tasks import (
     is_trusted_command,
 )
 from node.base.peers.machine_names import expiry_of
-from node.base.recent import put_newest
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from node.base.recent import put_newest
+from mesh.base.recent import put_newest
 from node.tasks.state.differences import Difference, Files, OtherPackage
 from node.tasks.state.task import Key, Task
 

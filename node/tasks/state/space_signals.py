@@ -9,10 +9,10 @@ from functools import partial
 import trio
 
 from mesh.base.names import NodeId
+from mesh.base.recent import put_newest
 from node.base.git.repository import Repository
 from node.base.messages.output import LeftOutput
 from node.base.operations.caller import CallingAgent
-from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
 from node.tasks.state.task import Key, Task
 

@@ -15,12 +15,12 @@ import trio
 
 from mesh.base.errors import MeshError, PeerFault, Refused
 from mesh.base.names import NodeId
+from mesh.base.recent import put_newest
 from node.base.agents.move_files import MAIN, check_size, fork_id, is_uuid
 from node.base.agents.transcript import fit
 from node.base.messages.move import TEXT_BYTES_MAX, Arrived, Done, Expect, Marked, Offer, Part, Want
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk
-from node.base.recent import put_newest
 from node.hooks.gate.carried import store_carried
 from node.tasks.agent.denials import compile_carried
 from node.tasks.agent.logins import login_folder

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Mapping
 from ipaddress import ip_network
 
+from mesh.base.recent import put_newest
 from mesh.overlay.dial_policy import TokenBucket
-from node.base.recent import put_newest
 
 PORTS_MAX = 8
 """Ports, and so members, of one relay; a further member is refused."""

@@ -26,7 +26,7 @@ def test_remembered_entries_are_limited():
     guesses = AttemptLimit()
     for n in range(3 * SOURCES_MAX):
         guesses.admit(f"10.0.{n // 256}.{n % 256}:1", n * 10.0)
-    assert len(guesses._each) <= SOURCES_MAX
+    assert len(guesses._each._times_s) <= SOURCES_MAX
 
 
 @pytest.mark.parametrize(

@@ -178,7 +178,7 @@ def test_the_table_of_addresses_is_bounded() -> None:
         entry = admission.enter(f"10.{n >> 16}.{n >> 8 & 255}.{n & 255}", 1.0)
         assert entry is not None
         admission.leave(entry.number)
-    assert len(admission._recent) == ADDRESSES_MAX
+    assert len(admission._recent._times_s) == ADDRESSES_MAX
 
 
 @pytest.mark.parametrize(("address", "is_limited"), [("172.17.0.2", False), ("11.0.0.1", True), ("ssh", True)])

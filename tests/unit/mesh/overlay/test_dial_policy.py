@@ -11,10 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.names import NodeId
+from mesh.base.recent import RateLimit
 from mesh.overlay.dial_policy import (
-    ACCEPTED_KEPT_MAX,
-    ACCEPTED_MAX,
-    ACCEPTED_S,
     ADDRESS_BACKOFF_S_MAX,
     ADDRESS_BACKOFF_S_MIN,
     BACKOFF_S_MAX,
@@ -24,12 +22,12 @@ from mesh.overlay.dial_policy import (
     STEADY_LINK_S,
     YOUNG_LINK_S,
     BackoffSchedule,
-    InboundLimit,
     LinkFacts,
     TokenBucket,
     dialable,
     newer_wins,
 )
+from mesh.overlay.overlay import ACCEPTED_KEPT_MAX, ACCEPTED_MAX, ACCEPTED_S
 
 A, B = NodeId(b"a" * 16), NodeId(b"b" * 16)
 
@@ -279,14 +277,14 @@ def test_no_more_than_the_allowance_is_ever_taken(gaps: list[float], burst: int,
 
 
 def test_a_machine_is_let_in_six_times_a_minute_whatever_becomes_of_its_links():
-    arrivals = InboundLimit()
-    assert [arrivals.let_in(A, float(second)) for second in range(8)] == [True] * ACCEPTED_MAX + [False] * 2
-    assert arrivals.let_in(B, 8.0)
-    assert arrivals.let_in(A, ACCEPTED_S)
-    assert not arrivals.let_in(A, ACCEPTED_S)
+    arrivals = RateLimit(ACCEPTED_MAX, ACCEPTED_S, ACCEPTED_KEPT_MAX)
+    assert [arrivals.take(A, float(second)) for second in range(8)] == [True] * ACCEPTED_MAX + [False] * 2
+    assert arrivals.take(B, 8.0)
+    assert arrivals.take(A, ACCEPTED_S)
+    assert not arrivals.take(A, ACCEPTED_S)
     for number in range(2 * ACCEPTED_KEPT_MAX):
-        arrivals.let_in(NodeId(number.to_bytes(16, "big")), 100.0)
-    assert len(arrivals._at_s) == ACCEPTED_KEPT_MAX
+        arrivals.take(NodeId(number.to_bytes(16, "big")), 100.0)
+    assert len(arrivals._times_s) == ACCEPTED_KEPT_MAX
 
 
 @pytest.mark.parametrize("seed", range(5))

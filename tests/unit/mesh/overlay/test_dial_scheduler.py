@@ -12,7 +12,8 @@ from mesh.base.errors import Unreachable
 from mesh.link.link import Link
 from mesh.overlay import dial_scheduler as room
 from mesh.overlay import peer_selection as degree
-from mesh.overlay.dial_policy import ACCEPTED_MAX, PAUSED
+from mesh.overlay.dial_policy import PAUSED
+from mesh.overlay.overlay import ACCEPTED_MAX
 from mesh.overlay.peer_selection import named_untrusted
 from tests.fakes.overlays import Machine, founder, open_machine, open_two, until
 from tests.fakes.replicas import Cast
@@ -86,7 +87,9 @@ async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_us
     far, *others = (machine for machine in machines if machine.node != after)
     await node.take(cast.presence(far, []))
     links = {
-        peer: SimpleNamespace(since=node.now, address="192.0.2.9:9847", is_direct=True, busy=False)
+        peer: SimpleNamespace(
+            since=node.now, address="192.0.2.9:9847", is_direct=True, link=SimpleNamespace(busy=False)
+        )
         for peer in (after, *(one.node for one in others[:3]))
     }
     scheduler = room.DialScheduler(
@@ -110,9 +113,9 @@ async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_us
     assert look() == ([], True)
     scheduler.look_for(far.node)
     assert look() == ([far.node], False)
-    links[far.node] = SimpleNamespace(since=node.now, address=None, is_direct=False, busy=True)
+    links[far.node] = SimpleNamespace(since=node.now, address=None, is_direct=False, link=SimpleNamespace(busy=True))
     assert look() == ([], False)
-    links[far.node].busy = False
+    links[far.node].link.busy = False
     assert look() == ([far.node], False)
     node.pass_s(room.WANTED_S)
     assert look() == ([], True)

@@ -18,7 +18,7 @@ from mesh.base.errors import OurFault
 from mesh.link import mux
 from mesh.link.link import Link
 from mesh.link.messages import MESSAGES, NAME_BYTES, Digests, Have, Ranges, RecordBatch, Want
-from mesh.overlay import dial_policy as topology
+from mesh.overlay import overlay as topology
 from mesh.records.kinds import LESSON, Category
 from mesh.replica import gossip
 from mesh.replica import sync as room
