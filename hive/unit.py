@@ -14,7 +14,7 @@ from typing import Annotated, Final, Literal
 
 from hive.shell.pattern import PATTERN_BYTES_MAX, is_plain, is_tool_name, kind_of, pattern_problem
 from mesh.base.clock import FUTURE_MS_MAX
-from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted, encode
+from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted
 from mesh.base.crypto import digest
 from mesh.base.errors import Usage
 from mesh.base.names import base32, project_name
@@ -376,11 +376,6 @@ def unit_problem(unit: Unit) -> str | None:
     if unit.broke > unit.negative:
         return "its counters contradict each other"
     return next((f"a path {problem}" for problem in map(path_problem, unit.files) if problem), None)
-
-
-def encode_unit(unit: Unit) -> bytes:
-    """Encode a valid unit; at most UNIT_BYTES_MAX bytes."""
-    return encode(unit)
 
 
 def decode_unit_untrusted(body: bytes, version_ms: int) -> Unit:

@@ -520,7 +520,7 @@ class Curator:
         now_ms = self._now_ms()
         for key, content_id in shown.items():
             lesson = self.resolve(base32(key))
-            if all(part.unit.content_id != content_id for vote in lesson.votes for part in vote.parts):
+            if all(part.unit.content_id != content_id for part in lesson.parts):
                 raise Refused(
                     f"lesson {lesson.lesson} has changed since it was shown",
                     reason="changed",
@@ -575,17 +575,7 @@ class Curator:
         """
         now_ms, owner = self._now_ms(), self._directory.me.owner
         before_ms = {
-            lesson.key: max(
-                [
-                    now_ms,
-                    *(
-                        part.unit.last_observed_ms
-                        for vote in lesson.votes
-                        for part in vote.parts
-                        if part.owner == owner
-                    ),
-                ]
-            )
+            lesson.key: max([now_ms, *(part.unit.last_observed_ms for part in lesson.parts if part.owner == owner)])
             for lesson in lessons
         }
         await self._write(partial(mark_store.forget, before_ms=before_ms), marks=True)
@@ -668,9 +658,10 @@ class Curator:
         """
         lesson = self.resolve(prefix)
         record = self._own_records.get(lesson.key)
-        parts = sorted((part for vote in lesson.votes for part in vote.parts), key=lambda part: part.author)
+
         published = (
-            record if record and (record.author, record.unit) == (part.author, part.unit) else part for part in parts
+            record if record and (record.author, record.unit) == (part.author, part.unit) else part
+            for part in lesson.parts
         )
         return {
             **lesson.shown(),

@@ -139,6 +139,11 @@ class Lesson:
         """True if the user accepted the content of ``unit``."""
         return self.state == "accepted"
 
+    @property
+    def parts(self) -> list[Contribution]:
+        """The contributions of all votes, by author."""
+        return sorted((part for vote in self.votes for part in vote.parts), key=lambda part: part.author)
+
     def repositories(self, content_id: bytes) -> list[str]:
         """List the marks that the user's machines state for one content; other people's say nothing here."""
         own = (part.unit for vote in self.votes if vote.owner == self.viewpoint.owner for part in vote.parts)

@@ -14,7 +14,7 @@ from typing import Annotated, TypeVar
 from hive.knowledge.trust import Trust
 from hive.unit import ACCEPTANCE_KIND, KEY_BYTES, LESSON_KIND, TIME_MS_MAX
 from mesh.base.clock import FUTURE_MS_MAX, version_ms
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Malformed, Range, Size, decode_untrusted, encode
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Directory, Entry, Records, Sealer
 
@@ -69,7 +69,7 @@ class Acceptance:
 class TrustMark:
     """One machine's trust in a person, with the fields of ``Trust``."""
 
-    owner: Annotated[bytes, Size(16, 16)]
+    owner: Id16
     level: Annotated[str, Size(1, 10)]
     muted: bool
     at_ms: Annotated[int, Range(0, TIME_MS_MAX)]

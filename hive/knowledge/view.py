@@ -100,11 +100,7 @@ class View:
     def contributions(self, key: bytes) -> list[Contribution]:
         """List the units that a lesson is folded from, by machine."""
         lesson = self.lesson(key)
-        return (
-            sorted((part for vote in lesson.votes for part in vote.parts), key=lambda part: part.author)
-            if lesson
-            else []
-        )
+        return lesson.parts if lesson else []
 
     def starting_with(self, prefix: str) -> list[Lesson]:
         """Find the lessons whose id starts like this, at most five; case and dashes do not matter."""

@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from hive.unit import TIME_MS_MAX, Unit, decode_unit_untrusted, encode_unit
-from mesh.base.codec import Malformed
+from hive.unit import TIME_MS_MAX, Unit, decode_unit_untrusted
+from mesh.base.codec import Malformed, encode
 from mesh.base.db import Connection
 from mesh.base.errors import Refused
 
@@ -43,7 +43,7 @@ def put(connection: Connection, units: Mapping[bytes, Unit]) -> int:
     if len(earlier.keys() | units.keys()) > IMPORTED_MAX:
         hint = "remove the earlier ones: hivemesh lesson import --clear"
         raise Refused(f"a machine keeps at most {IMPORTED_MAX} imported lessons", reason="limit", hint=hint)
-    changed = [(key, data) for key, unit in units.items() if (data := encode_unit(unit)) != earlier.get(key)]
+    changed = [(key, data) for key, unit in units.items() if (data := encode(unit)) != earlier.get(key)]
     connection.executemany("INSERT OR REPLACE INTO imported VALUES (?,?)", changed)
     return len(changed)
 

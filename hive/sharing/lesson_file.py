@@ -20,12 +20,11 @@ from hive.unit import (
     PERSONAL,
     Unit,
     decode_unit_untrusted,
-    encode_unit,
     short_id_of,
     text_pattern,
 )
 from mesh.base.clock import rfc3339
-from mesh.base.codec import Malformed
+from mesh.base.codec import Malformed, encode
 from mesh.base.errors import Usage
 
 FILE_BYTES_MAX = 8 * 1024 * 1024
@@ -172,7 +171,7 @@ def _unit(row: object, now_ms: int) -> Unit:
         files=tuple(_text(path, "files") for path in _field(row, "files", list, [])),
         broke=_field(row, "broke", int, 0),
     )
-    unit = decode_unit_untrusted(encode_unit(stated), now_ms)
+    unit = decode_unit_untrusted(encode(stated), now_ms)
     if unit.class_ == PERSONAL:
         raise Malformed("its class is personal")
     if has_secret(unit):

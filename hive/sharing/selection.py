@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from hive.redaction.redact import redact
 from hive.sharing.pages import PAGE_UNITS_MAX, PAGES_MAX, WRAPS_MAX, fits
-from hive.unit import CLASSES, FAILURE, LESSON, PERSONAL, Unit, encode_unit, has_common_mark
+from hive.unit import CLASSES, FAILURE, LESSON, PERSONAL, Unit, has_common_mark
+from mesh.base.codec import encode
 from mesh.base.names import OwnerId
 
 EVERYBODY = OwnerId(bytes(16))
@@ -144,7 +145,7 @@ def _is_secret(text: str) -> bool:
 @lru_cache(maxsize=2 * PAGES_MAX * PAGE_UNITS_MAX)
 def serialise(unit: Unit) -> tuple[bytes, bytes]:
     """Return a unit's topic key and the bytes that may leave; these are empty if it contains a secret."""
-    return unit.topic.key, b"" if has_secret(unit) else encode_unit(unit)
+    return unit.topic.key, b"" if has_secret(unit) else encode(unit)
 
 
 def reason_to_stay(unit: Unit, policy: Policy) -> str:

@@ -70,6 +70,12 @@ class Count:
     high: int
 
 
+Id16 = Annotated[bytes, Size(16, 16)]
+Id32 = Annotated[bytes, Size(32, 32)]
+Key32 = Annotated[bytes, Size(32, 32)]
+Signature = Annotated[bytes, Size(64, 64)]
+
+
 class _Check(Protocol):
     def __call__(self, value: Any, where: str) -> Any: ...
 
@@ -251,6 +257,14 @@ def decode_untrusted(cls: type[StructT], data: bytes, *, bytes_max: int) -> Stru
         Malformed: The bytes are not a valid encoding of the struct.
     """
     return _from_list(cls, load_untrusted(data, bytes_max=bytes_max), cls.__name__)
+
+
+def decode_or_none(cls: type[StructT], data: bytes | None, *, bytes_max: int) -> StructT | None:
+    """Like ``decode_untrusted``, but None if the data is missing or malformed."""
+    try:
+        return decode_untrusted(cls, data or b"", bytes_max=bytes_max)
+    except Malformed:
+        return None
 
 
 def load_untrusted(data: bytes, *, bytes_max: int) -> Any:

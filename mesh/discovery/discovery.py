@@ -123,19 +123,12 @@ class Discovery:
         self._here = LocalView(self._host_mark, ())
         self._announced: Announcement | None = None
         self._pairing: list[str] = []
-        self._state = ("off", "starting")
+        # Whether multicast works here, "on" or "off", and a reason for the user, which may be empty.
+        self.state = ("off", "starting")
         self._echoed, self._echo_by = False, float("inf")
         self._woken = trio.Event()
         self._ask_all = False
         self._asked_at = float("-inf")
-
-    @property
-    def state(self) -> tuple[str, str]:
-        """``("on" | "off", reason)``: whether multicast works here.
-
-        The reason is shown to the user, and may be empty.
-        """
-        return self._state
 
     @property
     def addresses(self) -> tuple[tuple[str, int], ...]:
@@ -201,7 +194,7 @@ class Discovery:
             try:
                 await self._serve()
             except NoMulticast as error:
-                failures = 0 if self._state[0] == "on" else failures + 1
+                failures = 0 if self.state[0] == "on" else failures + 1
                 self._set_state("off", error.message)
             self._announced, self._ask_all = None, False
             first_s, longest_s = self._pace.back_off_s
@@ -347,8 +340,8 @@ class Discovery:
         return woken
 
     def _set_state(self, state: str, reason: str) -> None:
-        before, self._state = self._state, (state, reason)
-        if before == self._state:
+        before, self.state = self.state, (state, reason)
+        if before == self.state:
             return
         if state == "off":
             _log.warning("discovery on the local network is off: %s", reason)

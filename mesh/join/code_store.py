@@ -187,9 +187,7 @@ class CodeStore:
             proved = issuer.is_proved(await next_message(pipe))
         finally:
             with trio.CancelScope(shield=True):
-                burned = await self._database.write(
-                    lambda connection: store.end_guess(connection, slot, held.invite, TRIES_MAX, proved=proved)
-                )
+                burned = await self._database.write(store.end_guess, slot, held.invite, TRIES_MAX, proved=proved)
             if not proved:
                 self._ended_wrong[held.invite] += 1
                 log.warning(

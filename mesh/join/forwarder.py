@@ -13,14 +13,14 @@ from typing import Annotated
 
 import trio
 
-from mesh.base.codec import Count, Range, Registry
+from mesh.base.codec import Count, Id16, Range, Registry
 from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Incoming
 from mesh.join.invite_issuer import InviteIssuer
 from mesh.join.pipe import JoinPipe, next_message
 from mesh.join.protocol import JOIN_MESSAGE_BYTES_MAX, invite_of_untrusted
-from mesh.records.invite import TTL_S_MAX, BadInvite, Id16
+from mesh.records.invite import TTL_S_MAX, BadInvite
 from mesh.replica.store import INVITES_MAX
 
 JOIN_PURPOSE = 41

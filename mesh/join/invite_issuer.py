@@ -14,7 +14,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.codec import decode_untrusted
 from mesh.base.crypto import Entropy
-from mesh.base.db import Connection, Database
+from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId, base32, clean_name, fingerprint_text, node_id, suffix
 from mesh.join.code_store import CodeStore
@@ -23,12 +23,15 @@ from mesh.join.pair_session import PairSessions
 from mesh.join.pake import is_code_hello
 from mesh.join.pipe import JoinPipe, next_message
 from mesh.join.protocol import (
+    ENDED_RULES_MAX,
     JOIN_MESSAGE_BYTES_MAX,
     NETWORK_KEYS_MAX,
     REFUSALS,
     SNAPSHOT_MAX,
+    TRUSTED_MAX,
     WAIT,
     Issuer,
+    JoinGrant,
     JoinRequest,
     invite_of_untrusted,
     refusal_of,
@@ -333,12 +336,9 @@ class InviteIssuer:
         record = self._replica.sign(CERTIFICATE, node_id(request.public_key), wire)
         now_ms = self._read_clock().wall_ms
 
-        def spend(connection: Connection) -> bool:
-            return store.spend_invite(connection, invite.body.invite, record, now_ms)
-
         with trio.CancelScope(shield=True):
             # A certificate on the disk must also be applied here, even if the connection ends at this moment.
-            spent = await self._database.write(spend)
+            spent = await self._database.write(store.spend_invite, invite.body.invite, record, now_ms)
             if spent:
                 await self._replica.publish_signed([record])
         if not spent:
@@ -347,11 +347,10 @@ class InviteIssuer:
             raise used
         log.info("%s joined by invite %s", suffix(node_id(request.public_key)), base32(invite.body.invite)[:8])
         fleet_key = self._keyring.first_key_for(Role(invite.body.roles)) if invite.body.mine else None
-        ended = self.ended_rules() if invite.body.mine else ()
-        trusted = self.trusted() if invite.body.mine else ()
-        await pipe.send(
-            issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot(forwarder), forwarder, ended, trusted)
-        )
+        ended = self.ended_rules()[:ENDED_RULES_MAX] if invite.body.mine else ()
+        trusted = self.trusted()[:TRUSTED_MAX] if invite.body.mine else ()
+        grant = JoinGrant(record.wire, self._gates(), fleet_key, self._snapshot(forwarder), forwarder, ended, trusted)
+        await pipe.send(issuer.grant(grant))
 
     async def _wait_for_approval(self, pipe: JoinPipe, invite: bytes, request: JoinRequest) -> None:
         """Wait until the user approves this machine; a refusal or no answer closes the invite."""

@@ -19,7 +19,7 @@ from typing import Annotated
 import trio
 
 from mesh.base.clock import Now
-from mesh.base.codec import Count, Malformed, Range, decode_untrusted, encode
+from mesh.base.codec import Count, Range, decode_or_none, encode
 from mesh.base.crypto import Entropy
 from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError, Refused, Unreachable
@@ -234,11 +234,8 @@ class PairSessions:
         Times far from now were stored under a wrong clock and are ignored.
         """
         now_s = self._read_clock().wall_s
-        try:
-            held = decode_untrusted(_Tries, store.fact(connection, _TRIES) or encode(_Tries(())), bytes_max=64)
-        except Malformed:
-            return []
-        return [at_s for at_s in held.at_s if abs(now_s - at_s) < TRIES_S]
+        held = decode_or_none(_Tries, store.fact(connection, _TRIES), bytes_max=64)
+        return [at_s for at_s in held.at_s if abs(now_s - at_s) < TRIES_S] if held else []
 
     async def _spend(self) -> None:
         def add(connection: Connection) -> bool:

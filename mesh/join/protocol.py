@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Size, added_later, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Key32, Signature, Size, added_later, decode_untrusted, encode
 from mesh.base.crypto import (
     Context,
     Entropy,
@@ -34,7 +34,7 @@ from mesh.base.crypto import (
 from mesh.base.errors import PeerFault
 from mesh.base.names import MeshId, NodeId, OwnerId, clean_name, node_id, owner_id
 from mesh.records.certificates import LIFE_S, CertificateBody, Certified, EpochBody, Genesis, issue, mesh_id, sign_owner
-from mesh.records.invite import VERSION, BadInvite, Id16, InviteBody, Key32, Name, OpenInvite, Signature
+from mesh.records.invite import VERSION, BadInvite, InviteBody, Name, OpenInvite
 from mesh.records.kinds import CERTIFICATE, EPOCH, EXPULSION, Role
 from mesh.records.members import Members
 from mesh.records.network_keys import network_key_commitment
@@ -208,13 +208,6 @@ class Joiner:
         head = MAGIC + bytes((VERSION,)) + invite.invite + public
         self.hello = head + _mac(invite.seed, head)
 
-    @property
-    def keys(self) -> dict[str, SigningKey]:
-        """The keys that the new machine will store."""
-        if self.invite.mine or self._owner is None:
-            return {"node": self._key}
-        return {"node": self._key, "owner": self._owner}
-
     def request_untrusted(self, reply: bytes) -> bytes:
         """Process the issuer's ephemeral key (J2); returns the request to join (J3).
 
@@ -250,26 +243,17 @@ class Joiner:
         before = self.exchange.transcript
         plain = self.exchange.unseal_untrusted("join offer", sealed)
         offer = decode_untrusted(JoinOffer, plain, bytes_max=JOIN_MESSAGE_BYTES_MAX)
-        issuer = self._take_issuer_untrusted(offer.genesis, offer.chain, offer.signature, before, now_s)
-        return self.exchange.seal("join confirmation", b""), issuer
-
-    def _take_issuer_untrusted(
-        self, genesis_bytes: bytes, chain: tuple[bytes, ...], signature: bytes, before: bytes, now_s: int
-    ) -> Certified:
-        """Verify the issuer: it is in the invite's mesh, and has signed the transcript with the key that the invite
-        names.
-        """
         mesh = MeshId(self.invite.mesh)
-        if mesh_id(genesis_bytes) != mesh:
+        if mesh_id(offer.genesis) != mesh:
             raise PeerFault("the other machine is in another mesh than the invite")
-        if not verify(self.invite.issuer_key, Context.JOIN_RESPONDER, mesh, before, signature):
+        if not verify(self.invite.issuer_key, Context.JOIN_RESPONDER, mesh, before, offer.signature):
             raise PeerFault("the other machine does not hold the key that the invite names")
-        genesis = decode_untrusted(Genesis, genesis_bytes, bytes_max=200)
-        issuer = Members(genesis, mesh).check_untrusted(chain, now_s=now_s, me=node_id(self._key.public))
+        genesis = decode_untrusted(Genesis, offer.genesis, bytes_max=200)
+        issuer = Members(genesis, mesh).check_untrusted(offer.chain, now_s=now_s, me=node_id(self._key.public))
         if issuer.public_key != self.invite.issuer_key:
             raise PeerFault("the other machine presented a certificate that is not its own")
-        self._issuer, self._genesis = issuer, genesis_bytes
-        return issuer
+        self._issuer, self._genesis = issuer, offer.genesis
+        return self.exchange.seal("join confirmation", b""), issuer
 
     def finish_untrusted(self, sealed: bytes, *, now_ms: int) -> Joined:
         """Process the issuer's last message (J6): the new machine's certificate and keys. It is refused if it differs
@@ -404,28 +388,6 @@ class Issuer:
         """
         assert self.exchange is not None
         self.exchange.unseal_untrusted("join confirmation", sealed)
-        return self._certificate(now_s)
-
-    def _check_owner(self, request: JoinRequest) -> None:
-        """Check that the new machine sent an owner key exactly if the invite is for another person, and that it proves
-        that key.
-        """
-        if self.invite.body.mine != (request.owner_key is None):
-            raise PeerFault("the joining machine's owner does not match the invite")
-        if request.owner_key is not None:
-            lineage = node_id(request.public_key)
-            signature = request.owner_signature or b""
-            if not verify(
-                request.owner_key, Context.OWNER, MeshId(self.invite.body.mesh), lineage + request.public_key, signature
-            ):
-                raise PeerFault("the joining machine does not hold the owner key it sent")
-            if owner_id(request.owner_key) in self._owners:
-                raise PeerFault(
-                    "the joining machine uses the key of an owner who already has machines in this mesh; "
-                    "the key may be stolen"
-                )
-
-    def _certificate(self, now_s: int) -> bytes:
         assert self.request is not None
         body, request = self.invite.body, self.request
         mesh, lineage = MeshId(body.mesh), node_id(request.public_key)
@@ -450,23 +412,30 @@ class Issuer:
         )
         return issue(self._key, mesh, certificate, owner_signature)
 
-    def grant(
-        self,
-        certificate: bytes,
-        gates: tuple[bytes, ...],
-        fleet_key: bytes | None,
-        records: tuple[bytes, ...],
-        forwarder: NodeId | None = None,
-        ended_rules: tuple[bytes, ...] = (),
-        trusted: tuple[bytes, ...] = (),
-    ) -> bytes:
+    def _check_owner(self, request: JoinRequest) -> None:
+        """Check that the new machine sent an owner key exactly if the invite is for another person, and that it proves
+        that key.
+        """
+        if self.invite.body.mine != (request.owner_key is None):
+            raise PeerFault("the joining machine's owner does not match the invite")
+        if request.owner_key is not None:
+            lineage = node_id(request.public_key)
+            signature = request.owner_signature or b""
+            if not verify(
+                request.owner_key, Context.OWNER, MeshId(self.invite.body.mesh), lineage + request.public_key, signature
+            ):
+                raise PeerFault("the joining machine does not hold the owner key it sent")
+            if owner_id(request.owner_key) in self._owners:
+                raise PeerFault(
+                    "the joining machine uses the key of an owner who already has machines in this mesh; "
+                    "the key may be stolen"
+                )
+
+    def grant(self, grant: JoinGrant) -> bytes:
         """Make the last message (J6), with the new machine's certificate and keys. The certificate must have been
         stored durably before.
         """
         assert self.exchange is not None
-        grant = JoinGrant(
-            certificate, gates, fleet_key, records, forwarder, ended_rules[:ENDED_RULES_MAX], trusted[:TRUSTED_MAX]
-        )
         return self.exchange.seal("join grant", encode(grant))
 
 

@@ -24,11 +24,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Range, decode_untrusted, encode
+from mesh.base.codec import Id16, Key32, Range, decode_untrusted, encode
 from mesh.base.crypto import Entropy, digest, exchange_keypair, same, seal_once, unseal_once
 from mesh.base.errors import PeerFault, Refused
 from mesh.join.protocol import JoinKeys
-from mesh.records.invite import LINK_CHARS_MAX, Id16, InviteBody, Key32, Name, read_link_untrusted
+from mesh.records.invite import LINK_CHARS_MAX, InviteBody, Name, read_link_untrusted
 from mesh.records.kinds import Role
 
 MAGIC = b"HP1"

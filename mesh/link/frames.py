@@ -54,8 +54,6 @@ EXTENDED = bytes(PING_BYTES)
 
 CONTROL_STREAM, GOSSIP_STREAM = 0, 1
 _HEADER = struct.Struct("!BBHI")
-_U32 = struct.Struct("!I")
-_U16 = struct.Struct("!H")
 HEADER_BYTES = _HEADER.size
 FRAME_COST_BYTES = 64
 """Cost of a DATA frame in credit, in addition to its body: about the memory that the smallest message takes."""
@@ -158,12 +156,12 @@ def data_header(flow: int, size: int, *, more: bool) -> bytes:
 
 def open_frame(flow: int, purpose: int, *, bulk: bool) -> bytes:
     """Encode the frame that opens a channel."""
-    return _HEADER.pack(Kind.OPEN, bulk, 2, flow) + _U16.pack(purpose)
+    return _HEADER.pack(Kind.OPEN, bulk, 2, flow) + purpose.to_bytes(2)
 
 
 def credit_frame(flow: int, amount_bytes: int) -> bytes:
     """Encode the frame that allows the peer to send more bytes."""
-    return _HEADER.pack(Kind.CREDIT, 0, 4, flow) + _U32.pack(amount_bytes)
+    return _HEADER.pack(Kind.CREDIT, 0, 4, flow) + amount_bytes.to_bytes(4)
 
 
 def small_frame(kind: Kind, body: bytes) -> bytes:
@@ -180,16 +178,6 @@ def end_frame(kind: Kind, reason: str, flow: int = 0) -> bytes:
     """Encode a CLOSE or BYE; the reason is cut, at a character, to REASON_BYTES_MAX."""
     body = reason.encode(errors="replace")[:REASON_BYTES_MAX].decode(errors="ignore").encode()
     return _HEADER.pack(kind, 0, len(body), flow) + body
-
-
-def read_u16(body: bytes) -> int:
-    """Decode the purpose of an OPEN, whose length was checked."""
-    return int(_U16.unpack(body)[0])
-
-
-def read_u32(body: bytes) -> int:
-    """Decode the amount of a CREDIT, whose length was checked."""
-    return int(_U32.unpack(body)[0])
 
 
 def reason_untrusted(body: bytes) -> str:

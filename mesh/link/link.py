@@ -39,6 +39,7 @@ from mesh.link.frames import (
     PeerSuspended,
     PeerSwitches,
     Pong,
+    end_frame,
     small_frame,
 )
 from mesh.link.handshake import Session
@@ -443,7 +444,7 @@ class Link:
                     self._something_to_send = trio.Event()
                     await self._something_to_send.wait()
             if self._notify_peer:
-                await self._pipe.send(self._sealer.push(self._mux.farewell(self.close_reason), final=True))
+                await self._pipe.send(self._sealer.push(end_frame(Kind.BYE, self.close_reason), final=True))
         except Unreachable as lost:
             self._fail(lost.message)
         finally:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import VERSION_MAX
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import Count, Id16, Id32, Range, Registry, Size
 from mesh.base.names import ID_BYTES
 from mesh.records.clone_proof import Statement
 from mesh.records.record import RECORD_BYTES_MAX
@@ -52,7 +52,6 @@ OFFER_PURPOSE = 64
 KEYS_MAX = 16
 """Maximum number of keys one message can contain; further ones are requested at the next change."""
 
-Id32 = Annotated[bytes, Size(32, 32)]
 Name = Annotated[bytes, Size(NAME_BYTES, NAME_BYTES)]
 CategoryNumber = Annotated[int, Range(0, CATEGORIES - 1)]
 BoundVersion = Annotated[int, Range(0, END_VERSION_MAX)]
@@ -66,7 +65,7 @@ class Digests:
     sent.
     """
 
-    lanes: Annotated[tuple[Annotated[bytes, Size(16, 16)], ...], Count(CATEGORIES)]
+    lanes: Annotated[tuple[Id16, ...], Count(CATEGORIES)]
 
 
 @dataclass(frozen=True, slots=True)

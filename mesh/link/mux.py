@@ -45,10 +45,7 @@ from mesh.link.frames import (
     Pong,
     credit_frame,
     empty_frame,
-    end_frame,
     open_frame,
-    read_u16,
-    read_u32,
     reason_untrusted,
     small_frame,
     split_untrusted,
@@ -291,11 +288,6 @@ class Mux:
         taken, self._writable = self._writable, []
         return taken
 
-    @staticmethod
-    def farewell(reason: str) -> bytes:
-        """Encode the last payload of a link, which contains the reason for closing it."""
-        return end_frame(Kind.BYE, reason)
-
     def _pack_urgent(self, parts: list[bytes], room: int) -> int:
         used = 0
         # A SUSPEND goes before any later PONG, which renews the peer's lease.
@@ -338,9 +330,9 @@ class Mux:
             if kind is Kind.DATA:
                 self._on_data(number, flag, body, events)
             elif kind is Kind.CREDIT:
-                self._on_credit(number, read_u32(body))
+                self._on_credit(number, int.from_bytes(body))
             elif kind is Kind.OPEN:
-                self._on_open(number, read_u16(body), bulk=flag)
+                self._on_open(number, int.from_bytes(body), bulk=flag)
             elif kind is Kind.CLOSE:
                 self._on_close(number, reason_untrusted(body), events)
             elif kind is Kind.PING:

@@ -10,7 +10,18 @@ import functools
 from dataclasses import dataclass, replace
 from typing import Annotated
 
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import (
+    Count,
+    Id16,
+    Key32,
+    Malformed,
+    Range,
+    Signature,
+    Size,
+    decode_or_none,
+    decode_untrusted,
+    encode,
+)
 from mesh.base.crypto import Context, SigningKey, content_id, verify
 from mesh.base.names import MeshId, NodeId, OwnerId, clean_name, node_id, owner_id
 from mesh.records.kinds import ROLES_ALL, Role
@@ -29,8 +40,6 @@ LIFE_S = 90 * 86_400
 """Validity of a certificate. After two thirds of that time any admin machine renews it over a link. A machine whose
 certificate has expired can sync control records only."""
 
-Key32 = Annotated[bytes, Size(32, 32)]
-Id16 = Annotated[bytes, Size(16, 16)]
 Seconds = Annotated[int, Range(0, 1 << 40)]
 
 
@@ -72,8 +81,8 @@ class SignedCertificate:
     """An encoded certificate: the signed body, the issuer's signature and the owner's."""
 
     body: Annotated[bytes, Size(1, 700)]
-    signature: Annotated[bytes, Size(64, 64)]
-    owner_signature: Annotated[bytes, Size(64, 64)] | None
+    signature: Signature
+    owner_signature: Signature | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,18 +241,13 @@ def certified_by(wire: bytes, issuer_key: bytes, mesh: MeshId) -> Certified | No
 
 def read_epoch(body: bytes) -> bytes | None:
     """Parse the body of a key commitment; None where it is invalid."""
-    try:
-        return decode_untrusted(EpochBody, body, bytes_max=128).commitment
-    except Malformed:
-        return None
+    epoch = decode_or_none(EpochBody, body, bytes_max=128)
+    return None if epoch is None else epoch.commitment
 
 
 def read_expulsion(body: bytes) -> Expulsion | None:
     """Parse an expulsion's body; None where it is invalid."""
-    try:
-        return decode_untrusted(Expulsion, body, bytes_max=2048)
-    except Malformed:
-        return None
+    return decode_or_none(Expulsion, body, bytes_max=2048)
 
 
 def found(

@@ -24,8 +24,8 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted
-from mesh.base.crypto import SIGNATURE_BYTES, Context, Entropy, verify
+from mesh.base.codec import Count, Id32, Key32, Malformed, Range, Signature, Size, decode_untrusted
+from mesh.base.crypto import Context, Entropy, verify
 from mesh.base.names import MeshId, NodeId, node_id
 from mesh.base.recent import put_newest
 from mesh.records.kinds import COPY_PROOF, PRESENCE
@@ -65,10 +65,10 @@ class Statement:
     """
 
     initiator: bool
-    transcript: Annotated[bytes, Size(32, 32)]
+    transcript: Id32
     boot: Annotated[bytes, Size(8, 8)]
     counter: Annotated[int, Range(0, 1 << 62)]
-    signature: Annotated[bytes, Size(64, 64)]
+    signature: Signature
 
     def is_signed_by(self, public_key: bytes, mesh: MeshId) -> bool:
         """Return whether the statement was signed by this key, for this mesh."""
@@ -113,7 +113,7 @@ class ProofBody:
         presences: The statements that are presence records, as encoded.
     """
 
-    public_key: Annotated[bytes, Size(32, 32)]
+    public_key: Key32
     handshakes: Annotated[tuple[Statement, ...], Count(2)]
     presences: Annotated[tuple[Annotated[bytes, Size(1, PRESENCE_WIRE_BYTES_MAX)], ...], Count(2)]
 
@@ -259,10 +259,7 @@ def proven_untrusted(body: bytes, mesh: MeshId) -> tuple[bytes, bytes] | None:
 
 
 def _is_presence_of(record: Record, public_key: bytes, mesh: MeshId) -> bool:
-    if record.kind != PRESENCE or record.author != node_id(public_key):
-        return False
-    head, signature = record.wire[:-SIGNATURE_BYTES], record.wire[-SIGNATURE_BYTES:]
-    return verify(public_key, Context.RECORD, mesh, head, signature)
+    return record.kind == PRESENCE and record.author == node_id(public_key) and record.is_signed_by(public_key, mesh)
 
 
 def cloned_nodes(records: Iterable[Record], mesh: MeshId) -> dict[NodeId, int]:

@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Key32, Malformed, Range, Signature, Size, decode_untrusted, encode
 from mesh.base.crypto import Context, SigningKey, verify
 from mesh.base.errors import Refused
 from mesh.base.names import MeshId
@@ -30,9 +30,6 @@ ADDRESSES_MAX = 3
 LIFE_S_MIN, LIFE_S_MAX = 60, 7 * 86_400
 """The shortest and longest time for which an ephemeral machine can be a member."""
 
-Id16 = Annotated[bytes, Size(16, 16)]
-Key32 = Annotated[bytes, Size(32, 32)]
-Signature = Annotated[bytes, Size(64, 64)]
 Name = Annotated[str, Size(1, 63)]
 
 

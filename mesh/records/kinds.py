@@ -95,7 +95,7 @@ class KindRule:
 _ANYONE = frozenset(Subject)
 _OWN = frozenset({Subject.SELF})
 _OWNERS = frozenset({Subject.SELF, Subject.SAME_OWNER})
-_EVERY_ROLE = tuple(Role)
+_EACH_ITS_OWN = dict.fromkeys(Role, _OWN)
 
 CERTIFICATE = 1
 EPOCH = 2
@@ -124,13 +124,23 @@ QUOTA = 59
 KEEPER = 60
 INTRODUCTION = 61
 
+UNKNOWN_QUOTA = 64
+UNKNOWN_BODY_BYTES_MAX = 512
+"""Size limit of a record body whose kind this version does not know; a larger one is refused."""
+
+
+def _as_unknown(number: int, name: str) -> KindRule:
+    """Make the strict rule that all unknown kinds share."""
+    return KindRule(
+        number, name, Category.HIVE, _EACH_ITS_OWN, False, 7 * DAY_MS, UNKNOWN_QUOTA, UNKNOWN_BODY_BYTES_MAX
+    )
+
+
 _TABLE = (
     KindRule(CERTIFICATE, "certificate", Category.CONTROL, {Role.ADMIN: _ANYONE}, True, None, 4096, 1024),
     KindRule(EPOCH, "epoch", Category.CONTROL, {Role.ADMIN: _ANYONE}, True, None, 256, 128),
     KindRule(EXPULSION, "expulsion", Category.CONTROL, {Role.ADMIN: _ANYONE}, True, None, 4096, 2048, terminal=True),
-    KindRule(
-        ROTATION, "rotation", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _OWN), False, None, 4, 2048, terminal=True
-    ),
+    KindRule(ROTATION, "rotation", Category.CONTROL, _EACH_ITS_OWN, False, None, 4, 2048, terminal=True),
     KindRule(GRANT, "grant", Category.GRANTS, {Role.MEMBER: _OWNERS}, False, 366 * DAY_MS, 256, 512),
     KindRule(
         GRANT_REVOCATION,
@@ -143,50 +153,35 @@ _TABLE = (
         256,
         terminal=True,
     ),
-    KindRule(COPY_PROOF, "copy proof", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _ANYONE), False, DAY_MS, 16, 2560),
+    KindRule(COPY_PROOF, "copy proof", Category.CONTROL, dict.fromkeys(Role, _ANYONE), False, DAY_MS, 16, 2560),
     KindRule(FLEET_EPOCH, "fleet epoch", Category.CONTROL, {Role.MEMBER: _OWN}, False, None, 64, 128),
-    KindRule(LEAVING, "leaving", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _OWN), False, None, 1, 64, terminal=True),
-    KindRule(
-        SUCCESSION, "succession", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _OWN), False, None, 4, 512, terminal=True
-    ),
-    KindRule(PRESENCE, "presence", Category.PRESENCE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 3_600_000, 1, 1024),
+    KindRule(LEAVING, "leaving", Category.CONTROL, _EACH_ITS_OWN, False, None, 1, 64, terminal=True),
+    KindRule(SUCCESSION, "succession", Category.CONTROL, _EACH_ITS_OWN, False, None, 4, 512, terminal=True),
+    KindRule(PRESENCE, "presence", Category.PRESENCE, _EACH_ITS_OWN, False, 3_600_000, 1, 1024),
     KindRule(SESSION, "session", Category.INVENTORY, {Role.MEMBER: _OWN}, False, 900_000, 256, 2304),
     KindRule(WAITING, "waiting", Category.INVENTORY, {Role.MEMBER: _OWN, Role.WORKER: _OWN}, False, 900_000, 64, 2304),
     KindRule(LESSON, "lesson", Category.HIVE, {Role.MEMBER: _OWN}, False, 180 * DAY_MS, 200, 2304),
     KindRule(ACCEPTANCE, "acceptance", Category.HIVE, {Role.MEMBER: _OWN}, False, 180 * DAY_MS, 200, 512),
     # The rules of an unknown kind: versions without this kind must compute the same category and lifetime.
-    KindRule(FORGOTTEN, "forgotten", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(LAST_LOOK, "last look", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(TERMINAL, "terminal", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(CHECKOUT, "checkout", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(
-        TERMINAL_ACCESS, "terminal access", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512
-    ),
-    KindRule(AUDIT_HEAD, "audit head", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(HOLD, "hold", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(SPEND, "spend", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(QUOTA, "quota", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(KEEPER, "keeper", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(INTRODUCTION, "introduction", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    _as_unknown(FORGOTTEN, "forgotten"),
+    _as_unknown(LAST_LOOK, "last look"),
+    _as_unknown(TERMINAL, "terminal"),
+    _as_unknown(CHECKOUT, "checkout"),
+    _as_unknown(TERMINAL_ACCESS, "terminal access"),
+    _as_unknown(AUDIT_HEAD, "audit head"),
+    _as_unknown(HOLD, "hold"),
+    _as_unknown(SPEND, "spend"),
+    _as_unknown(QUOTA, "quota"),
+    _as_unknown(KEEPER, "keeper"),
+    _as_unknown(INTRODUCTION, "introduction"),
 )
 
 KINDS: dict[int, KindRule] = {rule.number: rule for rule in _TABLE}
 
-_UNKNOWN_LIFE_MS = 7 * DAY_MS
-UNKNOWN_QUOTA = 64
-UNKNOWN_BODY_BYTES_MAX = 512
-"""Size limit of a record body whose kind this version does not know; a larger one is refused."""
-
 
 def rule_of(kind: int) -> KindRule:
     """Look up a kind's rules; all unknown kinds share one strict rule."""
-    known = KINDS.get(kind)
-    if known is not None:
-        return known
-    authors = dict.fromkeys(_EVERY_ROLE, _OWN)
-    return KindRule(
-        kind, "unknown", Category.HIVE, authors, False, _UNKNOWN_LIFE_MS, UNKNOWN_QUOTA, UNKNOWN_BODY_BYTES_MAX
-    )
+    return KINDS.get(kind) or _as_unknown(kind, "unknown")
 
 
 def may_author(rule: KindRule, roles: Role, subject: Subject) -> bool:

@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from mnemonic import Mnemonic
 
 from mesh.base.clock import next_version
-from mesh.base.codec import Count, Malformed, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Malformed, Size, decode_untrusted, encode
 from mesh.base.crypto import KEY_BYTES, SigningKey
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import MeshId, NodeId, node_id
-from mesh.records.certificates import KEEP_MAX, CertificateBody, Certified, Expulsion, issue, open_untrusted
+from mesh.records.certificates import KEEP_MAX, Certified, Expulsion, issue, open_untrusted
 from mesh.records.kinds import CERTIFICATE, EXPULSION, Role
 from mesh.records.record import RECORD_BYTES_MAX, Record, make, parse_untrusted
 
@@ -35,7 +35,7 @@ LINE_CHARS = 76
 class RootBody:
     """The content of a file signed by the root key: the mesh and the signed records."""
 
-    mesh: Annotated[bytes, Size(16, 16)]
+    mesh: Id16
     records: Annotated[tuple[Annotated[bytes, Size(1, RECORD_BYTES_MAX)], ...], Count(RECORDS_MAX)]
 
 
@@ -143,18 +143,8 @@ def promote(root: SigningKey, mesh: MeshId, member: Certified, serial: bytes, *,
     signed, old = open_untrusted(member.wire)
     roles = int(Role(old.roles) | Role.ADMIN | Role.MEMBER)
     from_s = min(old.not_before_s, wall_ms // 1000)
-    body = CertificateBody(
-        old.public_key,
-        old.owner_key,
-        old.lineage,
-        old.name,
-        old.owner_name,
-        roles,
-        node_id(root.public),
-        serial,
-        from_s,
-        None,
-        None,
+    body = replace(
+        old, roles=roles, issuer=node_id(root.public), serial=serial, not_before_s=from_s, not_after_s=None, invite=None
     )
     wire = issue(root, mesh, body, signed.owner_signature)
     return make(root, mesh, CERTIFICATE, member.node, next_version(wall_ms, newest), wire)

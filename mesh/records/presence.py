@@ -17,7 +17,7 @@ from functools import lru_cache
 from typing import Annotated
 
 from mesh.base.clock import Now
-from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted
+from mesh.base.codec import Count, Range, Size, added_later, decode_or_none
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.base.recent import put_newest
@@ -123,12 +123,7 @@ def states_link(presences: Mapping[NodeId, SeenPresence], node: NodeId, other: N
 
 def read_untrusted(record: Record) -> Presence | None:
     """Parse a presence record's body; None for a tombstone (the node was stopped) or an invalid body."""
-    if not record.body:
-        return None
-    try:
-        return decode_untrusted(Presence, record.body, bytes_max=1024)
-    except Malformed:
-        return None
+    return decode_or_none(Presence, record.body, bytes_max=1024)
 
 
 def states(

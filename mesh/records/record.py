@@ -10,13 +10,14 @@ always outlives the one it replaced.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from typing import Annotated
 
 from mesh.base.clock import FUTURE_MS_MAX, VERSION_MAX, version_ms
-from mesh.base.codec import Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Id16, Malformed, Range, Size, decode_untrusted, encode
 from mesh.base.crypto import SIGNATURE_BYTES, Context, SigningKey, content_id, verify
 from mesh.base.errors import MeshError
 from mesh.base.names import MeshId, NodeId, OwnerId, node_id
@@ -47,7 +48,7 @@ class Head:
     """The signed part of a record."""
 
     kind: Annotated[int, Range(0, 65535)]
-    author: Annotated[bytes, Size(16, 16)]
+    author: Id16
     key: Annotated[bytes, Size(0, 32)]
     version: Annotated[int, Range(1, VERSION_MAX)]
     body: Annotated[bytes, Size(0, BODY_BYTES_MAX)]
@@ -79,6 +80,10 @@ class Record:
     def register(self) -> tuple[bytes, int, bytes]:
         """Author, kind and key: of all records that agree in these three, only the newest counts."""
         return self.author, self.kind, self.key
+
+    def is_signed_by(self, public_key: bytes, mesh: MeshId) -> bool:
+        """Check the signature."""
+        return verify(public_key, Context.RECORD, mesh, self.wire[:-SIGNATURE_BYTES], self.wire[-SIGNATURE_BYTES:])
 
 
 def _record(head: Head, head_bytes: bytes, signature: bytes) -> Record:
@@ -133,6 +138,15 @@ def parse_untrusted(wire: bytes) -> Record:
     return _record(head, head_bytes, signature)
 
 
+def readable_records(wires: Iterable[bytes]) -> list[Record]:
+    """Parse records, and leave out the malformed ones. No signature is checked."""
+    found = []
+    for wire in wires:
+        with suppress(Malformed):
+            found.append(parse_untrusted(wire))
+    return found
+
+
 class Verdict(Enum):
     """Result of the admission check of a record."""
 
@@ -173,8 +187,8 @@ def is_kept_after_rotation(kind: int) -> bool:
 
 
 AuthorOf = Callable[[NodeId], Author | None]
-BodyCheck = Callable[[bytes, bytes, int], NodeId | None]
-"""Function that checks a record's body: (record key, body, version in ms) -> the machine that the record is about,
+BodyCheck = Callable[[bytes, bytes], NodeId | None]
+"""Function that checks a record's body: (record key, body) -> the machine that the record is about,
 None for the author itself; raises Malformed."""
 
 
@@ -218,8 +232,7 @@ def admit(record: Record, *, mesh: MeshId, author_of: AuthorOf, bodies: dict[int
         return Verdict.EXPELLED
     if author.until is not None and record.version > author.until and not is_kept_after_rotation(record.kind):
         return Verdict.REPLACED
-    head, signature = record.wire[:-SIGNATURE_BYTES], record.wire[-SIGNATURE_BYTES:]
-    if not verify(author.public_key, Context.RECORD, mesh, head, signature):
+    if not record.is_signed_by(author.public_key, mesh):
         return Verdict.FORGED
     return check_rights(record, author, author_of, bodies)
 
@@ -246,7 +259,7 @@ def check_rights(record: Record, author: Author, author_of: AuthorOf, bodies: di
     about: NodeId | None = None
     if record.kind in KINDS and record.body:
         try:
-            about = bodies[record.kind](record.key, record.body, version_ms(record.version))
+            about = bodies[record.kind](record.key, record.body)
         except MeshError:
             return Verdict.UNSOUND
     if not record.body:

@@ -14,13 +14,12 @@ from dataclasses import dataclass, replace
 from typing import Annotated, TypeVar
 
 from mesh.base.clock import VERSION_MAX
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted
+from mesh.base.codec import Count, Key32, Range, Signature, decode_or_none
 from mesh.base.crypto import Context, SigningKey, verify
 from mesh.base.names import MeshId, NodeId, node_id
-from mesh.records.certificates import KEEP_MAX, LIFE_S, Certified, Key32, issue, open_untrusted
+from mesh.records.certificates import KEEP_MAX, LIFE_S, Certified, issue, open_untrusted
+from mesh.records.kinds import DAY_MS
 
-DAY_MS = 86_400_000
-"""The shortest time between two key rotations of one machine."""
 ASKED_MS_MAX = 7 * DAY_MS
 """Time after its arrival for which a key rotation request is shown; a new request renews it."""
 ROTATIONS_CACHED_MAX = 1024
@@ -30,8 +29,6 @@ SUCCESSION_BYTES_MAX = 512
 """The largest body of a key rotation request, in bytes; a longer one is malformed and not stored."""
 ROTATION_BYTES_MAX = 2048
 """The largest body of a key rotation, in bytes; a longer one is malformed and not stored."""
-
-Signature = Annotated[bytes, Size(64, 64)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,11 +98,8 @@ def _ended(old_key: bytes, new_key: bytes, until: int, keep: tuple[bytes, ...]) 
 
 def _parse_body(author: NodeId, body_class: type[BodyT], body: bytes, bytes_max: int) -> BodyT | None:
     """Parse a body in which an author names its own key and a different new one; None where it is invalid."""
-    try:
-        parsed = decode_untrusted(body_class, body, bytes_max=bytes_max)
-    except Malformed:
-        return None
-    return parsed if node_id(parsed.old_key) == author and parsed.new_key != parsed.old_key else None
+    parsed = decode_or_none(body_class, body, bytes_max=bytes_max)
+    return parsed if parsed and node_id(parsed.old_key) == author and parsed.new_key != parsed.old_key else None
 
 
 @functools.lru_cache(maxsize=ROTATIONS_CACHED_MAX)

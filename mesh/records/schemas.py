@@ -10,11 +10,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Malformed, Range, Size, decode_untrusted
+from mesh.base.codec import Id16, Malformed, Range, Size, decode_untrusted
 from mesh.base.crypto import SEAL_OVERHEAD_BYTES
 from mesh.base.names import NodeId, node_id
 from mesh.records import kinds
-from mesh.records.certificates import CertificateBody, EpochBody, Expulsion, LeavingBody, SignedCertificate
+from mesh.records.certificates import EpochBody, Expulsion, LeavingBody, open_untrusted
 from mesh.records.clone_proof import read_proof_untrusted
 from mesh.records.presence import Presence
 from mesh.records.record import BodyCheck
@@ -47,7 +47,7 @@ class AboutBody:
         content: Opaque bytes, defined by the package that owns the record kind.
     """
 
-    node: Annotated[bytes, Size(16, 16)]
+    node: Id16
     content: Annotated[bytes, Size(0, ABOUT_BYTES_MAX)]
 
 
@@ -62,42 +62,41 @@ class ForgottenBody:
     at_ms: Annotated[int, Range(0, 1 << 48)]
 
 
-def _certificate(key: bytes, body: bytes, version_ms: int) -> NodeId:
-    signed = decode_untrusted(SignedCertificate, body, bytes_max=1024)
-    content = decode_untrusted(CertificateBody, signed.body, bytes_max=700)
+def _certificate(key: bytes, body: bytes) -> NodeId:
+    _, content = open_untrusted(body)
     if key != node_id(content.public_key):
         raise Malformed("the record key of a certificate must be the id of the machine it certifies")
     return NodeId(content.lineage)
 
 
-def _epoch(key: bytes, body: bytes, version_ms: int) -> None:
+def _epoch(key: bytes, body: bytes) -> None:
     decode_untrusted(EpochBody, body, bytes_max=128)
 
 
-def _leaving(key: bytes, body: bytes, version_ms: int) -> None:
+def _leaving(key: bytes, body: bytes) -> None:
     decode_untrusted(LeavingBody, body, bytes_max=64)
     if key:
         raise Malformed("the record key must be empty where a machine states that it left")
 
 
-def _expulsion(key: bytes, body: bytes, version_ms: int) -> NodeId:
+def _expulsion(key: bytes, body: bytes) -> NodeId:
     lineage = decode_untrusted(Expulsion, body, bytes_max=2048).lineage
     if key != lineage:
         raise Malformed("the record key of an expulsion must be the machine id that it expels")
     return NodeId(lineage)
 
 
-def _rotation(key: bytes, body: bytes, version_ms: int) -> None:
+def _rotation(key: bytes, body: bytes) -> None:
     if key != node_id(decode_untrusted(RotationBody, body, bytes_max=ROTATION_BYTES_MAX).new_key):
         raise Malformed("the record key of a key rotation must be the id of the machine's new key")
 
 
-def _succession(key: bytes, body: bytes, version_ms: int) -> None:
+def _succession(key: bytes, body: bytes) -> None:
     if key != node_id(decode_untrusted(SuccessionBody, body, bytes_max=SUCCESSION_BYTES_MAX).new_key):
         raise Malformed("the record key of a key rotation request must be the id of the machine's new key")
 
 
-def _copy_proof(key: bytes, body: bytes, version_ms: int) -> None:
+def _copy_proof(key: bytes, body: bytes) -> None:
     """Check the structure of a clone proof, not its signatures.
 
     Whoever uses the proof verifies the two signatures inside; its author need not be trusted.
@@ -106,21 +105,21 @@ def _copy_proof(key: bytes, body: bytes, version_ms: int) -> None:
         raise Malformed("the record key of a clone proof must be the id of the cloned machine")
 
 
-def _presence(key: bytes, body: bytes, version_ms: int) -> None:
+def _presence(key: bytes, body: bytes) -> None:
     decode_untrusted(Presence, body, bytes_max=1024)
     if key:
         raise Malformed("the record key of a presence must be empty")
 
 
-def _sealed(key: bytes, body: bytes, version_ms: int) -> None:
+def _sealed(key: bytes, body: bytes) -> None:
     decode_untrusted(SealedBody, body, bytes_max=SEALED_PLAIN_BYTES_MAX + 128)
 
 
-def _about(key: bytes, body: bytes, version_ms: int) -> NodeId:
+def _about(key: bytes, body: bytes) -> NodeId:
     return NodeId(decode_untrusted(AboutBody, body, bytes_max=512).node)
 
 
-def _forgotten(key: bytes, body: bytes, version_ms: int) -> None:
+def _forgotten(key: bytes, body: bytes) -> None:
     decode_untrusted(ForgottenBody, body, bytes_max=32)
     if len(key) != 16:
         raise Malformed("the record key of a forgotten machine must be its id")

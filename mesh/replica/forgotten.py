@@ -13,7 +13,7 @@ from typing import Annotated
 import trio
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Range, decode_or_none, decode_untrusted, encode
 from mesh.base.db import Database
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Machine:
-    node: Annotated[bytes, Size(16, 16)]
+    node: Id16
     at_ms: Annotated[int, Range(0, 1 << 48)]
 
 
@@ -59,12 +59,8 @@ class ForgottenMachines:
         self._at_ms = self._load()
 
     def _load(self) -> dict[NodeId, int]:
-        stored = store.fact(self._database.reader, _FACT)
-        try:
-            machines = decode_untrusted(_Stored, stored, bytes_max=1 << 18).machines if stored else ()
-        except Malformed:
-            machines = ()
-        return {NodeId(machine.node): machine.at_ms for machine in machines}
+        stored = decode_or_none(_Stored, store.fact(self._database.reader, _FACT), bytes_max=1 << 18)
+        return {NodeId(machine.node): machine.at_ms for machine in stored.machines} if stored else {}
 
     def hides(self, member: Member) -> bool:
         """Return whether lists leave a machine out: it was forgotten, and has not been back since."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Malformed, Size, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Key32, Malformed, Size, decode_untrusted, encode
 from mesh.base.db import Connection
 from mesh.records.kinds import DAY_MS
 from mesh.records.record import RECORD_BYTES_MAX, Record, parse_untrusted
@@ -36,9 +36,9 @@ class FormerMesh:
         network_keys: The network keys of that mesh, newest first.
     """
 
-    mesh: Annotated[bytes, Size(16, 16)]
+    mesh: Id16
     leaving: Annotated[bytes, Size(1, RECORD_BYTES_MAX)]
-    network_keys: Annotated[tuple[Annotated[bytes, Size(32, 32)], ...], Count(FORMER_KEYS_MAX)]
+    network_keys: Annotated[tuple[Key32, ...], Count(FORMER_KEYS_MAX)]
 
     @property
     def record(self) -> Record:

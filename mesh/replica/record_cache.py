@@ -7,11 +7,10 @@ first, unless it repeats the *gist* of the one that it replaces. Such repeats ar
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from mesh.base.clock import Now
-from mesh.base.codec import Malformed, decode_untrusted, encode
+from mesh.base.codec import decode_or_none, encode
 from mesh.base.db import Connection, Database
 from mesh.base.names import NodeId
 from mesh.records import presence
@@ -50,9 +49,7 @@ class RecordCache:
                     store.put_record(self.memory, record, received_ms)
         self._reserved = NO_RESERVATION
         self.unsaved_version_max = 0
-        with suppress(Malformed):
-            stored = store.fact(database.reader, _RESERVATION_FACT) or b""
-            reserved = decode_untrusted(Reservation, stored, bytes_max=64)
+        if reserved := decode_or_none(Reservation, store.fact(database.reader, _RESERVATION_FACT), bytes_max=64):
             self.unsaved_version_max = reserved.greatest_version(read_clock())
 
     def reader(self, category: Category) -> Connection:
@@ -69,7 +66,7 @@ class RecordCache:
             elif are_own and not self._reserved.covers(record.version, now):
                 await self._store_reservation(reserve(record.version, now))
         if changes:
-            changes = await self._database.write(lambda connection: store.put_records(connection, changes, now.wall_ms))
+            changes = await self._database.write(store.put_records, changes, now.wall_ms)
         lasting = [record for record in changes if rule_of(record.kind).category not in CACHED]
         return lasting + self.remember(records)
 
@@ -86,7 +83,7 @@ class RecordCache:
         return held is not None and bool(held.body) and gist(held) == gist(record)
 
     async def _store_reservation(self, reserved: Reservation) -> None:
-        await self._database.write(lambda connection: store.put_fact(connection, _RESERVATION_FACT, encode(reserved)))
+        await self._database.write(store.put_fact, _RESERVATION_FACT, encode(reserved))
         self._reserved = reserved
 
     async def save(self, kinds: Collection[int], author: NodeId | None = None) -> None:

@@ -29,7 +29,7 @@ from mesh.records.certificates import Certified, Genesis
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, PRESENCE, ROTATION, SESSION, Category, Role, rule_of
 from mesh.records.members import Members
 from mesh.records.presence import REVISION, SeenPresence
-from mesh.records.record import Record, Verdict, admit, check_rights, make, parse_untrusted, quota_group
+from mesh.records.record import Record, Verdict, admit, check_rights, make, quota_group, readable_records
 from mesh.records.schemas import BODIES
 from mesh.replica import store
 from mesh.replica.category_index import CategoryIndexes
@@ -87,15 +87,6 @@ class MergeResult:
     arrived: tuple[Record, ...]
     refused: tuple[RecordRefusal, ...]
     forged: int
-
-
-def _parsed(wires: Sequence[bytes]) -> list[Record]:
-    """Parse records, and leave out malformed ones."""
-    found = []
-    for wire in wires:
-        with suppress(Malformed):
-            found.append(parse_untrusted(wire))
-    return found
 
 
 class Replica:
@@ -181,7 +172,7 @@ class Replica:
         """Store which machines speak another revision, so that their work does not expire while they sleep."""
         stored = " ".join(node.hex() for node in self._directory.other_revision).encode()
         with suppress(OurFault):  # A link is worth more than this note.
-            await self._database.write(lambda connection: store.put_fact(connection, _OTHER_REVISION, stored))
+            await self._database.write(store.put_fact, _OTHER_REVISION, stored)
 
     def is_expired(self, node: NodeId) -> bool:
         """Return whether a machine's state is ``expired``; cheap enough to ask for every message."""
@@ -391,7 +382,7 @@ class Replica:
         Raises:
             StorageFull, OurFault: The disk cannot be written; no record was stored.
         """
-        parsed = _parsed(wires)
+        parsed = readable_records(wires)
         forged = len(wires) - len(parsed)
         # Certificates first, since they decide who may write the others; then the peer's own records.
         parsed.sort(

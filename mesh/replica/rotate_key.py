@@ -16,7 +16,7 @@ from typing import Annotated
 import trio
 
 from mesh.base.clock import Now, next_version, rfc3339, version_ms
-from mesh.base.codec import Malformed, Registry, Size, encode
+from mesh.base.codec import Id16, Malformed, Registry, Size, encode
 from mesh.base.crypto import Entropy, SigningKey
 from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError, Refused, Unreachable
@@ -56,7 +56,7 @@ class Successor:
 class Acknowledged:
     """Acknowledgement: the new key's certificate is stored on this machine, which accepts links with that key."""
 
-    node: Annotated[bytes, Size(16, 16)]
+    node: Id16
 
 
 ROTATION_MESSAGES = Registry({32: Successor, 33: Acknowledged})
@@ -265,7 +265,7 @@ class KeyRotation:
         record = self.certify(asked, old, root)
         now_ms = self._read_clock().wall_ms
         with trio.CancelScope(shield=True):
-            await self._database.write(lambda connection: store.put_records(connection, [record], now_ms))
+            await self._database.write(store.put_records, [record], now_ms)
             await self._replica.publish_signed([record])
         found = self._replica.members_now.certificates.get(asked.new)
         if found is None:

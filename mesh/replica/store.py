@@ -271,17 +271,17 @@ def add_invite(connection: Connection, body: InviteBody, *, asks: bool = False) 
 def invite(connection: Connection, invite_id: bytes) -> OpenInvite | None:
     """Look up an invite; used ones are found too."""
     row = connection.execute("SELECT body, uses_left, asks FROM invite WHERE id=?", (invite_id,)).fetchone()
-    return (
-        None
-        if row is None
-        else OpenInvite(decode_untrusted(InviteBody, row[0], bytes_max=640), int(row[1]), bool(row[2]))
-    )
+    return None if row is None else _open_invite(row)
 
 
 def invites(connection: Connection) -> list[OpenInvite]:
     """List all stored invites, used ones included."""
     rows = connection.execute("SELECT body, uses_left, asks FROM invite LIMIT ?", (INVITES_MAX,))
-    return [OpenInvite(decode_untrusted(InviteBody, row[0], bytes_max=640), int(row[1]), bool(row[2])) for row in rows]
+    return [_open_invite(row) for row in rows]
+
+
+def _open_invite(row: Any) -> OpenInvite:
+    return OpenInvite(decode_untrusted(InviteBody, row[0], bytes_max=640), row[1], bool(row[2]))
 
 
 def has_unexpired_invite(connection: Connection, now_s: int) -> bool:

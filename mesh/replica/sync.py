@@ -32,7 +32,7 @@ from mesh.link.messages import (
 from mesh.records.clone_proof import Statement
 from mesh.records.kinds import CERTIFICATE, EPOCH, FLEET_EPOCH, Category, rule_of
 from mesh.records.presence import states_link
-from mesh.records.record import Record, parse_untrusted
+from mesh.records.record import Record, readable_records
 from mesh.replica.gossip import STATUS_S_MIN, ComparisonBudget, NewRecords, Outbox, Wants
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.reconcile import CATEGORIES, Message, Reconciler, announcements, batches
@@ -75,14 +75,7 @@ class _Own:
 
 def control_only(wires: Iterable[bytes]) -> list[bytes]:
     """Select the control records; bytes that are not a record are dropped too."""
-    found: list[bytes] = []
-    for wire in wires:
-        try:
-            if rule_of(parse_untrusted(wire).kind).category is Category.CONTROL:
-                found.append(wire)
-        except Malformed:
-            continue
-    return found
+    return [record.wire for record in readable_records(wires) if rule_of(record.kind).category is Category.CONTROL]
 
 
 class RecordSync:
@@ -420,7 +413,8 @@ class PeerSync:
             await self._catch_up()
             while True:
                 self._keyring.reload_group_keys()
-                await self._ask_keys()
+                if lacking := self._keyring.lacking():
+                    await self._send([WantKeys(lacking)])
                 await changes.receive()
 
     async def _run_key_pushes(self) -> None:
@@ -438,10 +432,6 @@ class PeerSync:
             await self._send_keys([gate.commitment for gate in self._keyring.ring() if gate.whole])
             self._caught_up = True
             await self.compare()
-
-    async def _ask_keys(self) -> None:
-        if lacking := self._keyring.lacking():
-            await self._send([WantKeys(lacking)])
 
     def _put_due(self, due: Message | WantKeys | _Own) -> None:
         try:

@@ -178,20 +178,7 @@ class Register:
             grants.check_limits((expires_ms - wall_ms) // 1000, budget.rate_per_min, budget.per_day)
             hashed = grants.secret_hash(self._pepper, token.secret)
             row = GrantRow(
-                token.grant,
-                hashed,
-                project,
-                chosen,
-                label,
-                wall_ms,
-                expires_ms,
-                serve_at,
-                budget,
-                0,
-                None,
-                None,
-                "",
-                parent,
+                token.grant, hashed, project, chosen, label, wall_ms, expires_ms, serve_at, budget, parent=parent
             )
             if above:
                 check_child(row, above)

@@ -89,10 +89,10 @@ class GrantRow:
     expires_ms: int
     serve_at: str | None
     budget: Budget
-    uses: int
-    last_ms: int | None
-    revoked_ms: int | None
-    revoked_reason: str
+    uses: int = 0
+    last_ms: int | None = None
+    revoked_ms: int | None = None
+    revoked_reason: str = ""
     parent: GrantId | None = None
     rotation: RotationBody | None = None
     source: NodeId | None = None

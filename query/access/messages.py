@@ -7,11 +7,10 @@ its own register, and the host to which that machine has published the project.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted
+from mesh.base.codec import Count, Id16, Id32, Range, Size, added_later, decode_or_none
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 
 GRANTS_MAX = 256
@@ -34,6 +33,11 @@ CONTENT_BYTES_MAX = 450
 """Bytes of an encoded grant or revocation record."""
 
 
+_GrantId = Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
+_TimeMs = Annotated[int, Range(0, EXPIRES_S_MAX * 1000)]
+_Scopes = Annotated[tuple[Annotated[str, Size(1, SCOPE_BYTES_MAX)], ...], Count(SCOPES_MAX)]
+
+
 @dataclass(frozen=True, slots=True)
 class GrantBody:
     """Record that shows a grant to the owner's other machines.
@@ -52,14 +56,14 @@ class GrantBody:
         sealed: Project and label, encrypted for the owner's machines; their own fields are then placeholders.
     """
 
-    grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
-    hash: Annotated[bytes, Size(32, 32)]
+    grant: _GrantId
+    hash: Id32
     project: Annotated[str, Size(1, PROJECT_BYTES_MAX)]
-    scopes: Annotated[tuple[Annotated[str, Size(1, SCOPE_BYTES_MAX)], ...], Count(SCOPES_MAX)]
+    scopes: _Scopes
     expires_s: Annotated[int, Range(0, EXPIRES_S_MAX)]
     rate_per_min: Annotated[int, Range(1, RATE_PER_MIN_MAX)]
     per_day: Annotated[int, Range(1, PER_DAY_MAX)]
-    serve_at: Annotated[bytes, Size(16, 16)]
+    serve_at: Id16
     label: Annotated[str, Size(0, LABEL_BYTES_MAX)]
     parent: Annotated[bytes, Size(0, GRANT_ID_BYTES)] = added_later(b"")
     sealed: Annotated[bytes, Size(0, 256)] = added_later(b"")
@@ -74,7 +78,7 @@ class RevocationBody:
         reason: Reason for the revocation, for the owner only.
     """
 
-    grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
+    grant: _GrantId
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""
 
 
@@ -91,28 +95,28 @@ class RotationBody:
         overlap_ends_ms: Time until which the previous secret is accepted too; 0 for not at all.
     """
 
-    grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
+    grant: _GrantId
     rotated_ms: Annotated[int, Range(1, EXPIRES_S_MAX * 1000)]
-    hash: Annotated[bytes, Size(32, 32)]
-    previous_hash: Annotated[bytes, Size(32, 32)]
-    overlap_ends_ms: Annotated[int, Range(0, EXPIRES_S_MAX * 1000)]
+    hash: Id32
+    previous_hash: Id32
+    overlap_ends_ms: _TimeMs
 
 
 @dataclass(frozen=True, slots=True)
 class GrantCopy:
     """A grant as the host of a published index gets it: without its label, and with verifiers for keyed hashes."""
 
-    grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
-    scopes: Annotated[tuple[Annotated[str, Size(1, SCOPE_BYTES_MAX)], ...], Count(SCOPES_MAX)]
-    created_ms: Annotated[int, Range(0, EXPIRES_S_MAX * 1000)]
-    expires_ms: Annotated[int, Range(0, EXPIRES_S_MAX * 1000)]
+    grant: _GrantId
+    scopes: _Scopes
+    created_ms: _TimeMs
+    expires_ms: _TimeMs
     rate_per_min: Annotated[int, Range(1, RATE_PER_MIN_MAX)]
     per_day: Annotated[int, Range(1, PER_DAY_MAX)]
     parent: Annotated[bytes, Size(0, GRANT_ID_BYTES)]
-    verifier: Annotated[bytes, Size(32, 32)]
-    previous_verifier: Annotated[bytes, Size(32, 32)]
-    rotated_ms: Annotated[int, Range(0, EXPIRES_S_MAX * 1000)]
-    overlap_ends_ms: Annotated[int, Range(0, EXPIRES_S_MAX * 1000)]
+    verifier: Id32
+    previous_verifier: Id32
+    rotated_ms: _TimeMs
+    overlap_ends_ms: _TimeMs
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,8 +132,5 @@ Ending = RevocationBody | RotationBody
 
 def ending_from_untrusted(content: bytes) -> Ending | None:
     """Decode a revocation or a rotation; None for anything else."""
-    with suppress(Malformed):
-        return decode_untrusted(RevocationBody, content, bytes_max=CONTENT_BYTES_MAX)
-    with suppress(Malformed):
-        return decode_untrusted(RotationBody, content, bytes_max=CONTENT_BYTES_MAX)
-    return None
+    revocation = decode_or_none(RevocationBody, content, bytes_max=CONTENT_BYTES_MAX)
+    return revocation or decode_or_none(RotationBody, content, bytes_max=CONTENT_BYTES_MAX)

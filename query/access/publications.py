@@ -117,10 +117,6 @@ def store_copy(connection: Connection, hosted: Publication, copy: GrantCopy, has
         expires_ms=copy.expires_ms,
         serve_at=None,
         budget=Budget(copy.rate_per_min, copy.per_day),
-        uses=0,
-        last_ms=None,
-        revoked_ms=None,
-        revoked_reason="",
         parent=GrantId(copy.parent) if copy.parent else None,
         source=hosted.node,
     )

@@ -19,6 +19,7 @@ from query.indexing.git_source import git_folder_of
 from query.indexing.head import read_head, read_meta
 from query.indexing.project_files import ProjectFiles, write_json
 from query.indexing.writer import write_without
+from query.search.index import select_meta
 from query.search.instruction_files import withheld_files
 from query.search.stale import Stamp, file_states, is_checked
 from query.semantic.vectors import READ_MS_MAX, fingerprint
@@ -86,17 +87,13 @@ def _write_copy(files: ProjectFiles, removed: set[int]) -> None:
         return
     version = hashlib.sha256(f"{files.index_state()} {sorted(removed)}".encode()).hexdigest()
     with suppress(MeshError), closing(WholeFile(files.outside)) as copy:
-        if copy.read(_select_meta, time_ms_max=READ_MS_MAX).get("copy_of") == version:
+        if copy.read(select_meta, time_ms_max=READ_MS_MAX).get("copy_of") == version:
             return
     with closing(WholeFile(files.index)) as index:
-        meta = index.read(_select_meta, time_ms_max=READ_MS_MAX)
+        meta = index.read(select_meta, time_ms_max=READ_MS_MAX)
         vectors = index.read(fingerprint, time_ms_max=READ_MS_MAX).hex()
     write_without(files.index, files.outside, removed, meta | {"copy_of": version, "vectors": vectors})
 
 
 def _select_quotes(connection: Connection) -> list[StoredQuote]:
     return [StoredQuote(*row) for row in connection.execute(_QUOTES)]
-
-
-def _select_meta(connection: Connection) -> dict[str, str]:
-    return dict(connection.execute("SELECT name, value FROM meta"))

@@ -139,7 +139,7 @@ class Index:
             )
         self._file = WholeFile(path)
         try:
-            self.meta = _read_meta(self._file.read(_select_meta, time_ms_max=SEARCH_MS_MAX), path)
+            self.meta = _read_meta(self._file.read(select_meta, time_ms_max=SEARCH_MS_MAX), path)
             self._lexical = self.read(lambda connection: LexicalSearch(connection, self.meta.project, self.meta.spans))
         except BaseException:
             self._file.close()
@@ -212,7 +212,8 @@ def _fused(rankings: Sequence[Sequence[tuple[int, float]]]) -> list[tuple[int, f
     return sorted(totals.items(), key=lambda one: -one[1])[:CANDIDATES_MAX]
 
 
-def _select_meta(connection: Connection) -> dict[str, str]:
+def select_meta(connection: Connection) -> dict[str, str]:
+    """Read the table ``meta`` as it is stored."""
     return dict(connection.execute("SELECT name, value FROM meta"))
 
 

@@ -18,8 +18,9 @@ from hive.knowledge.explain import explain
 from hive.knowledge.peers import PeerLessons
 from hive.sharing import pages
 from hive.sharing.selection import Offer, Policy
-from hive.unit import COUNT_MAX, Observation, Unit, encode_unit, text_pattern
+from hive.unit import COUNT_MAX, Observation, Unit, text_pattern
 from mesh.base.clock import Now
+from mesh.base.codec import encode
 from mesh.base.errors import Refused
 from mesh.base.names import base32
 from mesh.records.kinds import LESSON
@@ -83,9 +84,7 @@ class Scene:
         ).wire
 
     def page(self, units, *, author=None, ahead_ms=0):
-        body = pages.seal_page(
-            pages.encode_page(map(encode_unit, units)), self.key, author or self.cat.id, self.cat.entropy
-        )
+        body = pages.seal_page(pages.encode_page(map(encode, units)), self.key, author or self.cat.id, self.cat.entropy)
         return self.signed(pages.SHARED, body, ahead_ms)
 
     async def deliver(self, wire):

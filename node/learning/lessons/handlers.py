@@ -328,7 +328,7 @@ def _row(lesson: Lesson) -> dict[str, object]:
         "text": unit.text,
         "files": list(unit.files),
         "by_hand": unit.by_hand,
-        "went_wrong": min(lesson.negative, sum(part.unit.broke for vote in lesson.votes for part in vote.parts)),
+        "went_wrong": min(lesson.negative, sum(part.unit.broke for part in lesson.parts)),
     }
 
 

@@ -12,7 +12,7 @@ from hive.knowledge.lessons import Contribution, Viewpoint, fold
 from hive.knowledge.marks import Acceptance, Forgetting, MarkPage, decode_marks_untrusted
 from hive.redaction.redact import contains_secret, redact
 from hive.shell.pattern import matches, pattern_of, pattern_problem
-from hive.unit import CATEGORIES, Finding, Observation, Unit, decode_unit_untrusted, encode_unit, topic_problem
+from hive.unit import CATEGORIES, Finding, Observation, Unit, decode_unit_untrusted, topic_problem
 from mesh.base.codec import Malformed, encode
 from mesh.base.names import NodeId, OwnerId
 from tests.fuzz.target import Target
@@ -147,7 +147,7 @@ def check_evidence(piece: Evidence | None) -> None:
         assert not contains_secret(text)
         assert redact(text) == text
     unit = with_evidence(OwnUnit(piece.topic), piece).unit
-    assert decode_unit_untrusted(encode_unit(unit), NOW_MS) == unit
+    assert decode_unit_untrusted(encode(unit), NOW_MS) == unit
 
 
 def take_pattern(data: bytes) -> None:
@@ -185,7 +185,7 @@ SEEN = Observation(
 )
 
 HIVE = {
-    "hive.unit.decode_unit_untrusted": Target(take_unit, (encode_unit(GOOD),), near=bodies()),
+    "hive.unit.decode_unit_untrusted": Target(take_unit, (encode(GOOD),), near=bodies()),
     "hive.knowledge.marks.decode_marks_untrusted": Target(
         take_marks,
         (encode(MarkPage((Forgetting(b"k" * 16, 1, NOW_MS),), (Acceptance(b"k" * 16, b"c" * 32, NOW_MS),))),),

@@ -53,7 +53,7 @@ def exchange() -> dict[str, bytes]:
     confirmation, _ = asks.confirm_untrusted(offer, now_s=NOW_S)
     grants.certificate_untrusted(confirmation, now_s=NOW_S)
     records = tuple(r.wire for r in MESH.records)
-    grant = grants.grant(MINI.record.wire, (GATE,), GATE, records)
+    grant = grants.grant(JoinGrant(MINI.record.wire, (GATE,), GATE, records))
     return {
         "j1": asks.hello,
         "j2": answer,
@@ -176,9 +176,7 @@ JOIN = {
     ),
     "mesh.join.protocol.Issuer.offer_untrusted inside": Target(inside_j3, (SOUND["in j3"],)),
     "mesh.join.protocol.Joiner.confirm_untrusted": Target(take_j4, (SOUND["j4"],)),
-    "mesh.join.protocol.Joiner.confirm_untrusted inside": Target(
-        inside_j4, (SOUND["in j4"],), ("mesh.join.protocol.Joiner._take_issuer_untrusted",)
-    ),
+    "mesh.join.protocol.Joiner.confirm_untrusted inside": Target(inside_j4, (SOUND["in j4"],)),
     "mesh.join.protocol.Issuer.certificate_untrusted": Target(take_j5, (SOUND["j5"],)),
     "mesh.join.protocol.Joiner.finish_untrusted": Target(take_j6, (SOUND["j6"],), refuses="certificate received"),
     "mesh.join.protocol.Joiner.finish_untrusted inside": Target(

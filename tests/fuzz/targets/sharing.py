@@ -7,7 +7,8 @@ from functools import partial
 
 from hive.sharing import pages
 from hive.sharing.lesson_file import file_json, parse_file_untrusted
-from hive.unit import Unit, encode_unit, text_pattern
+from hive.unit import Unit, text_pattern
+from mesh.base.codec import encode
 from tests.fuzz.target import Target
 
 NOW_MS = 1_800_000_000_000
@@ -26,7 +27,7 @@ UNITS = (
         files=("src/a.py",),
     ),
 )
-KEY, PAGE = bytes(32), pages.encode_page(map(encode_unit, UNITS))
+KEY, PAGE = bytes(32), pages.encode_page(map(encode, UNITS))
 
 
 def take_file(data: bytes) -> None:

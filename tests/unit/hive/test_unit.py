@@ -17,13 +17,12 @@ from hive.unit import (
     Topic,
     Unit,
     decode_unit_untrusted,
-    encode_unit,
     path_problem,
     text_pattern,
     topic_problem,
 )
 from mesh.base.clock import FUTURE_MS_MAX
-from mesh.base.codec import Malformed
+from mesh.base.codec import Malformed, encode
 
 NOW_MS = 1_800_000_000_000
 GOOD = Unit("project:app", "permission", "Bash", "git push --force *", "deny", 0, 3, NOW_MS, "not here")
@@ -44,7 +43,7 @@ units = st.builds(
 
 @given(units)
 def test_a_valid_unit_is_decoded_unchanged(unit: Unit) -> None:
-    body = encode_unit(unit)
+    body = encode(unit)
     assert len(body) <= UNIT_BYTES_MAX
     assert decode_unit_untrusted(body, NOW_MS) == unit
 
@@ -129,8 +128,8 @@ def test_the_largest_unit_fits() -> None:
         ("f" * -((512 + TEXT_BYTES_MAX - CONTENT_BYTES_MAX) // 8),) * 8,
         COUNT_MAX,
     )
-    assert len(encode_unit(largest)) <= 2000, "it fits into a page"
-    assert decode_unit_untrusted(encode_unit(largest), NOW_MS) == largest
+    assert len(encode(largest)) <= 2000, "it fits into a page"
+    assert decode_unit_untrusted(encode(largest), NOW_MS) == largest
 
 
 def test_keys_depend_only_on_the_topic_and_have_not_changed() -> None:
@@ -180,7 +179,7 @@ def test_a_hostile_path_is_refused_as_a_file_and_as_an_artifact() -> None:
     ):
         for unit in (replace(GOOD, files=(path,)), Unit("global", "artifact", "Note", path, "note", 1, 0, NOW_MS)):
             with pytest.raises(Malformed):
-                decode_unit_untrusted(encode_unit(unit), NOW_MS)
+                decode_unit_untrusted(encode(unit), NOW_MS)
     for path in (
         "src/app.py",
         ".github/workflows",

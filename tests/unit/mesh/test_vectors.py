@@ -29,7 +29,7 @@ from mesh.base.crypto import (
     verify,
 )
 from mesh.base.names import MeshId, NodeId, fingerprint_text, node_id, owner_id, suffix
-from mesh.join.protocol import Issuer, Joiner
+from mesh.join.protocol import Issuer, Joiner, JoinGrant
 from mesh.join.sas import Introduction, SasInitiator, SasResponder
 from mesh.link.handshake import HelloCache, Initiator, Responder, discovery_tag
 from mesh.link.messages import (
@@ -255,7 +255,7 @@ def pairing(*, mine: bool) -> Vectors:
     certificate = issuer.certificate_untrusted(confirmation, now_s=NOW_S)
     record = make(node, mesh, kinds.CERTIFICATE, node_id(joiner_key.public), VERSION + 2, certificate)
     grant = issuer.grant(
-        record.wire, goods.gates, goods.fleet_key if mine else None, tuple(r.wire for r in goods.records)
+        JoinGrant(record.wire, goods.gates, goods.fleet_key if mine else None, tuple(r.wire for r in goods.records))
     )
     joined = joiner.finish_untrusted(grant, now_ms=NOW.wall_ms)
     assert joined.certified.wire == certificate

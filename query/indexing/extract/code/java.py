@@ -9,7 +9,15 @@ from dataclasses import replace
 
 from tree_sitter import Node
 
-from query.indexing.extract.code.reader import COMMENTS, Declaration, Place, Reader, children_of, end_before
+from query.indexing.extract.code.reader import (
+    COMMENTS,
+    Declaration,
+    Place,
+    Reader,
+    children_of,
+    end_before,
+    modifiers_of,
+)
 from query.indexing.extract.code.symbols import Bare, Symbol
 
 _INTERFACES = ("interface_declaration", "annotation_type_declaration")
@@ -54,7 +62,7 @@ class Java(Reader):
             )
         if node.type not in (*_TYPES, *_METHODS, *_FIELDS):
             return None
-        modifiers = [self.text(word) for group in children_of(node, "modifiers") for word in group.children]
+        modifiers = [self.text(word) for word in modifiers_of(node)]
         is_public = "private" not in modifiers if place.owner.type in _INTERFACES else "public" in modifiers
         if not is_public or any(map(_TEST.match, modifiers)):
             return None

@@ -13,7 +13,8 @@ from hive.advice.advise import advise
 from hive.knowledge.explain import explain
 from hive.knowledge.lessons import HALF_LIFE_MS, MASS_MAX, Lesson, decay, mass
 from hive.sharing.reader import AuthorRecords
-from hive.unit import COUNT_MAX, LESSON_KIND, TIME_MS_MAX, encode_unit
+from hive.unit import COUNT_MAX, LESSON_KIND, TIME_MS_MAX
+from mesh.base.codec import encode
 from mesh.base.ports import Entry
 from tests.fakes.lessons import NOW_MS, accepting, by, view_of
 
@@ -27,7 +28,7 @@ def one(*parts, **more) -> Lesson:
 
 
 def read(part, body=None, **more):
-    body = encode_unit(part.unit) if body is None else body
+    body = encode(part.unit) if body is None else body
     entry = Entry(part.author, part.owner, LESSON_KIND, part.key, NOW_MS << 16, part.record_id, body, NOW_MS)
     reader = AuthorRecords(part.owner, True, SimpleNamespace(unseal=lambda body, _: body), lambda: None)
     list(reader.opening([replace(entry, **more)]))
@@ -138,7 +139,7 @@ _ITEMS = [b"\x00", b"\x22", b"\xf5", b"\xf9\x7e\x00", b"\x1a\x7f\xff\xff\xff", b
 )
 def test_a_body_is_rejected_or_folds_under_any_clock(items, now_ms):
     base = by("ann", 1, 2, last_observed_ms=3)
-    part = read(base, encode_unit(base.unit).replace(b"\x01\x02\x03", b"".join(items)))
+    part = read(base, encode(base.unit).replace(b"\x01\x02\x03", b"".join(items)))
     assert (part is None) == any(item not in _ITEMS[::4] for item in items[:2]) or items[2] not in _ITEMS[::4]
     view = view_of(
         by("ann", 1, machine=1, last_observed_ms=TIME_MS_MAX), *filter(None, [part]), now_ms=now_ms, ann="normal"

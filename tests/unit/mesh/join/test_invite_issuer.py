@@ -19,7 +19,7 @@ from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.names import node_id, owner_id
 from mesh.join.client import JoinUnfinished, join_over
 from mesh.join.invite_issuer import JOINING_MAX, InviteIssuer
-from mesh.join.protocol import Issuer, Joined, Joiner, JoinOffer, JoinRequest
+from mesh.join.protocol import Issuer, Joined, Joiner, JoinGrant, JoinOffer, JoinRequest
 from mesh.records import invite as room_of_links
 from mesh.records.certificates import Certified, Genesis, certificate_body_untrusted, issue, mesh_id, sign_owner
 from mesh.records.invite import BadInvite, InviteBody, OpenInvite, read_link_untrusted
@@ -651,7 +651,7 @@ async def test_a_grant_that_differs_from_the_invite_is_refused(node: Node, lie: 
     fleet = None if ben or lie == "no fleet key" else bytes(32)
     shown = node.certificates()[0].wire if lie == "no certificate" else record.wire
     snapshot = tuple(r.wire for r in store.category_records(node.database.reader, Category.CONTROL))
-    grant = issuer.grant(shown, tuple(store.secrets(node.database.reader, "gate").values()), fleet, snapshot)
+    grant = issuer.grant(JoinGrant(shown, tuple(store.secrets(node.database.reader, "gate").values()), fleet, snapshot))
     if lie == "too large":
         grant = bytes(60_001)
     with pytest.raises(PeerFault):

@@ -15,8 +15,6 @@ from mesh.link.frames import (
     data_header,
     end_frame,
     open_frame,
-    read_u16,
-    read_u32,
     reason_untrusted,
     small_frame,
     split_untrusted,
@@ -53,8 +51,8 @@ def test_payload_splits_into_its_frames() -> None:
         Kind.BYE,
     ]
     assert found[0] == (Kind.DATA, True, 5, b"abc")
-    assert read_u16(found[2][3]) == 70
-    assert read_u32(found[4][3]) == 131072
+    assert int.from_bytes(found[2][3]) == 70
+    assert int.from_bytes(found[4][3]) == 131072
 
 
 @pytest.mark.parametrize(

@@ -292,7 +292,7 @@ def test_ping_is_answered_and_only_the_newest_kept() -> None:
 
 def test_farewell() -> None:
     a, _ = pair()
-    assert a.receive_untrusted(Mux.farewell("replaced")) == [PeerLeft("replaced")]
+    assert a.receive_untrusted(end_frame(Kind.BYE, "replaced")) == [PeerLeft("replaced")]
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.crypto import SigningKey
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import node_id
-from mesh.join.protocol import Issuer, Joiner
+from mesh.join.protocol import Issuer, Joiner, JoinGrant
 from mesh.records.certificates import Genesis, mesh_id
 from mesh.records.invite import BadInvite, InviteBody, OpenInvite, read_link_untrusted, write_link
 from mesh.records.kinds import CERTIFICATE, Role
@@ -65,7 +65,7 @@ class Founded:
             self.node, self.mesh, CERTIFICATE, node_id(issuer.request.public_key), (NOW.wall_ms << 16) + 9, wire
         )
         records = tuple(r.wire for r in self.goods.records)
-        return issuer.grant(record.wire, self.goods.gates, self.goods.fleet_key if fleet else None, records)
+        return issuer.grant(JoinGrant(record.wire, self.goods.gates, self.goods.fleet_key if fleet else None, records))
 
 
 def pair(founded: Founded, invite: InviteBody, *, change=lambda step, data: data):
@@ -226,7 +226,7 @@ def test_a_network_key_without_a_commitment_is_refused():
         founded.node, founded.mesh, CERTIFICATE, node_id(issuer.request.public_key), (NOW.wall_ms << 16) + 9, wire
     )
     grant = issuer.grant(
-        record.wire, (os.urandom(32),), founded.goods.fleet_key, tuple(r.wire for r in founded.goods.records)
+        JoinGrant(record.wire, (os.urandom(32),), founded.goods.fleet_key, tuple(r.wire for r in founded.goods.records))
     )
     with pytest.raises(PeerFault):
         joiner.finish_untrusted(grant, now_ms=NOW.wall_ms)

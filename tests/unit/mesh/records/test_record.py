@@ -220,7 +220,7 @@ def test_any_body_of_any_kind_is_admitted_or_refused(kind: int, key: bytes, body
     verdict = MESH.judge(record, MEMBERS)
     assert verdict in (Verdict.ADMIT, Verdict.FORBIDDEN, Verdict.UNSOUND)
     if verdict is Verdict.ADMIT and kind in BODIES and body:
-        BODIES[kind](key, body, NOW.wall_ms)
+        BODIES[kind](key, body)
 
 
 def test_the_subject_of_a_record():

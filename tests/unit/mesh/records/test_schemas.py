@@ -69,7 +69,7 @@ def test_every_kind_has_a_schema():
 def test_the_largest_lawful_body_fits_its_kind_and_names_its_machine(kind: int):
     key, body = LARGEST[kind]
     assert len(body) <= rule_of(kind).body_bytes_max
-    assert BODIES[kind](key, body, 0) == (NODE if kind in ABOUT else None)
+    assert BODIES[kind](key, body) == (NODE if kind in ABOUT else None)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -77,29 +77,29 @@ def test_cut_lengthened_and_foreign_bodies_are_refused(kind: int):
     key, body = LARGEST[kind]
     for bad in (body[:-1], body + b"\x00", b"\x80", b"\x00", b"\xa0", b"", cbor2.dumps([None] * 12), bytes(5000)):
         with pytest.raises(Malformed):
-            BODIES[kind](key, bad, 0)
+            BODIES[kind](key, bad)
 
 
 def test_record_keys_match_the_ids_in_their_bodies():
     with pytest.raises(Malformed):
-        BODIES[kinds.EXPULSION](bytes(16), LARGEST[kinds.EXPULSION][1], 0)
+        BODIES[kinds.EXPULSION](bytes(16), LARGEST[kinds.EXPULSION][1])
     with pytest.raises(Malformed):
-        BODIES[kinds.CERTIFICATE](bytes(16), LARGEST[kinds.CERTIFICATE][1], 0)
+        BODIES[kinds.CERTIFICATE](bytes(16), LARGEST[kinds.CERTIFICATE][1])
     with pytest.raises(Malformed):
-        BODIES[kinds.PRESENCE](b"x", LARGEST[kinds.PRESENCE][1], 0)
+        BODIES[kinds.PRESENCE](b"x", LARGEST[kinds.PRESENCE][1])
 
 
 def test_a_certificate_in_a_certificate_is_bounded():
     with pytest.raises(Malformed):
-        BODIES[kinds.CERTIFICATE](SUBJECT, encode(SignedCertificate(b"\x81" * 700, bytes(64), None)), 0)
+        BODIES[kinds.CERTIFICATE](SUBJECT, encode(SignedCertificate(b"\x81" * 700, bytes(64), None)))
     assert Role.ADMIN not in Role(LONG.roles)
 
 
 @settings(max_examples=300, deadline=None)
-@given(st.sampled_from(sorted(KINDS)), st.binary(max_size=32), st.binary(max_size=100), st.integers(0, 1 << 47))
-def test_any_body_is_lawful_or_malformed(kind: int, key: bytes, body: bytes, version_ms: int):
+@given(st.sampled_from(sorted(KINDS)), st.binary(max_size=32), st.binary(max_size=100))
+def test_any_body_is_lawful_or_malformed(kind: int, key: bytes, body: bytes):
     try:
-        about = BODIES[kind](key, body, version_ms)
+        about = BODIES[kind](key, body)
     except Malformed:
         return
     assert about is None or len(about) == 16
@@ -112,6 +112,6 @@ def test_a_changed_byte_of_a_lawful_body_is_lawful_or_malformed(kind: int, at: i
     changed = bytearray(body)
     changed[at % len(body)] ^= change
     try:
-        BODIES[kind](key, bytes(changed), 0)
+        BODIES[kind](key, bytes(changed))
     except Malformed:
         return

@@ -15,7 +15,8 @@ from hive.knowledge import peers
 from hive.knowledge.peers import PeerLessons
 from hive.sharing import pages, reader, writer
 from hive.sharing.selection import EVERYBODY, Offer, Policy, select
-from hive.unit import CLASSES, Unit, encode_unit, text_pattern
+from hive.unit import CLASSES, Unit, text_pattern
+from mesh.base.codec import encode
 from mesh.base.errors import Refused
 from mesh.records.kinds import DAY_MS, LESSON, Category, Role, rule_of
 from mesh.records.sealing import FleetSealer
@@ -297,7 +298,7 @@ async def test_invalid_units_and_copied_pages_are_counted_by_author_and_reason(w
         replace(MAKE, broke=9),
     ]
     for number, author in ((0, w.cy.id), (1, w.laptop.id), (pages.PAGES_MAX, w.cy.id)):
-        body = pages.seal_page(pages.encode_page(map(encode_unit, units)), key, author, secrets.token_bytes)
+        body = pages.seal_page(pages.encode_page(map(encode, units)), key, author, secrets.token_bytes)
         await w.cy.replica.publish(LESSON, pages.slot(pages.SHARED, number), body)
     assert await w.desk.sync(w.cy) == {LINT}
     ((author, reasons),) = w.desk.peers.rejected().items()
@@ -323,7 +324,7 @@ async def test_a_machine_without_the_role_member_writes_no_lesson(w, tmp_path):
     assert (await viewer.peers.select([Offer(MAKE, True)]))[0].routes[0].withheld == "role"
     await w.mini.sync(viewer)
     record = viewer.replica.sign(
-        LESSON, pages.slot(pages.OWN, 0), viewer.sealer.seal(pages.encode_page([encode_unit(MAKE)]))
+        LESSON, pages.slot(pages.OWN, 0), viewer.sealer.seal(pages.encode_page([encode(MAKE)]))
     )
     assert (len((await w.mini.take(record)).refused), await w.mini.read()) == (1, set())
     viewer.database.close()
