@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import Now
-from mesh.base.codec import Count, Range, Signature, Size, added_later, decode_untrusted, encode
+from mesh.base.codec import Count, Range, Size, added_later, decode_untrusted, encode
 from mesh.base.crypto import (
     BadSeal,
     Context,
@@ -96,7 +96,7 @@ class Proof:
     chain: Annotated[tuple[Annotated[bytes, Size(1, 1024)], ...], Count(2)]
     boot: Annotated[bytes, Size(8, 8)]
     counter: Annotated[int, Range(0, 1 << 62)]
-    signature: Signature
+    signature: Annotated[bytes, Size(64, 64)]
     root: Annotated[tuple[Annotated[bytes, Size(1, ROOT_RECORD_BYTES_MAX)], ...], Count(ROOT_RECORDS_MAX)] = ()
     revision: Annotated[int, Range(0, 65_535)] = added_later(0)
 
@@ -172,6 +172,7 @@ class Session:
     send_key: bytes
     receive_key: bytes
     salt: bytes
+    version: int
     key_commitment: bytes = b""
     refusal_key: bytes = b""
     peer_revision: int = REVISION
@@ -218,6 +219,7 @@ def _session(
     revision: int,
     *,
     initiator: bool,
+    version: int,
     network_key: bytes,
 ) -> Session:
     forth, back = derive(root, "initiator to responder", transcript), derive(root, "responder to initiator", transcript)
@@ -231,6 +233,7 @@ def _session(
         forth if initiator else back,
         back if initiator else forth,
         salt,
+        version,
         network_key_commitment(network_key),
         derive(root, "refusal", transcript),
         revision,
@@ -284,7 +287,7 @@ class Initiator:
         if not REPLY_HEAD_BYTES < len(reply) <= REPLY_HEAD_BYTES + PROOF_BYTES_MAX + 16:
             raise PeerFault("the answer to the first handshake message has the wrong length")
         head, sealed = reply[:REPLY_HEAD_BYTES], reply[REPLY_HEAD_BYTES:]
-        _check_version_untrusted(head[0], head[1], head[2])
+        version = _agreed_untrusted(head[0], head[1], head[2])
         first = digest(self.hello, head)
         root = digest(exchange(self._secret, head[3:]), first, key=self._network_key, person=b"hivemesh-link")
         plain = unseal_once(derive(root, "responder proof", first), sealed, first)
@@ -295,7 +298,9 @@ class Initiator:
         own = _proof(self._credentials, Context.LINK_INITIATOR, second)
         closing = seal_once(derive(root, "initiator proof", second), own, second)
         third = digest(second, closing)
-        session = _session(root, third, statement, certified, revision, initiator=True, network_key=self._network_key)
+        session = _session(
+            root, third, statement, certified, revision, initiator=True, version=version, network_key=self._network_key
+        )
         return closing, session
 
     def left_untrusted(self, notice: bytes) -> HandshakeRefused:
@@ -348,7 +353,7 @@ class Responder:
         self._entropy = entropy
         self._now = now
         self._root = self._transcript = b""
-
+        self._version = 0
         self._network_key = b""
         self.refusal: bytes | None = None
 
@@ -384,7 +389,7 @@ class Responder:
         root = digest(exchange(secret, public), first, key=network_key, person=b"hivemesh-link")
         own = _proof(self._credentials, Context.LINK_RESPONDER, first)
         reply = head + seal_once(derive(root, "responder proof", first), own, first)
-        self._root, self._transcript = root, digest(first, reply)
+        self._root, self._transcript, self._version = root, digest(first, reply), version
         return reply
 
     def finish_untrusted(self, closing: bytes) -> Session:
@@ -420,7 +425,14 @@ class Responder:
             self.refusal = seal_once(derive(self._root, "refusal", third), notice, b"")
             raise
         return _session(
-            self._root, third, statement, certified, revision, initiator=False, network_key=self._network_key
+            self._root,
+            third,
+            statement,
+            certified,
+            revision,
+            initiator=False,
+            version=self._version,
+            network_key=self._network_key,
         )
 
 
@@ -456,7 +468,7 @@ def _hello_mac(network_key: bytes, head: bytes) -> bytes:
     return digest(head, size=16, key=network_key, person=b"hivemesh-hello")
 
 
-def _check_version_untrusted(low: int, high: int, chosen: int) -> None:
+def _agreed_untrusted(low: int, high: int, chosen: int) -> int:
     """Check that the responder chose the highest common version, as both sides compute it."""
     if chosen != min(VERSION, high) or chosen < VERSION_MIN or chosen < low:
         raise Incompatible(
@@ -464,6 +476,7 @@ def _check_version_untrusted(low: int, high: int, chosen: int) -> None:
             reason="version",
             hint="update hivemesh on the older machine",
         )
+    return chosen
 
 
 def discovery_tag(network_key: bytes, now: Now) -> bytes:

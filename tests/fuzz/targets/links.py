@@ -173,7 +173,7 @@ LINKS = {
     "mesh.link.handshake.Initiator.answer_untrusted": Target(
         lambda data: initiator().answer_untrusted(data),
         (M2,),
-        ("mesh.link.handshake._check_version_untrusted", "mesh.link.handshake._check_proof_untrusted"),
+        ("mesh.link.handshake._agreed_untrusted", "mesh.link.handshake._check_proof_untrusted"),
     ),
     "mesh.link.handshake.Responder.finish_untrusted": Target(take_m3, (M3,)),
     "mesh.link.handshake.Session.refused_untrusted": Target(

@@ -307,7 +307,7 @@ def lying_reply(two: Two, hello: bytes, head3: bytes) -> bytes:
 def test_the_highest_common_version_is_accepted(versions: tuple[int, int, int]):
     initiator = TWO.initiator()
     _, session = initiator.answer_untrusted(lying_reply(TWO, initiator.hello, bytes(versions)))
-    assert session.peer == TWO.there.node
+    assert session.version == 1
 
 
 @pytest.mark.parametrize(
