@@ -11,9 +11,9 @@ import trio
 
 from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
+from mesh.base.recent import put_newest
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
-from node.base.recent import put_newest
 from node.base.supervisor import Supervisor, contained
 
 TREES_MAX = 256

@@ -18,6 +18,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import TaskId
 from mesh.base.printable import truncate
+from mesh.base.recent import put_newest
 from node.base.agents.catalog import JOB_AGENTS, keeps_budget
 from node.base.agents.registry import title_of
 from node.base.git.bare import make_bare
@@ -31,7 +32,6 @@ from node.base.messages.auto_setup import AutoSetup, Install
 from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.steps import SecondSandbox, StepSpec
 from node.base.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
-from node.base.recent import put_newest
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder

@@ -16,12 +16,12 @@ from typing import Literal, Protocol
 import trio
 
 from mesh.base.errors import MeshError, Refused
+from mesh.base.recent import put_newest
 from node.base.agents.formats import AgentFolders, folder_of, sessions_of
 from node.base.agents.parts.sessions import IdleSession
 from node.base.config.live import LiveSettings
 from node.base.home.paths import Home
 from node.base.ranked_callbacks import Ranked
-from node.base.recent import put_newest
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.pauses import PAUSES, read_brakes

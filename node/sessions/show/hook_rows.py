@@ -13,10 +13,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from mesh.base.recent import put_newest
 from node.base.agents.calls import tool_call
 from node.base.agents.transcript import NAME_CHARS_MAX, Kind, Row, ToolCall, ToolResult
 from node.base.messages.sessions import ARGUMENTS_MAX
-from node.base.recent import put_newest
 from node.hooks.event import HookEvent
 from node.sessions.show.turns import argument_text
 from node.sessions.transcripts.store import Key

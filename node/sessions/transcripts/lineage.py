@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
+from mesh.base.recent import put_newest
 from node.base.agents.formats import sessions_of
 from node.base.agents.parts.sessions import HistoryBase, PromptLink
 from node.base.agents.transcript import BadLine
-from node.base.recent import put_newest
 from node.sessions.transcripts.reader import each_line, time_in
 
 INHERITED_MAX = 32

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import astuple, dataclass
 
 from mesh.base.errors import OurFault
+from mesh.base.recent import put_newest
 from node.base.operations.caller import ProcessKey
-from node.base.recent import put_newest
 from node.base.storage.state_file import StateFile
 
 ENTRIES_MAX = 1_000
