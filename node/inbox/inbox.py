@@ -30,8 +30,7 @@ from node.base.operations.call import Call
 from node.base.supervisor import run_supervised, unfilled
 from node.inbox.check_answer import ALLOW, DENY, checked_digest
 from node.inbox.history import item_fields, late_answer
-from node.inbox.publisher import Publisher
-from node.inbox.records import REQUEST_BYTES, WaitingRecords
+from node.inbox.records import REQUEST_BYTES, Publisher, WaitingRecords
 from node.inbox.remote import run_taking_answers, send_answer
 
 ANSWER_BYTES_MAX = 4_608

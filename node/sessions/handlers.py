@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import reduce
-from typing import Any, TypeVar
+from typing import Any, TypedDict, TypeVar
 
 import trio
 
@@ -51,7 +51,6 @@ from node.sessions.conversations import Conversations
 from node.sessions.fleet.handlers import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
 from node.sessions.remote import ask_machine, request_handler
 from node.sessions.say.delivery import SayDelivery
-from node.sessions.show.commits import commits_json
 from node.sessions.show.detail import LOOKUP_CHARS_MIN, NoSuchSession
 from node.sessions.show.turns import turns_json
 from node.sessions.status.health_checks import total_score
@@ -68,6 +67,29 @@ LOOKUP_S = 3.0
 _ENDED: replies.Session = {"status": "ended", "waiting_for": None, "doing": None}
 
 T = TypeVar("T")
+
+
+class ShownCommit(TypedDict):
+    """A commit of a session, as ``diff --json`` prints it."""
+
+    commit: str
+    subject: str
+    diff: str
+    cut: bool
+
+
+def commits_json(parts: Iterable[DiffPart]) -> list[ShownCommit]:
+    """Join each commit with the pieces of its patch."""
+    commits: list[ShownCommit] = []
+    for part in parts:
+        if part.kind == "commit":
+            commit, _, subject = part.text.partition(" ")
+            commits.append(ShownCommit(commit=commit, subject=subject, diff="", cut=False))
+        elif commits and part.kind == "patch":
+            commits[-1]["diff"] += part.text
+        elif commits and part.kind == "patch_cut":
+            commits[-1]["cut"] = True
+    return commits
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,9 +27,8 @@ from node.base.agents.registry import names_with
 from node.base.agents.transcript import Kind
 from node.hooks.event import HookEvent
 from node.sessions.processes.commands import SessionCalls, collect_calls
-from node.sessions.processes.openers import Openers
 from node.sessions.processes.process_map import RunningSessions
-from node.sessions.processes.process_scan import AgentProcess, AgentProcesses, ProcessLook
+from node.sessions.processes.process_scan import AgentProcess, AgentProcesses, Openers, ProcessLook
 from node.sessions.shared_home import SharedHome
 from node.sessions.show import detail
 from node.sessions.status.conflicts_and_unguarded import MissedCall

@@ -29,8 +29,7 @@ from node.sessions.feature import WATCHER
 from node.terminals.checkouts.feature import WORKTREES, checkouts_folder
 from node.terminals.checkouts.monitor import GitMonitor
 from node.terminals.checkouts.private_repository import CheckoutGit
-from node.terminals.checkouts.records import pack, row_tag
-from node.terminals.checkouts.remote import WATCH_RENEW_S, GitRecords, RemoteLooks
+from node.terminals.checkouts.remote import WATCH_RENEW_S, GitRecords, RemoteLooks, pack, row_tag
 from node.terminals.checkouts.status import READ_BYTES_MAX, READ_S, read_state
 from node.terminals.checkouts.task_tree import find_checkout
 from node.terminals.service import Terminals

@@ -16,7 +16,7 @@ from node.base.operations.call import Call
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
 from node.terminals.checkouts.diff import DIFF_OPTIONS, DIFF_S, cut_diff
-from node.terminals.start.recent import project_key, recent_projects, recent_uses
+from node.terminals.start.offer import project_key, recent_projects, recent_uses
 
 DIFF_BYTES_MAX = 1 << 20
 """Bytes of the diff of a task that is shown; the rest is cut at the end of a line."""

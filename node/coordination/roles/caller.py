@@ -16,7 +16,7 @@ from node.coordination.roles.proof import calling_session, shares_process
 from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import Roles
 from node.sessions.feature import CALLERS, WATCHER
-from node.sessions.processes.openers import LOGGED_MS
+from node.sessions.processes.process_scan import LOGGED_MS
 from node.sessions.transcripts.workspace import read_identified_place
 from node.sessions.watcher import Watcher
 from node.tasks.feature import TASKS

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import secrets
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 
 import trio
@@ -52,10 +53,11 @@ NAMED_MAX = 10
 _NO_SESSION = ("", "left out")
 
 
+@dataclass(slots=True)
 class Upkeep:
     """The background work for the open items.
 
-    Args:
+    Attributes:
         items: The open items.
         watcher: This machine's sessions.
         answerers: Returns the machines of ``sessions.answer_from``.
@@ -63,53 +65,43 @@ class Upkeep:
         takes_lasting: Tells whether the answerers may give a lasting yes.
     """
 
-    def __init__(
-        self,
-        items: OpenItems,
-        watcher: Watcher,
-        answerers: Callable[[], tuple[NodeId, ...]],
-        deciders: Callable[[], tuple[NodeId, ...]],
-        takes_lasting: Callable[[], bool],
-    ) -> None:
-        self._items = items
-        self._watcher = watcher
-        self._answerers = answerers
-        self._deciders = deciders
-        self._takes_lasting = takes_lasting
-        self._unlisted_since: dict[SessionKey, int] = {}
-        self._counted: set[SessionKey] = set()
+    items: OpenItems
+    watcher: Watcher
+    answerers: Callable[[], tuple[NodeId, ...]]
+    deciders: Callable[[], tuple[NodeId, ...]]
+    takes_lasting: Callable[[], bool]
+    _unlisted_since: dict[SessionKey, int] = field(default_factory=dict)
+    _counted: set[SessionKey] = field(default_factory=set)
 
     def _follow_sessions(self) -> None:
         """Keep an item for each session that needs a person, and close those of sessions that moved on."""
-        now_ms = self._items.now_ms()
-        sessions = {state.body.key: state.body for state in self._watcher.listed()}
+        now_ms = self.items.now_ms()
+        sessions = {state.body.key: state.body for state in self.watcher.listed()}
         needy = {key for key, body in sessions.items() if body.status == "needs_you"}
-        for one in (one for one in self._items if one.mode != SCREEN):  # Those follow their terminal's picture.
+        for one in (one for one in self.items if one.mode != SCREEN):  # Those follow their terminal's picture.
             body, settled = sessions.get(one.session), now_ms - one.shown_ms >= SETTLE_MS
             if body is not None and body.status == "ended" and settled and not one.outlives_process:
-                self._items.expire(one, "session_ended")
+                self.items.expire(one, "session_ended")
             elif self._is_overtaken(one):
-                self._items.expire(one, "withdrawn")
+                self.items.expire(one, "withdrawn")
             elif one.is_aside:
                 continue
             elif one.mode == THERE and settled and (body is None or one.session not in needy or _asks_anew(one, body)):
-                self._items.expire(one, "dialog_closed")
+                self.items.expire(one, "dialog_closed")
             elif one.awaits_route and (now_ms - one.shown_ms >= ROUTE_MS or (settled and one.session not in needy)):
-                self._items.connect(one, None)
+                self.items.connect(one, None)
             elif settled:
-                self._items.locate(one)
+                self.items.locate(one)
         # Without a process, a prompt that only its hook reported has ended with that hook.
-        needy = {key for key in needy if sessions[key].source != "hook" or self._watcher.process_of(*key)}
+        needy = {key for key in needy if sessions[key].source != "hook" or self.watcher.process_of(*key)}
         self._unlisted_since = {
-            key: self._unlisted_since.get(key, now_ms)
-            for key in needy
-            if not self._items.of(key, DIALOG, THERE, SCREEN)
+            key: self._unlisted_since.get(key, now_ms) for key in needy if not self.items.of(key, DIALOG, THERE, SCREEN)
         }
-        left_out = set(self._items.left_out)
+        left_out = set(self.items.left_out)
         for key, since_ms in self._unlisted_since.items():
             if now_ms - since_ms >= SETTLE_MS:
-                item = item_without_hook(sessions[key], secrets.token_bytes(48), self._items.asked.get(key))
-                if not self._items.add(OpenItem(item, key)):
+                item = item_without_hook(sessions[key], secrets.token_bytes(48), self.items.asked.get(key))
+                if not self.items.add(OpenItem(item, key)):
                     left_out.add(key)
         if left_out != self._counted:
             self._count(left_out)
@@ -117,31 +109,31 @@ class Upkeep:
     def _count(self, left_out: set[SessionKey]) -> None:
         """Replace the item that counts the sessions for whose prompts there is no room."""
         self._counted = left_out
-        for one in self._items.of(_NO_SESSION, PROBLEM):
-            self._items.expire(one, "withdrawn")
+        for one in self.items.of(_NO_SESSION, PROBLEM):
+            self.items.expire(one, "withdrawn")
         if not left_out:
             return
 
         async def dismiss() -> None:
-            self._items.left_out.clear()
+            self.items.left_out.clear()
 
         named = first_few(sorted(session[:12] for _, session in left_out), NAMED_MAX, str)
         what = f"the inbox is full, and lacks the prompts of {counted(len(left_out), 'session')}"
         text = CallText(what, "text", f"Answer in their own windows, or make room here: {named}")
-        item = self._items.make(PROBLEM, "", text, SessionRequest(PROBLEM, ""))
-        self._items.add(OpenItem(item, _NO_SESSION, dismiss=dismiss), is_count=True)
+        item = self.items.make(PROBLEM, "", text, SessionRequest(PROBLEM, ""))
+        self.items.add(OpenItem(item, _NO_SESSION, dismiss=dismiss), is_count=True)
 
     def _is_overtaken(self, one: OpenItem) -> bool:
         """Tell whether a call was put off only for a missing count, and its session has gone on without it."""
         call = one.call
         if one.mode != PASS or call is None or one.item.request.why or not (call.decision or {}).get(WAS_UNCOUNTED):
             return False
-        evidence = self._watcher.evidence(*one.session)
+        evidence = self.watcher.evidence(*one.session)
         if evidence is None:
             return False
         seen = evidence.seen
         is_interrupted = seen.event == Kind.INTERRUPTED and (seen.event_ms or 0) > call.at_ms
-        finished = self._watcher.finished_calls(*one.session)
+        finished = self.watcher.finished_calls(*one.session)
         has_worked = any(later.succeeded and later.at_ms > call.at_ms for later in finished)
         return is_interrupted or has_worked or (seen.turn_ms or 0) > call.at_ms
 
@@ -152,32 +144,32 @@ class Upkeep:
                 for run in (partial(self._run_publishing, records, {}), self._run_waking):
                     nursery.start_soon(run_supervised, "the inbox", run)
         finally:
-            self._items.on_room.clear()
-            for one in self._items:
+            self.items.on_room.clear()
+            for one in self.items:
                 one.reply = HookReply(ASK_AGAIN)
-                self._items.expire(one, "node_stopped")
+                self.items.expire(one, "node_stopped")
 
     async def _run_waking(self) -> None:
-        with self._watcher.changes() as changes:
+        with self.watcher.changes() as changes:
             async for _ in changes:
-                self._items.wake()
+                self.items.wake()
 
     async def _run_publishing(self, records: WaitingRecords, published: dict[bytes, tuple[object, int]]) -> None:
         while True:
-            self._items.close_ended()
+            self.items.close_ended()
             self._follow_sessions()
-            self._items.changed = trio.Event()
-            wanted = {one.item.body.request: one.item for one in self._items if one.published}
+            self.items.changed = trio.Event()
+            wanted = {one.item.body.request: one.item for one in self.items if one.published}
             for request, item in wanted.items():
-                named = self._deciders() if item.request.mode == DECISION else self._answerers()
+                named = self.deciders() if item.request.mode == DECISION else self.answerers()
                 answerers = tuple(node[:4] for node in named[:ANSWERERS_MAX])
                 state, at_ms = published.get(request, (None, 0))
-                takes_lasting = (item.request.mode in (DIALOG, PASS) or item.gives_right) and self._takes_lasting()
+                takes_lasting = (item.request.mode in (DIALOG, PASS) or item.gives_right) and self.takes_lasting()
                 present = (item.request, item.body.advice, answerers, takes_lasting)
-                if state != present or abs(self._items.now_ms() - at_ms) >= REFRESH_MS:
+                if state != present or abs(self.items.now_ms() - at_ms) >= REFRESH_MS:
                     published[request] = None, 0  # If this fails, the next run publishes or withdraws it.
                     await records.publish(item.published(answerers, takes_lasting=takes_lasting))
-                    published[request] = present, self._items.now_ms()
+                    published[request] = present, self.items.now_ms()
             for request in published.keys() - wanted.keys():
                 await records.withdraw(request)
                 del published[request]
@@ -188,15 +180,15 @@ class Upkeep:
         small file.
         """
         unsettled = self._unlisted_since or any(
-            one.awaits_route or self._items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self._items
+            one.awaits_route or self.items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self.items
         )
-        rests_s = (REFRESH_MS / 1000 if one.is_question or one.mode == PROBLEM else REST_S for one in self._items)
+        rests_s = (REFRESH_MS / 1000 if one.is_question or one.mode == PROBLEM else REST_S for one in self.items)
         rest_s = min(rests_s, default=math.inf)
         with trio.move_on_after(LOOK_S if unsettled else rest_s):
-            while not self._items.changed.is_set():
-                with trio.move_on_after(LOOK_S if any(one.has_hook for one in self._items) else math.inf):
-                    await self._items.changed.wait()
-                self._items.close_ended()
+            while not self.items.changed.is_set():
+                with trio.move_on_after(LOOK_S if any(one.has_hook for one in self.items) else math.inf):
+                    await self.items.changed.wait()
+                self.items.close_ended()
 
 
 def item_without_hook(session: SessionBody, nonce: bytes, asked: CallText | None = None) -> Item:

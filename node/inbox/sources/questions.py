@@ -19,6 +19,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Directory, Member
 from mesh.base.printable import truncate
+from node.base.config.live import LiveSettings
 from node.base.messages.inbox import DECISION, GATE, OPTION_BYTES_MAX, OPTIONS_MAX, PROPOSAL, ItemAdvice, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
 from node.base.peers.approvals import WORDS_DROPPED, Effect, approval_refusal
@@ -29,7 +30,7 @@ from node.inbox.items.choices import Spans
 from node.inbox.items.item import Item, hint_lines, make_item
 from node.inbox.items.open_items import OpenItem, OpenItems
 from node.inbox.items.ticks import ticks_text
-from node.inbox.sources.who_may_answer import Rights, check_decision, check_session_answer, lasting_refusal
+from node.inbox.sources.who_may_answer import check_decision, check_session_answer, lasting_refusal
 
 DECISIONS_MAX = 12
 """Open decisions of this machine, and as many further gates; the others open as these are answered."""
@@ -154,7 +155,7 @@ class NodeQuestions:
     An id follows from the content, so it outlives a restart and never means another text.
     """
 
-    def __init__(self, items: OpenItems, directory: Directory, rights: Rights) -> None:
+    def __init__(self, items: OpenItems, directory: Directory, rights: LiveSettings) -> None:
         self._items = items
         self._directory = directory
         self._rights = rights

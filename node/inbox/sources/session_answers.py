@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 import trio
 
@@ -15,8 +15,10 @@ from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory, Member
 from mesh.base.printable import escaped_exactly
+from node.base.agents.mcp_forms import FormField, form_content
 from node.base.agents.parts.prompts import Decision, SendDecision
 from node.base.agents.say_label import DENIED
+from node.base.config.live import LiveSettings
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
@@ -29,8 +31,10 @@ from node.inbox.items.call_text import PLAN_MODES, PLAN_TOOL, CallText, with_ans
 from node.inbox.items.item import Item
 from node.inbox.items.open_items import LIFE_MS, OpenItem, OpenItems
 from node.inbox.sources.repeat_call import RepeatRequests
-from node.inbox.sources.who_may_answer import Rights, check_session_answer, lasting_refusal
+from node.inbox.sources.who_may_answer import check_session_answer, lasting_refusal
 from node.sessions.watcher import Watcher
+
+ONLY_DECLINED = "Answer this in the agent's window, or deny it here."
 
 PASS_MS = 10 * 60_000
 """Time after an answer in which the agent can repeat the call and get that answer, once."""
@@ -40,20 +44,38 @@ TAKEN_S = 6.0
 """Time in which a hook must have taken an answer; else the person is told that it came too late."""
 
 
+def form_reply(form: list[FormField] | None, decision: Decision) -> HookReply:
+    """Build the reply; a form without fields asks for a yes or a no.
+
+    Raises:
+        Refused: The answer does not suit the form, or the question has none.
+    """
+    if not decision.allowed:
+        return HookReply("deny")
+    if form is None:
+        raise Refused(ONLY_DECLINED, reason="answer_there")
+    if form:
+        return HookReply("allow", tool_input=form_content(form, decision.answers))
+    [answer] = decision.answers.values()
+    if answer.casefold() not in ("yes", "no"):
+        raise Refused("this question takes only Yes or No", reason="answers")
+    if answer.casefold() == "no":
+        return HookReply("deny")
+    return HookReply("allow", tool_input={})
+
+
+@dataclass(slots=True)
 class AnswerHandler:
     """Checks and applies the answers to the items of sessions."""
 
-    def __init__(
-        self, items: OpenItems, directory: Directory, watcher: Watcher, journal: Journal, rights: Rights
-    ) -> None:
-        self._items = items
-        self._directory = directory
-        self._watcher = watcher
-        self._journal = journal
-        self._rights = rights
-        self._passes: dict[bytes, tuple[OpenItem, int, NodeId]] = {}
-        self.listeners: list[Callable[[HookEvent, bool, str], None]] = []
-        self.repeats: RepeatRequests | None = None
+    items: OpenItems
+    directory: Directory
+    watcher: Watcher
+    journal: Journal
+    rights: LiveSettings
+    _passes: dict[bytes, tuple[OpenItem, int, NodeId]] = field(default_factory=dict)
+    listeners: list[Callable[[HookEvent, bool, str], None]] = field(default_factory=list)
+    repeats: RepeatRequests | None = None
 
     async def use_pass(self, asked: OpenItem) -> HookReply | None:
         """Use up the earlier answer to a call; returns None if there is none, or its time is over, or its files have
@@ -61,20 +83,20 @@ class AnswerHandler:
         """
         if asked.bound in self._passes:
             await trio.lowlevel.checkpoint_if_cancelled()  # A hook that has given up must not use up the pass.
-        me = self._directory.me
+        me = self.directory.me
         answered, until_ms, by = self._passes.pop(asked.bound, (asked, 0, me.node))
         if self.repeats is not None and until_ms:
             self.repeats.withdraw(answered)
-        rights = RightSettings(self._rights.session_answerers())
+        rights = RightSettings(self.rights.session_answerers())
         if (
             answered.reply.verdict == "allow"
             and by != me.node
-            and not may(SPEAK, me, self._directory.member(by), rights)
+            and not may(SPEAK, me, self.directory.member(by), rights)
         ):
             return None
         if answered.reply.verdict == "allow" and asked.caution > answered.caution:
             return None  # The person has not seen the new cause, and their phone may have no right to allow it.
-        return answered.reply if self._items.now_ms() < until_ms and answered.files == asked.files else None
+        return answered.reply if self.items.now_ms() < until_ms and answered.files == asked.files else None
 
     async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
         """Check and apply an answer; returns None if it is too late, and then the journal says why.
@@ -83,13 +105,13 @@ class AnswerHandler:
             Refused: The answer is not valid.
             Usage, Damaged, OurFault: Its rule could not be written.
         """
-        one = self._items.find(answer.request)
+        one = self.items.find(answer.request)
         if one is None and answer.is_limited and answer.decision == DENY:
             return self._withdraw_pass(answer.request, answerer)
         if one is not None and one.press is not None and _is_for_keys(one, answer):
             if not self._check(one, answer, answerer):  # Its denial is a key too.
                 raise Refused(
-                    f"{answerer.label} may not type there; to let it, type on {self._directory.me.name}: "
+                    f"{answerer.label} may not type there; to let it, type on {self.directory.me.name}: "
                     f"{naming_command(answerer)}",
                     reason="not_named",
                 )
@@ -110,27 +132,27 @@ class AnswerHandler:
 
     async def deny_prompts(self, session: tuple[str, str]) -> list[OpenItem]:
         """Deny the open prompts of a stopped session, and return them. That judges no call, so it teaches nothing."""
-        me, denied = self._directory.me, []
-        for one in self._items.of(session, PASS):
-            self._items.expire(one, "withdrawn")
-        for one in self._items.of(session, DIALOG):
+        me, denied = self.directory.me, []
+        for one in self.items.of(session, PASS):
+            self.items.expire(one, "withdrawn")
+        for one in self.items.of(session, DIALOG):
             await self._prepare(one, allowed=False)
             if one.call is None or one.mode != DIALOG or one.closed.is_set() or one.settling:
                 continue
-            answer = AnswerBody(me.node, one.item.body.request, one.item.body.digest, DENY, self._items.now_ms())
+            answer = AnswerBody(me.node, one.item.body.request, one.item.body.digest, DENY, self.items.now_ms())
             with suppress(Refused):  # Its dialog has changed.
                 if await self._deliver(one, False, "", answer, me) is not None:
-                    await self._items.record_answer(one, answer, me)
+                    await self.items.record_answer(one, answer, me)
                     denied.append(one)
         return denied
 
     def _check(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> bool:
         return check_session_answer(
-            one.item, answer, self._directory.me, answerer, self._rights.session_answerers(), self._items.now_ms()
+            one.item, answer, self.directory.me, answerer, self.rights.session_answerers(), self.items.now_ms()
         )
 
     async def _apply(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> Answered | None:
-        me, allowed = self._directory.me, answer.decision == ALLOW
+        me, allowed = self.directory.me, answer.decision == ALLOW
         self._check(one, answer, answerer)
         if allowed and one.item.request.wakes and not answer.wakes:
             raise Refused(f"that answer may not set agents to work; approve this plan on {me.name}", reason="forbidden")
@@ -140,7 +162,7 @@ class AnswerHandler:
         if one.closed.is_set() or one.settling:
             return None
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
-        not_lasting = lasting_refusal(me, answerer, self._rights) if line or answer.also else None
+        not_lasting = lasting_refusal(me, answerer, self.rights) if line or answer.also else None
         if not_lasting and answer.also:
             raise not_lasting
         written = "" if not_lasting else line
@@ -152,18 +174,18 @@ class AnswerHandler:
             finally:
                 one.settling = False
         if written and one.mode != DIALOG:
-            await self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
+            await self.rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
         if (notes := await self._deliver(one, allowed, answer.reason if speaks else "", answer, answerer)) is None:
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
-        notes += await self._items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
+        notes += await self.items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
         if one.mode == PASS and allowed:
             notes.append(await self._have_repeated(one))
         if lasting is not None:
             notes.append(f"the agent was also told: {lasting.label}")
         if written and one.mode == DIALOG:
             try:
-                await self._rights.add_rule(written, folder)
+                await self.rights.add_rule(written, folder)
             except (Usage, Damaged, OurFault) as error:
                 raise OurFault(
                     f"the answer was taken, but its rule was not written: {error.message}", hint=error.hint
@@ -189,15 +211,15 @@ class AnswerHandler:
     async def _prepare(self, one: OpenItem, allowed: bool) -> None:
         """Bring an item up to date for its answer."""
         if allowed:
-            if one.is_left and one.call is not None and self._items.before_yes is not None:
-                await self._items.before_yes(one.call)
+            if one.is_left and one.call is not None and self.items.before_yes is not None:
+                await self.items.before_yes(one.call)
             await self._check_files(one)
         if one.awaits_route:
             with trio.move_on_after(ROUTE_S):
                 await one.routed.wait()
             if not one.routed.is_set():
-                self._items.connect(one, None)
-        self._items.close_ended()
+                self.items.connect(one, None)
+        self.items.close_ended()
 
     def _tell(self, call: HookEvent | None, allowed: bool, words: str) -> None:
         if call is not None:
@@ -210,17 +232,17 @@ class AnswerHandler:
         """
         if one.call is None:
             return
-        fresh = await self._items.read(one.call, one.mode, one.item.request.until_ms)
+        fresh = await self.items.read(one.call, one.mode, one.item.request.until_ms)
         if fresh.files == one.files or one.closed.is_set() or one.mode != fresh.mode:
             return
-        self._journal.record("inbox.expired", **item_fields(one.item.published()), reason="changed")
+        self.journal.record("inbox.expired", **item_fields(one.item.published()), reason="changed")
         fresh.advise(one.item.body.advice)
         fresh.change(lasting=one.item.request.lasting, agent_reason=one.item.request.agent_reason)
         one.item, one.files = fresh.item, fresh.files
         if one.call.tool == PLAN_TOOL:  # The event has the old plan.
-            self._items.close(one)
+            self.items.close(one)
             raise Refused("the plan has changed since it was shown; answer in the session itself", reason="changed")
-        self._items.announce(one)
+        self.items.announce(one)
         raise Refused(
             f"a file has changed since this was shown; look again: hivemesh inbox show {one.short_id}", reason="changed"
         )
@@ -244,26 +266,26 @@ class AnswerHandler:
             if note is None:
                 one.ended_as = one.ended_as or "dialog_closed"
                 return None
-            self._items.close(one)
+            self.items.close(one)
         finally:
             one.settling = False
             if one.ended_as:
-                self._items.expire(one, one.ended_as)
-        if not self._items.of(one.session, DIALOG, THERE):
-            self._watcher.prompt_answered(*one.session)
+                self.items.expire(one, one.ended_as)
+        if not self.items.of(one.session, DIALOG, THERE):
+            self.watcher.prompt_answered(*one.session)
         return [note] if note else []
 
     async def _reply(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody, by: Member) -> bool:
         """Give an answer to the hook that waits, or keep it as a pass; returns False if the hook left without it."""
         if not one.closed.is_set():  # It may have expired while its rule was written; the answer came before.
-            self._items.close(one)
+            self.items.close(one)
         if one.call is None:
             return True
         one.reply = _hook_reply(one.item, one.call, allowed, words, answer)
         if answer.also in one.lasting:
             one.reply = replace(one.reply, lasting=one.lasting[answer.also].value)
         if one.mode == PASS:
-            now_ms = self._items.now_ms()
+            now_ms = self.items.now_ms()
             self._passes = {bound: kept for bound, kept in self._passes.items() if now_ms < kept[1]} | {
                 one.bound: (one, now_ms + PASS_MS, by.node)
             }
@@ -272,31 +294,31 @@ class AnswerHandler:
         one.reply = replace(one.reply, on_taken=report.send_nowait)
         with trio.move_on_after(TAKEN_S, shield=True):
             if await taken.receive():
-                if not self._items.of(one.session, DIALOG, THERE):
-                    self._watcher.prompt_answered(*one.session)
+                if not self.items.of(one.session, DIALOG, THERE):
+                    self.watcher.prompt_answered(*one.session)
                 return True
-        self._journal.record("inbox.expired", **item_fields(one.item.published()), reason="hook_ended")
+        self.journal.record("inbox.expired", **item_fields(one.item.published()), reason="hook_ended")
         return False
 
     def _propose(self, answered: OpenItem, line: str, answerer: Member) -> str:
         """Open a proposal for a rule; returns a note for the person."""
-        one = next((one for one in self._items if one.line == line), None)
+        one = next((one for one in self.items if one.line == line), None)
         if one is None:
             asked = answered.item.request
             request = SessionRequest(
-                PROPOSAL, asked.agent, asked.project, until_ms=self._items.now_ms() + LIFE_MS[PROPOSAL]
+                PROPOSAL, asked.agent, asked.project, until_ms=self.items.now_ms() + LIFE_MS[PROPOSAL]
             )
             text = CallText(f"would get this rule, proposed on {answerer.label},", "text", line)
             one = OpenItem(
-                self._items.make(PROPOSAL, answered.session[1], text, request),
+                self.items.make(PROPOSAL, answered.session[1], text, request),
                 answered.session,
                 line=line,
                 folder=answered.call.cwd if answered.call else None,
             )
-            if not self._items.add(one):
+            if not self.items.add(one):
                 return "no rule was proposed, because the inbox there is full"
         return (
-            f"the rule was only proposed; to accept it on {self._directory.me.name}, type there: "
+            f"the rule was only proposed; to accept it on {self.directory.me.name}, type there: "
             f"hivemesh allow {one.short_id}"
         )
 

@@ -15,6 +15,7 @@ from mesh.base.ports import Directory, Member
 from mesh.base.recent import put_newest
 from node.base.agents.parts.prompts import Decision
 from node.base.agents.registry import hook_of
+from node.base.config.live import LiveSettings
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
@@ -28,9 +29,7 @@ from node.inbox.items.digests import call_digest
 from node.inbox.items.open_items import LIFE_MS, OPEN_MAX, OpenItem, OpenItems
 from node.inbox.sources.recovery import Recovery
 from node.inbox.sources.repeat_call import RepeatRequests
-from node.inbox.sources.server_forms import ONLY_DECLINED, form_reply
-from node.inbox.sources.session_answers import AnswerHandler
-from node.inbox.sources.who_may_answer import Rights
+from node.inbox.sources.session_answers import ONLY_DECLINED, AnswerHandler, form_reply
 from node.sessions.watcher import Watcher
 
 CALLS_MAX = 256
@@ -101,7 +100,7 @@ class SessionInbox:
         directory: Directory,
         watcher: Watcher,
         journal: Journal,
-        rights: Rights,
+        rights: LiveSettings,
         dialog_wait_s: Callable[[], int],
         recovery: Recovery,
     ) -> None:
@@ -167,9 +166,7 @@ class SessionInbox:
         asked, key = self._items.asked, (event.agent, event.session)
         asks = event.name == ELICITATION or (event.name, event.tool) == ("PreToolUse", USER_INPUT_TOOL)
         if asks and event.complete:
-            asked[key] = call_text_untrusted(event.tool, event.tool_input, None)
-            if len(asked) > OPEN_MAX:
-                del asked[next(iter(asked))]
+            put_newest(asked, key, call_text_untrusted(event.tool, event.tool_input, None), OPEN_MAX)
         elif event.name == "ElicitationResult" or (not event.subagent and event.name != "Notification"):
             asked.pop(key, None)
 

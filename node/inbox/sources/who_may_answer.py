@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol
 
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
+from node.base.config.live import LiveSettings
 from node.base.messages.inbox import DIALOG, PASS, PROBLEM, PROPOSAL, THERE
 from node.base.messages.tasks import AnswerBody
 from node.base.peers.rights import SPEAK, RightSettings, may, opens_terminals_unasked
@@ -15,28 +15,6 @@ from node.inbox.check_answer import ALLOW, check_expiry, may_answer
 from node.inbox.items.choices import check_picks
 from node.inbox.items.how_to_answer import WITHHELD, answer_command, answer_there, no_lasting_yes
 from node.inbox.items.item import Item
-
-
-class Rights(Protocol):
-    """The live settings that decide who may answer, and that take new rules."""
-
-    def session_answerers(self) -> tuple[NodeId, ...]:
-        """Return the machines of ``sessions.answer_from``."""
-        ...
-
-    def task_answerers(self) -> tuple[NodeId, ...]:
-        """Return the machines of ``answer_from``."""
-        ...
-
-    def rights(self) -> RightSettings:
-        """Return all settings that give rights."""
-        ...
-
-    async def add_rule(self, line: str, folder: str | None) -> None:
-        """Add a line to the setting ``rules`` and apply it; an ``allow`` line is for the repository around
-        ``folder``.
-        """
-        ...
 
 
 def decision_refusal(me: Member, sender: Member | None, named: Sequence[NodeId]) -> Refused | None:
@@ -50,7 +28,7 @@ def decision_refusal(me: Member, sender: Member | None, named: Sequence[NodeId])
     return may_answer(me, sender, me.node, named)
 
 
-def lasting_refusal(me: Member, sender: Member, rights: Rights) -> Refused | None:
+def lasting_refusal(me: Member, sender: Member, rights: LiveSettings) -> Refused | None:
     """Check the right to make a rule or a lasting choice here: that of a machine that could type it in a shell."""
     if sender.node == me.node:
         return None

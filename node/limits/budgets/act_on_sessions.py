@@ -22,7 +22,7 @@ from node.limits.pauses import Pauses
 from node.limits.turns.service import Turns
 from node.sessions.status.summary import SessionBody
 from node.sessions.watcher import Watcher
-from node.terminals.attach.send_prompt import send_command
+from node.terminals.attach.typist import send_command
 from node.terminals.host.drafts_and_background import DRAFT, read_input_box
 from node.terminals.host.host import TerminalHost
 from node.terminals.keystroke_guard import KeyGuard

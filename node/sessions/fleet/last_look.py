@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 
 import trio
 
@@ -31,27 +32,27 @@ _TIME_BYTES = 8
 log = logging.getLogger(__name__)
 
 
+@dataclass(slots=True)
 class LastLook:
     """The user's last look at the fleet.
 
-    Args:
+    Attributes:
         database: The open ``mesh.db``.
         replica: This machine's copy of the records.
         sealer: Encrypts for the user's machines.
     """
 
-    def __init__(self, database: Database, replica: Replica, sealer: Sealer) -> None:
-        self._database = database
-        self._replica = replica
-        self._sealer = sealer
+    database: Database
+    replica: Replica
+    sealer: Sealer
 
     def at_ms(self) -> int:
         """Return the time of the last look, or 0 for never; a time in the future is a wrong clock's, and is ignored."""
-        found = [self._sealer.unseal(entry.body, entry.author) for entry in self._replica.entries(LAST_LOOK)]
+        found = [self.sealer.unseal(entry.body, entry.author) for entry in self.replica.entries(LAST_LOOK)]
         times = (
-            int.from_bytes(plain[:_TIME_BYTES]) for plain in (*found, store.fact(self._database.reader, _FACT)) if plain
+            int.from_bytes(plain[:_TIME_BYTES]) for plain in (*found, store.fact(self.database.reader, _FACT)) if plain
         )
-        return max((at_ms for at_ms in times if at_ms <= self._replica.now_ms() + SKEW_MS), default=0)
+        return max((at_ms for at_ms in times if at_ms <= self.replica.now_ms() + SKEW_MS), default=0)
 
     async def record(self) -> None:
         """Record that the user looks now.
@@ -59,11 +60,11 @@ class LastLook:
         Raises:
             OurFault: The disk cannot be written.
         """
-        now_ms = self._replica.now_ms()
+        now_ms = self.replica.now_ms()
         if now_ms - self.at_ms() >= STEP_MS:
             await self._store(now_ms)
-            await self._replica.publish(LAST_LOOK, b"look", self._sealer.seal(now_ms.to_bytes(_TIME_BYTES)))
-            self._replica.wake({LAST_LOOK})
+            await self.replica.publish(LAST_LOOK, b"look", self.sealer.seal(now_ms.to_bytes(_TIME_BYTES)))
+            self.replica.wake({LAST_LOOK})
 
     async def run(self, list_since: Callable[[int], None]) -> None:
         """Store the looks on other machines, and keep the sessions listed that ended since, until cancelled.
@@ -72,9 +73,9 @@ class LastLook:
             list_since: Keeps this machine's sessions listed that ended after a time.
         """
         looks: deque[int] = deque(maxlen=LINGER_MS // STEP_MS + 1)
-        with self._replica.changes({LAST_LOOK}) as changes:
+        with self.replica.changes({LAST_LOOK}) as changes:
             while True:
-                at_ms, now_ms = self.at_ms(), self._replica.now_ms()
+                at_ms, now_ms = self.at_ms(), self.replica.now_ms()
                 if at_ms and at_ms not in looks:
                     looks.append(at_ms)
                     try:
@@ -90,5 +91,5 @@ class LastLook:
 
     async def _store(self, at_ms: int) -> None:
         value = at_ms.to_bytes(_TIME_BYTES)
-        if value != store.fact(self._database.reader, _FACT):
-            await self._database.write(store.put_fact, _FACT, value)
+        if value != store.fact(self.database.reader, _FACT):
+            await self.database.write(store.put_fact, _FACT, value)

@@ -3,6 +3,8 @@ those named by hooks.
 
 A process is identified by its id and start time, so that a later process with the same id is not mistaken for it. No
 signals are sent.
+
+Its folder does not tell if several terminals share it, or if a terminal has changed to it, as with ``/worktree``.
 """
 
 from __future__ import annotations
@@ -43,6 +45,11 @@ ASK_PREFIX = "ask-"
 """Start of the names of the folders in which the node itself asks an agent a question."""
 _RESUME = frozenset({"resume", "--resume", "-r", "--continue", "--session"})
 _NOTE = re.compile(r"[0-9]{1,10}\.json\Z")
+
+LOGGED_MS = 15_000
+"""Time after a session's creation within which its agent has logged the terminal; then the terminal is guessed."""
+EARLY_MS = 3_000
+"""Time by which a session's creation may lie after the start of a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -349,3 +356,30 @@ def _domain() -> str:
         return os.readlink("/proc/self/ns/pid")
     except OSError:
         return ""
+
+
+class Openers:
+    """Reads each session's terminal once."""
+
+    def __init__(self, folders: AgentFolders) -> None:
+        self._folders = folders
+        self._known: dict[str, int | None] = {}
+
+    def read(self, look: ProcessLook, now_ms: int) -> dict[str, int | None]:
+        """Return the terminals' process ids by session: None while the log may still show one, and 0 if it does not.
+        Blocks.
+        """
+        agents = {one.agent for one in look.terminals if not one.standalone}
+        created = {
+            found[0]: (one.agent, found[1])
+            for one in (*look.found, *look.hooked, *look.blank)
+            if one.served and one.agent in agents
+            if (found := sessions_of(one.agent).creation_of(one.path or one.session))
+        }
+        self._known = {session: self._known.get(session) for session in created}
+        for session, (agent, created_ms) in created.items():
+            if self._known[session] is None:
+                pid = sessions_of(agent).opener(self._folders.get(agent, ()), created_ms)
+                may_come = -EARLY_MS <= now_ms - created_ms < LOGGED_MS
+                self._known[session] = 0 if pid is None and not may_come else pid
+        return dict(self._known)

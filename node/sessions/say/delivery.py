@@ -14,7 +14,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Protocol
 
 import trio
 
@@ -54,6 +53,7 @@ from node.sessions.say.typed import (
     meant_command,
 )
 from node.sessions.status.summary import SessionState
+from node.sessions.watcher import Watcher
 
 KEPT_MS = 24 * 3_600_000
 """Age of a waiting message; then it is dropped."""
@@ -74,16 +74,6 @@ _SUBMITTED = "the agent goes on with it when no menu is open in its window"
 
 _log = logging.getLogger(__name__)
 _NAME = "messages to sessions"
-
-
-class Sessions(Protocol):
-    """This machine's sessions."""
-
-    def listed(self) -> list[SessionState]:
-        """Return them."""
-
-    def changes(self) -> trio.MemoryReceiveChannel[None]:
-        """Subscribe to their changes."""
 
 
 def check_text(text: str) -> None:
@@ -143,7 +133,7 @@ class SayDelivery:
     """
 
     messages: MessageQueue
-    sessions: Sessions
+    sessions: Watcher
     clock: Callable[[], Now]
     refusal: Callable[[NodeId], Refused | None]
     delivery: Delivery

@@ -32,8 +32,7 @@ from node.sessions.share.client import ShareClient, read_reply
 from node.sessions.share.index_source import index_source
 from node.sessions.share.levels import LEVELS
 from node.sessions.share.projects import Projects
-from node.sessions.share.search import search_index
-from node.sessions.share.server import ShareServer
+from node.sessions.share.server import ShareServer, search_index
 from node.sessions.share.table import LESSONS, Share, ShareTable
 from node.sessions.status.summary import SessionBody, SessionState, newest_first
 

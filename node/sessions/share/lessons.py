@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
 
 from hive.sharing.selection import Audience, Coverage, Policy, Target
 from hive.shell.pattern import tool_name
@@ -14,37 +15,31 @@ from mesh.replica.replica import Replica
 from node.sessions.share.table import HIDDEN, LESSONS, Share, ShareTable
 
 
+@dataclass(slots=True)
 class LessonSharing:
     """Satisfies ``hive.knowledge.peers.Sharing``.
 
-    Args:
+    Attributes:
         replica: This machine's copy of the records.
         table: The user's shares.
         key: This machine's signing key.
         settings: Returns ``hive.share_categories`` and ``hive.exclude_tools``.
     """
 
-    def __init__(
-        self,
-        replica: Replica,
-        table: ShareTable,
-        key: SigningKey,
-        settings: Callable[[], tuple[Sequence[str], Sequence[str]]],
-    ) -> None:
-        self._replica = replica
-        self._table = table
-        self._key = key
-        self._settings = settings
-        self._pair_keys: dict[tuple[NodeId, NodeId], bytes] = {}
+    replica: Replica
+    table: ShareTable
+    key: SigningKey
+    settings: Callable[[], tuple[Sequence[str], Sequence[str]]]
+    _pair_keys: dict[tuple[NodeId, NodeId], bytes] = field(default_factory=dict)
 
     def policy(self, *, with_suspended: bool = False) -> Policy:
         """Return the current choices; by default without the shares that are suspended after a restore."""
-        table, (classes, tools) = self._table, self._settings()
+        table, (classes, tools) = self.table, self.settings()
         lowest = {(share.project, share.person): share for share in table.shares()}
         shares = [*(share for share in lowest.values() if share.has_lessons), *table.shares((LESSONS,))]
         if not with_suspended:
             # An own record that came back shows a restore before the node has noted it.
-            shares = [] if self._replica.own_came_back else [share for share in shares if not table.is_suspended(share)]
+            shares = [] if self.replica.own_came_back else [share for share in shares if not table.is_suspended(share)]
         excluded = frozenset(
             tool_name(spelling).lower() for tool in tools for spelling in (tool, tool.lower(), tool.title())
         )
@@ -59,14 +54,14 @@ class LessonSharing:
         """Return the key that only these two machines have, one of which is this one; None if there is none, or the
         reader's role may not read.
         """
-        if (its_reader := self._replica.member(reader)) is None or its_reader.roles.isdisjoint(READING_ROLES):
+        if (its_reader := self.replica.member(reader)) is None or its_reader.roles.isdisjoint(READING_ROLES):
             return None
         if (author, reader) not in self._pair_keys:
-            other = self._replica.member(reader if author == self._replica.me.node else author)
+            other = self.replica.member(reader if author == self.replica.me.node else author)
             if other is None:
                 return None
             try:
-                self._pair_keys[author, reader] = self._key.agree(other.public_key, "lessons", author, reader)
+                self._pair_keys[author, reader] = self.key.agree(other.public_key, "lessons", author, reader)
             except PeerFault:
                 return None
         return self._pair_keys[author, reader]

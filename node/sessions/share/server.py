@@ -6,9 +6,13 @@ Limits are per person and are applied before the table is read, so they reveal n
 
 from __future__ import annotations
 
+import json
+import logging
+import sys
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 
 import trio
 
@@ -21,6 +25,7 @@ from mesh.records.kinds import SESSION
 from mesh.replica.replica import Replica
 from node.base.journal.journal import Journal
 from node.base.messages.share import (
+    ANSWER_BYTES_MAX,
     REPEAT_S,
     SHARE_MESSAGES,
     AskIndex,
@@ -35,6 +40,12 @@ from node.sessions.share.levels import shared_sessions
 from node.sessions.share.table import RECORD_KINDS, ShareTable
 from node.sessions.status.summary import SessionBody
 
+SEARCH_S = 30
+"""Time limit for one search; then its process ends, and the question has failed."""
+
+_CODE = f"import sys; sys.path[:] = sys.argv[1:]; from node.sessions.share.search_process import main; main({SEARCH_S})"
+_log = logging.getLogger(__name__)
+
 OPEN_MAX = 16
 """Requests and watches of one person at the same time; a further one is refused."""
 REQUESTS_BURST, REQUESTS_A_S = 200, 20.0
@@ -47,6 +58,24 @@ REQUEST_S = 45.0
 """Time limit for a request, and for one list of a watch; then the channel is closed."""
 WATCH_PAUSE_S = 0.25
 """Shortest time between two lists of a watch."""
+
+
+async def search_index(index_dir: Path, request: AskIndex) -> IndexAnswer | Declined:
+    """Answer a question. The cause of a failure goes to this machine's log only, because it may name paths."""
+    argv = [sys.executable, "-I", "-c", _CODE, *filter(None, sys.path)]
+    given = json.dumps([str(index_dir), request.project, request.question, request.limit, *request.also]).encode()
+    try:
+        done = await trio.run_process(argv, stdin=given, capture_stdout=True, capture_stderr=True, check=False)
+    except OSError as error:
+        _log.error("no process could be started to search an index: %s", error.strerror)
+        return Declined("failed")
+    cause = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][:300]
+    if done.returncode or len(done.stdout) > ANSWER_BYTES_MAX:
+        _log.error("the search of the index of %r ended with code %d: %r", request.project, done.returncode, cause)
+        return Declined("failed")
+    if cause:
+        _log.warning("the search of the index of %r reported: %r", request.project, cause)
+    return IndexAnswer(done.stdout) if done.stdout else Declined("not_found")
 
 
 class _Limits:

@@ -16,9 +16,8 @@ from node.sessions.delivery.service import Key
 from node.sessions.feature import DELIVERY, SAY, WATCHER
 from node.terminals.attach.handlers import AttachHandlers, find_tty
 from node.terminals.attach.prompts import PromptWatch
-from node.terminals.attach.send_prompt import send_message
 from node.terminals.attach.server import AttachServer
-from node.terminals.attach.typist import TerminalTypist
+from node.terminals.attach.typist import TerminalTypist, send_message
 from node.terminals.attach.wire import Connector
 from node.terminals.feature import HOST, KEY_GUARD, PANES, TERMINALS
 

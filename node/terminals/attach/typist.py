@@ -1,4 +1,4 @@
-"""Types people's messages into the input boxes of the agents in this machine's terminals.
+"""Types into the input boxes of the agents in this machine's terminals: people's messages, and the node's own.
 
 A message is pasted, since a paste answers no dialog. Enter follows only while the box shows just the message.
 """
@@ -11,21 +11,26 @@ from dataclasses import dataclass
 
 import trio
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId
 from node.base.agents.catalog import TERMINAL_AGENTS, terminal_part
 from node.base.messages.say import DIRECT_PHONE
 from node.sessions.delivery.service import Key
 from node.sessions.say.typed import NO_BOX, NO_RIGHT, NO_TERMINAL, NOT_STARTABLE, TYPED, Typing, command_in
-from node.terminals.attach.send_prompt import as_pasted, press_enter
 from node.terminals.attach.text import type_keys
 from node.terminals.host.drafts_and_background import DRAFT, read_input_box
 from node.terminals.host.server import TmuxServer
 from node.terminals.keystroke_guard import Keyboard, KeyGuard
+from node.terminals.picture.input_box import InputBox
 from node.terminals.rights import TYPE
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
 from node.terminals.tmux import Pane
+
+SHOWN_S = 5.0
+"""Time in which an agent must show a typed text in its input box; else Enter is not pressed."""
+_SHOWN_LOOK_S = 0.25
+_CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 
 READY_S = 2.0
 """Time in which an idle agent must show an empty input box."""
@@ -39,6 +44,52 @@ _BEFORE_EXTENSION = re.compile(r"""(?<=\.)(?=[A-Za-z\\'"%])|(?<=%)(?=2[Ee])""")
 """Agents attach a picture whose path or URL is pasted, and no rule sees that. A path in two pastes stays text."""
 _ERASE_LINE = b"\x05\x15"
 """Ctrl-E and Ctrl-U: to the end of the line, and delete up to its start."""
+
+
+def as_pasted(text: str) -> str:
+    """Prepare a text for an input box: without control keys, and with a space at its end.
+
+    Without the space, a last word with @, $ or / would open a menu, which takes the Enter.
+    """
+    lines = text.replace("\r\n", "\n").replace("\r", "\n")
+    return _CONTROL.sub("\ufffd", lines).rstrip() + " "
+
+
+async def send_command(guard: KeyGuard, pane: Pane, command: str) -> None:
+    """Type a slash command into an empty input box, and send it.
+
+    Raises:
+        MeshError: It was not sent.
+    """
+    with guard.open_keyboard(pane.tty, viewer=False) as keyboard:
+        await type_keys(pane, keyboard, command.encode())
+        await press_enter(pane, keyboard, lambda box: box.text == command)
+
+
+async def send_message(guard: KeyGuard, pane: Pane, text: str) -> None:
+    """Paste a text into Codex's input box if that is empty, and send it. Unlike keys, a paste answers no dialog.
+
+    Raises:
+        MeshError: It was not sent.
+    """
+    text = as_pasted(text)
+    with guard.open_keyboard(pane.tty, viewer=False) as keyboard:
+        if (box := await read_input_box(pane)) is None or box.text:
+            raise Refused(f"its terminal has {'an open menu' if box is None else DRAFT}", reason="changed")
+        await type_keys(pane, keyboard, text.encode(), as_paste=True)
+        await press_enter(pane, keyboard, lambda box: box.shows_only(text))
+
+
+async def press_enter(pane: Pane, keyboard: Keyboard, is_unchanged: Callable[[InputBox], bool]) -> None:
+    """Press Enter only if the box holds nothing else: a person may have begun to type."""
+    with trio.move_on_after(SHOWN_S) as scope:
+        while True:
+            await trio.sleep(_SHOWN_LOOK_S)
+            if (box := await read_input_box(pane)) is not None and is_unchanged(box):
+                break
+    if scope.cancelled_caught:
+        raise Refused("its input box has changed, so Enter was not pressed", reason="changed")
+    await type_keys(pane, keyboard, b"\r")
 
 
 def small_pastes(text: str) -> list[str]:

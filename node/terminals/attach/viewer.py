@@ -8,6 +8,7 @@ from contextlib import suppress
 import trio
 
 from mesh.base.errors import Unreachable
+from node.base.agents.catalog import agent_of_process
 from node.base.messages.attach import (
     PIECE_BYTES_MAX,
     WINDOW_BYTES,
@@ -34,8 +35,9 @@ from node.base.system.late_keys import (
     steady_ms,
     without_paste_markers,
 )
+from node.base.system.process_table import process_table
+from node.base.system.process_terminal import tty_of
 from node.base.wakeup import Wakeup
-from node.terminals.attach.keys import keys_for
 from node.terminals.attach.pane_options import PaneOptions, Window
 from node.terminals.attach.scrollback import NEAR_ROWS, ROWS_MAX, Scrollback, capture
 from node.terminals.attach.text import feed
@@ -43,6 +45,10 @@ from node.terminals.attach.tmux_client import COLOURS_SINCE, TmuxClient, colour_
 from node.terminals.attach.wire import Wire
 from node.terminals.keystroke_guard import Keyboard
 from node.terminals.tmux import TmuxFailed
+
+MODIFIERS_SINCE = (3, 5)
+"""From this version of tmux on, a program without extended keys gets Shift-Enter as Enter; before, it gets nothing."""
+_SHIFT_ENTER, _ALT_ENTER = b"\x1b[13;2u", b"\x1b\r"
 
 STALL_S = 60.0
 """Time for which a viewer may confirm nothing of a full window; then it is disconnected, and can connect again."""
@@ -60,6 +66,27 @@ EXPIRY_S = 0.1
 """Time between two looks at keys that were written to tmux."""
 FRAMES_MAX = 64
 """Frames of keys that wait for the guard; then the viewer's messages are not read."""
+
+
+async def keys_for(frame: Keys, version: tuple[int, int], tty: str, *, has_agent: bool) -> bytes:
+    """Return the bytes for a frame.
+
+    Claude Code and Codex ask for extended keys in kitty's way, which tmux ignores. Both take Alt-Enter for a new line.
+
+    Args:
+        frame: The viewer's keys.
+        version: Version of tmux.
+        tty: The pane's terminal.
+        has_agent: An agent is known to run there; Codex has no session before its first prompt.
+    """
+    if frame.extended == _SHIFT_ENTER and (has_agent or await trio.to_thread.run_sync(_runs_agent, tty)):
+        return _ALT_ENTER
+    return frame.extended if frame.extended and version >= MODIFIERS_SINCE else frame.data
+
+
+def _runs_agent(tty: str) -> bool:
+    table = process_table()
+    return any(agent_of_process(table, pid) and tty_of(pid) == tty for pid in table.pids())
 
 
 class Viewer:

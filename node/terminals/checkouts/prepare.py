@@ -28,7 +28,7 @@ from node.tasks.worker.setup_script import SETUP_BYTES_MAX, blob_id, setup_comma
 from node.tasks.worker.setup_sources import LIST_TREE, SetupRecord, compare, find_changed_input, forget_reads
 from node.terminals.checkouts.exclude import exclude
 from node.terminals.checkouts.private_repository import MARK
-from node.terminals.checkouts.submodules import COPIED, ON_NO_REMOTE, module_folders
+from node.terminals.checkouts.uncommitted import COPIED, ON_NO_REMOTE, module_folders
 
 PENDING = "hivemesh-pending"
 """File in a work tree's git folder until it is finished; its first line has the steps before the setup script, and

@@ -1,27 +1,46 @@
 """Exchange of git states between the owner's machines: sealed records, and the request to read them anew because
 somebody looks.
+
+Versions that do not know the kind keep 64 records of all unknown kinds together, so one record holds several checkouts,
+and the keys are the numbers from 0.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field
 
 import trio
 
-from mesh.base.codec import Malformed
+from mesh.base.codec import Malformed, decode_untrusted, encode
+from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.ports import Channels, Entry, Incoming, Sealer
 from mesh.records.kinds import CHECKOUT, DAY_MS
 from mesh.replica.replica import Replica
-from node.base.messages.git import LOOK_BYTES_MAX, LOOK_MESSAGES, GitState, Look, Looked
+from node.base.messages.git import (
+    LOOK_BYTES_MAX,
+    LOOK_MESSAGES,
+    PLAIN_BYTES_MAX,
+    TAG_BYTES,
+    TAGS_MAX,
+    Checkout,
+    Checkouts,
+    GitState,
+    Look,
+    Looked,
+)
 from node.base.peers.asking import ask
 from node.base.peers.purposes import PURPOSE_LOOK
 from node.base.peers.serving import request_of
 from node.base.supervisor import Supervisor, contained
-from node.terminals.checkouts.records import unpack_untrusted
+
+RECORDS_MAX = 16
+"""Records with the git states of one machine; other machines show none for the rows that do not fit, ended ones first.
+"""
 
 RENEW_MS = DAY_MS
 """Age from which an unchanged record is published again at the next occasion; it expires after seven days."""
@@ -31,6 +50,37 @@ PROMPT_S = 0.25
 """Longest duration of a machine's last answer with which a look waits for the next one."""
 WATCH_RENEW_S = 20.0
 """Seconds between two requests to a machine during a watch."""
+
+
+def row_tag(row_id: str) -> bytes:
+    """Return the short hash by which a record names a session or a terminal."""
+    return digest(row_id.encode(errors="replace"), size=16, person=b"hivemesh-git")[:TAG_BYTES]
+
+
+def pack(states: Mapping[str, GitState]) -> list[bytes]:
+    """Encode the states of sessions and terminals, given by their ids with the most important first."""
+    by_state: dict[GitState, list[bytes]] = {}
+    for row_id, state in states.items():
+        by_state.setdefault(state, []).append(row_tag(row_id))
+    records: list[tuple[Checkout, ...]] = []
+    for state, tags in by_state.items():
+        for start in range(0, len(tags), TAGS_MAX):
+            checkout = Checkout(state, tuple(sorted(tags[start : start + TAGS_MAX])))
+            if records and len(encode(Checkouts((*records[-1], checkout)))) <= PLAIN_BYTES_MAX:
+                records[-1] += (checkout,)
+            else:
+                records.append((checkout,))
+    return [encode(Checkouts(record)) for record in records[:RECORDS_MAX]]
+
+
+def unpack_untrusted(plain: bytes) -> Iterable[tuple[bytes, GitState]]:
+    """Decode the body of a record into the state of each tag.
+
+    Raises:
+        Malformed: It is no such body.
+    """
+    found = decode_untrusted(Checkouts, plain, bytes_max=PLAIN_BYTES_MAX)
+    return [(tag, checkout.state) for checkout in found.checkouts for tag in checkout.tags]
 
 
 class GitRecords:
@@ -97,22 +147,22 @@ class GitRecords:
                 await changes.receive()
 
 
+@dataclass(slots=True)
 class RemoteLooks:
     """Asks other machines to read their checkouts; each is asked once at a time.
 
-    Args:
+    Attributes:
         channels: Opens channels to them.
         records: Receives their states.
         nursery: Runs the requests, which outlast a look that does not wait for them.
     """
 
-    def __init__(self, channels: Channels, records: GitRecords, nursery: Supervisor) -> None:
-        self._channels = channels
-        self._records = records
-        self._nursery = nursery
-        self._open: dict[NodeId, trio.Event] = {}
-        self._slow: set[NodeId] = set()
-        self._watched_s: dict[NodeId, float] = {}
+    channels: Channels
+    records: GitRecords
+    nursery: Supervisor
+    _open: dict[NodeId, trio.Event] = field(default_factory=dict)
+    _slow: set[NodeId] = field(default_factory=set)
+    _watched_s: dict[NodeId, float] = field(default_factory=dict)
 
     def ask(self, machines: Collection[NodeId], *, watch: bool) -> list[trio.Event]:
         """Send the requests, and return an event for the answer of each machine that was prompt last time."""
@@ -123,18 +173,16 @@ class RemoteLooks:
             if node not in self._open and not (watch and now_s < self._watched_s.get(node, -math.inf) + WATCH_RENEW_S):
                 self._watched_s |= {node: now_s} if watch else {}
                 self._open[node] = trio.Event()
-                self._nursery.start_soon(self._ask, node, Look(watch))
+                self.nursery.start_soon(self._ask, node, Look(watch))
         return [answered for node, answered in self._open.items() if node not in self._slow]
 
     async def _ask(self, node: NodeId, look: Look) -> None:
         started_s = trio.current_time()
         with trio.move_on_after(ANSWER_S), contained("the state of checkouts"), suppress(MeshError):
-            answer = await ask(
-                self._channels, node, PURPOSE_LOOK, LOOK_MESSAGES, look, Looked, bytes_max=LOOK_BYTES_MAX
-            )
+            answer = await ask(self.channels, node, PURPOSE_LOOK, LOOK_MESSAGES, look, Looked, bytes_max=LOOK_BYTES_MAX)
             if answer.record:
                 with trio.move_on_after(2 * PROMPT_S):
-                    await self._records.wait_for(node, answer.record)
+                    await self.records.wait_for(node, answer.record)
         self._slow = self._slow | {node} if trio.current_time() - started_s > PROMPT_S else self._slow - {node}
         self._open.pop(node).set()
 

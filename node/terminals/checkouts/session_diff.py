@@ -5,6 +5,7 @@ the owner.
 from __future__ import annotations
 
 import os
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -19,12 +20,13 @@ from node.base.projects.work_tree import WorkTree
 from node.sessions.watcher import Watcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
-from node.terminals.checkouts.commits import commits_after, commits_since, read_patch
-from node.terminals.checkouts.diff import DIFF_S, cut_diff, read_diff
-from node.terminals.checkouts.ignored import without_ignored
-from node.terminals.checkouts.private_repository import CheckoutGit
+from node.terminals.checkouts.diff import DIFF_OPTIONS, DIFF_S, cut_diff, read_diff, without_ignored
+from node.terminals.checkouts.private_repository import CheckoutGit, PrivateRepository
 from node.terminals.checkouts.status import READ_BYTES_MAX
 from node.terminals.checkouts.task_tree import find_checkout
+
+SEARCHED_MAX = 1_000
+"""Newest commits of a checkout among which those of a session are looked for."""
 
 SHOWN_BYTES_MAX = 100 << 10
 """Bytes of the diff of a session's work tree, and of all its commits; the rest is cut at the end of a line."""
@@ -33,6 +35,43 @@ COMMITS_MAX = 20
 COMMIT_BYTES_MIN = 2 << 10
 """Bytes that a large commit leaves for each of the others."""
 _WITHHELD_NAMED = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """One commit; ``committer`` is an e-mail address."""
+
+    id: str
+    committer: str
+    subject: str
+
+
+async def commits_after(private: PrivateRepository, *limits: str, feed: bytes = b"") -> list[Commit]:
+    """List the commits of HEAD within limits of ``git log``, newest first."""
+    if not private.head:
+        return []
+    options = ("-z", "--topo-order", f"--max-count={SEARCHED_MAX}", "--format=%H%n%ce%n%s")
+    listed = await private.run("log", *options, *limits, private.head, "--", feed=feed)
+    entries = (entry.split("\n", 2) for entry in listed.decode(errors="replace").split("\0"))
+    return [Commit(*fields) for fields in entries if len(fields) == 3]
+
+
+async def commits_since(git: CheckoutGit, private: PrivateRepository, since_ms: int) -> list[Commit]:
+    """List the commits of HEAD since a time, newest first, without other people's that came from a remote."""
+    since = f"--max-age={since_ms // 1000}"
+    commits = await commits_after(private, since)
+    own_address = await git.ask(private.tree.top, "config", "--get", "user.email")
+    if not commits or not own_address:
+        return commits
+    remote_tips = await git.ask(private.tree.top, "rev-parse", "--not", "--remotes")
+    unpushed = set(await commits_after(private, since, "--ignore-missing", "--stdin", feed=remote_tips.encode()))
+    return [commit for commit in commits if commit in unpushed or commit.committer == own_address]
+
+
+async def read_patch(private: PrivateRepository, commit: Commit, renames: str) -> bytes:
+    """Return a commit's changes; for a merge, those against its first parent."""
+    options = ("-1", "-p", renames, "-m", "--first-parent", "--format=", *DIFF_OPTIONS)
+    return await private.run("-c", "core.quotePath=false", "log", *options, commit.id, "--")
 
 
 def _without_secrets(diff: bytes, bytes_max: int = SHOWN_BYTES_MAX) -> tuple[str, bool]:

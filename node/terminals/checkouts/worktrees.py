@@ -36,8 +36,7 @@ from node.terminals.checkouts.exclude import exclude
 from node.terminals.checkouts.include import INCLUDE_FILE, copy_included
 from node.terminals.checkouts.prepare import PENDING, STEPS, prepare_prefix
 from node.terminals.checkouts.private_repository import INFO_BYTES_MAX, CheckoutGit, PrivateRepository
-from node.terminals.checkouts.submodules import is_plain_copy
-from node.terminals.checkouts.uncommitted import Uncommitted, commit_uncommitted, find_uncommitted
+from node.terminals.checkouts.uncommitted import Uncommitted, commit_uncommitted, find_uncommitted, is_plain_copy
 from node.undo.loss import Loss
 from node.undo.store import Copy
 

@@ -33,8 +33,7 @@ from node.inbox.items.open_items import OpenItem, OpenItems, OwnTerminal, Sessio
 from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_executor_process
-from node.terminals.dialogs.choose import choose
-from node.terminals.dialogs.hooked_call import item_of, keys_for, tell_denial
+from node.terminals.dialogs.choose import choose, item_of, keys_for, tell_denial
 from node.terminals.host.drafts_and_background import read_dialog
 from node.terminals.host.server import TmuxServer
 from node.terminals.keystroke_guard import KeyGuard

@@ -1,19 +1,22 @@
-"""Dependencies of the code that moves sessions."""
+"""Dependencies of the code that moves sessions, and the private folder of one transfer."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import tempfile
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused
+from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId
 from node.base.agents.move_files import AgentFolders
 from node.base.git.command import Git
 from node.base.journal.journal import Journal
 from node.base.peers.rights import SPEAK, RightSettings, may
+from node.base.system.remove import remove_folder
 from node.sessions.watcher import Watcher
 from node.tasks.agent.logins import logins_of
 from node.tasks.state.context import TaskContext
@@ -24,6 +27,33 @@ from node.terminals.terminal import Terminal
 
 Tell = Callable[[str], Awaitable[None]]
 """Shows a line to the user who typed the command."""
+
+
+@contextmanager
+def on_disk() -> Iterator[None]:
+    """Turn an error of the disk in the block into one for the user."""
+    try:
+        yield
+    except OSError as error:
+        name = f"{error.filename}: " if isinstance(error.filename, str) else ""
+        raise OurFault(f"{name}{error.strerror or error}", hint="check the disk and the file permissions") from error
+
+
+@asynccontextmanager
+async def open_scratch(parent: Path) -> AsyncIterator[Path]:
+    """Make a folder that is deleted after the block.
+
+    Raises:
+        OurFault: The disk failed, also in the block.
+    """
+    with on_disk():
+        await trio.Path(parent).mkdir(mode=0o700, exist_ok=True)
+        folder = Path(tempfile.mkdtemp(dir=parent))
+        try:
+            yield folder
+        finally:
+            with trio.CancelScope(shield=True):
+                await remove_folder(folder)
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,10 +36,9 @@ from node.tasks.requester.send_pack import write_pack
 from node.terminals.checkouts.copied_from import source_identity
 from node.terminals.host.drafts_and_background import find_unfinished
 from node.terminals.move import state
-from node.terminals.move.context import MoveContext, Tell, sandboxed
+from node.terminals.move.context import MoveContext, Tell, on_disk, open_scratch, sandboxed
 from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import REPLY_S, WORK_S, Exchange, open_exchange
-from node.terminals.move.scratch import on_disk, open_scratch
 from node.terminals.move.session_files import may_travel, written_and_unsent
 from node.terminals.move.snapshots import extended, keep
 from node.terminals.terminal import Terminal

@@ -27,11 +27,10 @@ from node.tasks.agent.logins import login_folder
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.move import state
-from node.terminals.move.context import MoveContext
+from node.terminals.move.context import MoveContext, open_scratch
 from node.terminals.move.receive_tree import TreeReceiver, check_space, check_tree_untrusted, find_base, list_known
 from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import WORK_S, Exchange
-from node.terminals.move.scratch import open_scratch
 from node.terminals.terminal import free_name
 from node.undo.loss import Loss
 

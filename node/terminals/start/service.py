@@ -45,8 +45,7 @@ from node.terminals.host.host import TerminalHost
 from node.terminals.orders import REPLY_S, failure_of
 from node.terminals.rights import TYPE
 from node.terminals.service import Terminals
-from node.terminals.start.offer import read_offer
-from node.terminals.start.recent import recent_uses
+from node.terminals.start.offer import read_offer, recent_uses
 from node.terminals.terminal import error_of
 
 OFFER_S = 10.0

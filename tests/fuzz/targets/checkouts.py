@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from node.base.messages.git import LOOK_BYTES_MAX, LOOK_MESSAGES, GitState, Look, Looked, git_json
-from node.terminals.checkouts.records import pack, unpack_untrusted
+from node.terminals.checkouts.remote import pack, unpack_untrusted
 from node.terminals.checkouts.status import parse_status_untrusted
 from tests.fuzz.target import Target
 
@@ -24,7 +24,7 @@ def _record(data: bytes) -> None:
 
 CHECKOUTS: dict[str, Target] = {
     "node.terminals.checkouts.status.parse_status_untrusted": Target(parse_status_untrusted, (_STATUS,)),
-    "node.terminals.checkouts.records.unpack_untrusted": Target(
+    "node.terminals.checkouts.remote.unpack_untrusted": Target(
         _record, tuple(pack({"a": GitState("main", 1, 0, 2, 3, 0, 1 << 40)}))
     ),
     "mesh.base.codec.Registry.decode_untrusted look": Target(

@@ -2,7 +2,7 @@
 transcripts are written.
 
 These are the tests of ``node.terminals.move.service``, ``node.terminals.move.source``, ``node.terminals.move.target``,
-``node.terminals.move.context``, ``node.terminals.move.remote``, ``node.terminals.move.scratch`` and
+``node.terminals.move.context``, ``node.terminals.move.remote`` and
 ``node.terminals.move.snapshots``, and of ``node.tasks.apply.change`` and ``node.tasks.requester.received_objects``
 without a task.
 """

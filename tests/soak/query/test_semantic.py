@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from node.base.messages.share import AskIndex
-from node.sessions.share.search import search_index
+from node.sessions.share.server import search_index
 from query.semantic.models import Models
 from tests.fakes.onnx import needs_onnx
 from tests.fakes.query_server import index_files, running

@@ -26,9 +26,8 @@ from node.base.messages.search import AskSearch, Counts, SearchEnd
 from node.base.messages.sessions import PARTS_MAX, TIME_MS_MAX
 from node.sessions.conversations import Conversations
 from node.sessions.search import ranking, scan
-from node.sessions.search.prose_lines import ProseLines
 from node.sessions.search.query import HELD_MAX, last_match, line_filter, snippet_of, words_of
-from node.sessions.search.scan import Found, Scanner
+from node.sessions.search.scan import Found, ProseLines, Scanner
 from node.sessions.show.turns import prose_in, redacted_prose
 from node.sessions.transcripts import store
 from node.sessions.transcripts.reader import each_row, zstd

@@ -5,8 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.terminals.attach.send_prompt import as_pasted
-from node.terminals.attach.typist import small_pastes
+from node.terminals.attach.typist import as_pasted, small_pastes
 from node.terminals.picture.input_box import InputBox, find_input_box
 
 

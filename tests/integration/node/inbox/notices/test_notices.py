@@ -15,7 +15,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.link.http_proxy import PLAIN_PROXY, PROXY, Proxy
 from node.base.system.http_client import open_response
 from node.base.system.processes import stat_fields
-from node.inbox.notices import command, content, notices, post
+from node.inbox.notices import content, notices, post
 from tests.fakes.webhook import open_webhook
 from tests.process.nodes import until
 
@@ -101,11 +101,11 @@ async def test_too_many_waiting_notices_are_dropped_and_counted(tmp_path, monkey
 
 async def test_a_command_leaves_no_process_and_has_a_time_limit(tmp_path, monkeypatch):
     environ = {"HOME": str(tmp_path), "PATH": os.defpath}
-    await command.run_command("sleep 600 & echo $! > pid", environ)
+    await notices.run_command("sleep 600 & echo $! > pid", environ)
     await wait(lambda: stat_fields(int((tmp_path / "pid").read_text()))[:1] in ([], [b"Z"]))
-    monkeypatch.setattr(command, "COMMAND_S", 0.01)
+    monkeypatch.setattr(notices, "COMMAND_S", 0.01)
     with pytest.raises(OurFault, match="was killed"):
-        await command.run_command("trap '' TERM; sleep 600", environ)
+        await notices.run_command("trap '' TERM; sleep 600", environ)
 
 
 async def test_no_error_names_the_url_and_no_redirect_is_followed(monkeypatch):

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from node.base.projects.work_tree import WorkTree
-from node.sessions.show.commits import commits_json
+from node.sessions.handlers import commits_json
 from node.terminals.checkouts.diff import read_diff
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.session_diff import SHOWN_BYTES_MAX, _commit_parts

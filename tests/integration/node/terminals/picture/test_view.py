@@ -26,12 +26,12 @@ from node.base.system.late_keys import LATE_MS, steady_ms
 from node.terminals.attach.tmux_client import open_tmux_client
 from node.terminals.keystroke_guard import Keyboard, KeyGuard
 from node.terminals.picture import view as view_module
-from node.terminals.picture.client import open_local, receive_picture
 from node.terminals.picture.output_watch import open_output_watch
 from node.terminals.picture.server import PictureServer
 from node.terminals.picture.styles import plain
 from node.terminals.picture.view import UNTAKEN_MAX, Port, joined
 from node.terminals.rights import SEE, TYPE
+from node.terminals.screen.handlers import open_local, receive_picture
 from node.terminals.terminal import Terminal
 from node.terminals.tmux import Pane, Tmux, TmuxFailed
 from tests.effort import soak_only

@@ -3,8 +3,7 @@
 import sqlite3
 from contextlib import closing
 
-from node.sessions.processes.openers import LOGGED_MS, Openers
-from node.sessions.processes.process_scan import AgentProcess, ProcessLook
+from node.sessions.processes.process_scan import LOGGED_MS, AgentProcess, Openers, ProcessLook
 from node.sessions.processes.terminals import AgentTerminal, assign
 from node.sessions.status.session_list import Candidate
 from node.sessions.status.status_rules import Life

@@ -7,7 +7,7 @@ import json
 
 from node.base.messages.share import AskIndex, Declined
 from node.sessions.share import search_process
-from node.sessions.share.search import search_index
+from node.sessions.share.server import search_index
 
 
 async def test_the_cause_of_a_failure_stays_in_the_log(tmp_path, caplog):

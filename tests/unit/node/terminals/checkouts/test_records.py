@@ -7,7 +7,7 @@ from mesh.base.crypto import SEAL_OVERHEAD_BYTES
 from mesh.records.kinds import UNKNOWN_BODY_BYTES_MAX
 from mesh.records.schemas import SealedBody
 from node.base.messages.git import BRANCH_BYTES_MAX, COUNT_MAX, PLAIN_BYTES_MAX, GitState, git_json
-from node.terminals.checkouts.records import RECORDS_MAX, pack, row_tag, unpack_untrusted
+from node.terminals.checkouts.remote import RECORDS_MAX, pack, row_tag, unpack_untrusted
 
 
 def unpacked(bodies: list[bytes]) -> dict[bytes, GitState]:

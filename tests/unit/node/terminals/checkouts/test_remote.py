@@ -19,8 +19,16 @@ from mesh.records.schemas import SealedBody
 from node.base.messages.git import LOOK_MESSAGES, GitState, Look, Looked
 from node.base.peers.purposes import PURPOSE_LOOK
 from node.base.peers.serving import serve
-from node.terminals.checkouts.records import pack, row_tag
-from node.terminals.checkouts.remote import ANSWER_S, RENEW_MS, WATCH_RENEW_S, GitRecords, RemoteLooks, answer_look
+from node.terminals.checkouts.remote import (
+    ANSWER_S,
+    RENEW_MS,
+    WATCH_RENEW_S,
+    GitRecords,
+    RemoteLooks,
+    answer_look,
+    pack,
+    row_tag,
+)
 from tests.fakes.channels import ALL_MINE, FakeNetwork
 from tests.fakes.replicas import Cast, Node
 

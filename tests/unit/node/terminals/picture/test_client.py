@@ -10,8 +10,8 @@ import pytest
 
 from mesh.base.errors import PeerFault
 from node.base.messages.screen import LINE_BYTES_MAX, SCREEN_MESSAGES, Frame, Line, Lines, ScreenState, Taken
-from node.terminals.picture.client import receive_picture
 from node.terminals.picture.view import Port
+from node.terminals.screen.handlers import receive_picture
 
 FRAME = Frame(ScreenState(80, 24, 0, 0, 0, True, False, "", "x10", False, None, False))
 
