@@ -1,4 +1,4 @@
-"""Choice of a machine and an agent for an action, from what the machines told about themselves."""
+"""Choice of an agent, its model and a machine for an action, from what the machines told about themselves."""
 
 from __future__ import annotations
 
