@@ -8,6 +8,7 @@ import os
 import time
 
 from node.base.agents.registry import hook_of
+from node.base.system.disk import read_end
 from node.hooks.gate.pauses import LIMITS, in_scope, read_brakes, stored_standing, uncounted
 from node.hooks.protocol import COUNT
 
@@ -47,20 +48,12 @@ def wait_written(report: Json, wait_s: float = WRITTEN_S) -> bytes:
     path, until_s = report["transcript"], time.monotonic() + wait_s
     if report["subagent"]:
         path = f"{path.removesuffix('.jsonl')}/subagents/agent-{report['subagent']}.jsonl"
-    while report["call_id"].encode(errors="replace") not in (tail := _tail(path)) and time.monotonic() < until_s:
+    while (
+        report["call_id"].encode(errors="replace") not in (tail := read_end(path, TAIL_BYTES))
+        and time.monotonic() < until_s
+    ):
         time.sleep(LOOK_S)
     return tail
-
-
-def _tail(path: str) -> bytes:
-    try:
-        handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
-        try:
-            return os.pread(handle, TAIL_BYTES, max(0, os.fstat(handle).st_size - TAIL_BYTES))
-        finally:
-            os.close(handle)
-    except (OSError, ValueError):
-        return b""
 
 
 def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Json], project: str | None) -> list[Json]:

@@ -435,9 +435,9 @@ class Hook:
 
             spool_decision(self._home.gate_dir, self._report)
 
-    def _ask(self, taken_s: float, wait_s: float) -> dict[str, Any]:
+    def _ask(self, taken_s: float, wait_s: float, **changes: str) -> dict[str, Any]:
         self._watchdog.stop()
-        return self._node.ask(self._report, taken_s=taken_s, wait_s=wait_s) or {}
+        return self._node.ask(self._report | changes, taken_s=taken_s, wait_s=wait_s) or {}
 
     def _decide(self) -> tuple[str, str]:
         """Ask the gate and add its decision to the report; returns the verdict and its reason."""
@@ -506,13 +506,7 @@ class Hook:
 
     def _consult(self) -> dict[str, Any]:
         """Get the node's context for the model; returns the fields with which it would change the gate's decision."""
-        self._watchdog.stop()
-        reply = (
-            self._node.ask(
-                {**self._report, "name": CONSULT, "reason": self._event}, taken_s=CONSULT_S, wait_s=CONSULT_S
-            )
-            or {}
-        )
+        reply = self._ask(CONSULT_S, CONSULT_S, name=CONSULT, reason=self._event)
         self._context, self._node.reached = text_of(reply, "context"), False
         fields = reply.get("tool_input")
         return {
@@ -532,8 +526,7 @@ class Hook:
 
     def _has_pause_ended(self) -> bool:
         """Wait for the node, which may still be reading the prompt that has begun this turn."""
-        self._watchdog.stop()
-        reply = self._node.ask({**self._report, "name": BEFORE_DENIAL}, taken_s=GATE_S, wait_s=CONSULT_S) or {}
+        reply = self._ask(GATE_S, CONSULT_S, name=BEFORE_DENIAL)
         self._node.reached = False
         return reply.get("verdict") == ASK_AGAIN
 
@@ -555,9 +548,7 @@ class Hook:
         from node.hooks.triggers import triggered
 
         if keys := triggered(read_object(path) or {}, self._event, self._fields):
-            self._watchdog.stop()
-            question = {**self._report, "name": TRIGGERED, "reason": self._event, "text": " ".join(keys)}
-            reply = self._node.ask(question, taken_s=LESSONS_S, wait_s=GATE_S) or {}
+            reply = self._ask(LESSONS_S, GATE_S, name=TRIGGERED, reason=self._event, text=" ".join(keys))
             self._context, self._node.reached = f"{self._context}\n\n{text_of(reply, 'context')}".strip(), False
 
     def _has_open_calls(self) -> bool:

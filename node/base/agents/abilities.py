@@ -36,7 +36,7 @@ def abilities_of(agent: Agent) -> dict[str, bool]:
         "terminal": agent.terminal,
         "delegate": agent.task,
         "jobs": agent.works_in_jobs,
-        "move": agent.terminal and agent.terminal.movable(()) is not None,
+        "move": agent.terminal and agent.terminal.can_move,
         "quota": agent.extras and agent.extras.quota,
         **dict.fromkeys(("gate", "undo", "pause", "claims", "mail"), hook),
         "end_turn": agent.pause_ends_turn,

@@ -3,6 +3,8 @@
 An agent in a task never loads settings from the tree. The requester collects what the agent would load at home, and the
 worker installs a checked copy as the user's files in the task's home. Each agent's folder has both halves, as
 ``collect.py`` and ``install.py``.
+
+Secrets in files that do not travel with the tree stay at home.
 """
 
 from __future__ import annotations
@@ -17,8 +19,8 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 from typing import Any, Protocol
 
+from mesh.base.known_secrets import ANY_TOKEN
 from mesh.base.text import decode
-from node.base.agents.config_secrets import has_secret, without_tokens
 from node.base.agents.denials import Pairs
 from node.base.messages.agent_config import (
     CONFIG_FILES_MAX,
@@ -35,6 +37,9 @@ ANSWERING_EVENT = "PermissionRequest"
 """Event whose hooks are never carried: they could answer a prompt that a rule or a dangerous call has caused."""
 PERSONAL = "your personal files"
 _PLUGIN_MARKS = (".claude-plugin", ".codex-plugin")
+_SECRET = ANY_TOKEN + r"|-----BEGIN [A-Z ]{0,30}PRIVATE KEY-----(?:[A-Za-z0-9+/=\s]|\\n){40,}"
+_URL_PASSWORD = r"://[^/\s:@]{0,200}:[^/\s@$]{1,200}@"
+_SECRET_NAME = r"(?i)token|passw|secret|key$|auth|cookie|credential"
 
 
 class Unusable(Exception):
@@ -430,3 +435,17 @@ def folders_down_to(folder: str) -> list[str]:
     """List a folder and those above it, beginning with the outermost."""
     path = PurePosixPath(folder)
     return [str(one) for one in (*reversed(path.parents), path)]
+
+
+def without_tokens(data: bytes) -> bytes:
+    """Replace the tokens and private keys in a text file; other files stay as they are."""
+    return data if b"\0" in data else re.sub(_SECRET.encode(), b"<secret>", data)
+
+
+def has_secret(entry: Any) -> bool:
+    """Check a permission, a hook or an MCP server for a secret that is written out, and not taken from a variable."""
+    if re.search(f"{_SECRET}|{_URL_PASSWORD}", str(entry)):
+        return True
+    tables = [entry.get(key) for key in ("env", "headers", "http_headers")] if isinstance(entry, dict) else []
+    pairs = (pair for one in tables if isinstance(one, dict) for pair in one.items())
+    return any(value and "${" not in str(value) and re.search(_SECRET_NAME, name) for name, value in pairs)

@@ -10,7 +10,7 @@ import os
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from typing import Any, Literal
+    from typing import Literal
 
     from node.base.agents.parts.extras import ExtrasPart
     from node.base.agents.parts.hook import HookPart
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from node.base.agents.parts.terminal import TerminalPart
 
     PartName = Literal["hook", "plugin", "prompts", "sessions", "task", "terminal", "extras"]
+
+_PARTS = ("hook", "plugin", "prompts", "sessions", "task", "terminal", "extras")
 
 
 class Agent:
@@ -91,8 +93,23 @@ class Agent:
     works_in_jobs: bool = False
     """It takes steps of jobs, leads them and distils lessons; its part ``task`` is a ``JobPart``."""
 
+    # The parts; each is imported at its first use, and is None if the agent has none.
+    hook: HookPart | None
+    """Translates the agent's events and tool calls, and the replies to them."""
+    plugin: PluginPart | None
+    """Gives the files that make the agent start HiveMesh's hook."""
+    prompts: PromptsPart | None
+    """Answers the dialogs for which the agent's hook cannot wait."""
+    sessions: SessionsPart | None
+    """Finds and reads the agent's sessions."""
+    task: TaskPart | None
+    """Runs the agent as a delegated task."""
+    terminal: TerminalPart | None
+    """Starts the agent in a terminal, and reads its screen."""
+    extras: ExtrasPart | None
+    """Reads the agent's quota, notes and skills."""
+
     def __init__(self) -> None:
-        self._parts: dict[str, Any] = {}
         self._present: dict[str, bool] = {}
 
     def default_folder(self, environ: Mapping[str, str]) -> str:
@@ -108,16 +125,20 @@ class Agent:
             self._present[part] = os.path.exists(f"{os.path.dirname(__file__)}/{self.name}/{part}.py")
         return self._present[part]
 
-    def _load(self, part: PartName) -> Any:
-        if part not in self._parts:
+    if not TYPE_CHECKING:  # Else the type checker would accept any attribute.
+
+        def __getattr__(self, part: str) -> object:
+            if part not in _PARTS:
+                raise AttributeError(part)
             module = f"node.base.agents.{self.name}.{part}"
             try:  # Not by `has`: in a sandbox the modules come from a bundle, and are no files.
-                self._parts[part] = __import__(module, fromlist=["PART"]).PART
+                found = __import__(module, fromlist=["PART"]).PART
             except ModuleNotFoundError as error:
                 if error.name != module:
                     raise
-                self._parts[part] = None
-        return self._parts[part]
+                found = None
+            setattr(self, part, found)
+            return found
 
     @property
     def pause_ends_turn(self) -> Literal["hook", "server", ""]:
@@ -125,45 +146,3 @@ class Agent:
         if self.hook and self.hook.can("PreToolUse", "end_turn"):
             return "hook"
         return "server" if self.sessions and self.sessions.interrupts else ""
-
-    @property
-    def hook(self) -> HookPart | None:
-        """Translates the agent's events and tool calls, and the replies to them."""
-        part: HookPart | None = self._load("hook")
-        return part
-
-    @property
-    def plugin(self) -> PluginPart | None:
-        """Gives the files that make the agent start HiveMesh's hook."""
-        part: PluginPart | None = self._load("plugin")
-        return part
-
-    @property
-    def prompts(self) -> PromptsPart | None:
-        """Answers the dialogs for which the agent's hook cannot wait."""
-        part: PromptsPart | None = self._load("prompts")
-        return part
-
-    @property
-    def sessions(self) -> SessionsPart | None:
-        """Finds and reads the agent's sessions."""
-        part: SessionsPart | None = self._load("sessions")
-        return part
-
-    @property
-    def task(self) -> TaskPart | None:
-        """Runs the agent as a delegated task."""
-        part: TaskPart | None = self._load("task")
-        return part
-
-    @property
-    def terminal(self) -> TerminalPart | None:
-        """Starts the agent in a terminal, and reads its screen."""
-        part: TerminalPart | None = self._load("terminal")
-        return part
-
-    @property
-    def extras(self) -> ExtrasPart | None:
-        """Reads the agent's quota, notes and skills."""
-        part: ExtrasPart | None = self._load("extras")
-        return part

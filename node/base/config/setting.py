@@ -230,11 +230,8 @@ def _check_places(setting: Setting, raw: object) -> Value | None:
 
 
 def _check_policy(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > LINES_MAX:
-        return None
-    found = [read_line(text).text for text in texts if isinstance(text, str)]
-    return list(found) if len(found) == len(texts) else None
+    texts = _texts(raw, LINES_MAX)
+    return None if texts is None else [read_line(text).text for text in texts]
 
 
 def _check_rules(setting: Setting, raw: object) -> Value | None:
@@ -246,15 +243,11 @@ def _check_rules(setting: Setting, raw: object) -> Value | None:
 
 
 def _check_variables(setting: Setting, raw: object) -> Value | None:
-    texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > VARIABLES_MAX:
-        return None
-    for text in texts:
-        if not isinstance(text, str):
-            return None
+    texts = _texts(raw, VARIABLES_MAX)
+    for text in texts or ():
         if why := why_never_sent(text):
             raise Usage(f"{setting.key} cannot contain {text[:64]!r}: {why}")
-    return list(texts)
+    return texts
 
 
 def _check_machines(setting: Setting, raw: object) -> Value | None:

@@ -9,7 +9,7 @@ import difflib
 import os
 import socket
 from collections.abc import Mapping
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from mesh.base.errors import Usage
@@ -1086,7 +1086,6 @@ def _with_types(
     typed["agent_folders"] = {agent.name: typed.pop(_BY_KEY[key].field) for key, agent in _FOLDER_KEYS.items()}
     typed["agent_programs"] = {agent.name: typed.pop(_BY_KEY[key].field) for key, agent in _PROGRAM_KEYS.items()}
     typed["models"] = {key: value for key, value in values.items() if key.startswith("models.")}
-    assert set(typed) | {"warnings", "stated", "shared_rules"} == {field.name for field in fields(Settings)}
     return Settings(**typed, warnings=warnings, stated=stated)  # type: ignore[arg-type]
 
 
@@ -1167,9 +1166,9 @@ def unset_setting(home: Home, key: str) -> Value | None:
     return default
 
 
-def default_settings(home: Home, environ: Mapping[str, str]) -> Settings:
+def default_settings(home: Home, environ: Mapping[str, str], overrides: Mapping[str, Value] | None = None) -> Settings:
     """Return the settings of a home without its file."""
-    return load_settings(Home(os.devnull, home.data_dir, home.log_dir, one_folder=home.one_folder), environ)
+    return load_settings(Home(os.devnull, home.data_dir, home.log_dir, one_folder=home.one_folder), environ, overrides)
 
 
 def add_to_setting(home: Home, key: str, text: str, before: int | None = None) -> Value:

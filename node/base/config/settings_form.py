@@ -4,7 +4,6 @@ on the file.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
@@ -14,7 +13,7 @@ from node.base.config.gate_rules import masked
 from node.base.config.live import LIVE_KEYS
 from node.base.config.lost_settings import remember_settings
 from node.base.config.setting import LISTS, Setting, check_value
-from node.base.config.settings import SETTINGS, how_to_fix, load_settings, setting_of, value_of
+from node.base.config.settings import SETTINGS, default_settings, how_to_fix, setting_of, value_of
 from node.base.home.paths import Home
 
 SHOWN_CHARS_MAX = 200
@@ -60,7 +59,7 @@ def read_form(home: Home, environ: Mapping[str, str]) -> Form:
                 + (f"the node cannot start until you fix it: {how_to_fix(key)}" if one.stops else "the default is used")
             )
     # No settings file can be read below /dev/null; the values of the real one are passed as overrides.
-    settings = load_settings(Home(os.devnull, home.data_dir, home.log_dir, one_folder=home.one_folder), environ, good)
+    settings = default_settings(home, environ, good)
     rows = [
         {
             "key": one.key,

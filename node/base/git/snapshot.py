@@ -366,9 +366,9 @@ class _Stage:
             warnings=self._warnings,
         )
 
-    async def _update_index(self, paths: Collection[bytes], *options: str) -> None:
+    async def _update_index(self, paths: Collection[bytes], *options: str, config: Mapping[str, str] = {}) -> None:
         if paths:
-            await self._run("update-index", "-z", *options, "--stdin", feed=b"\0".join(paths) + b"\0")
+            await self._run("update-index", "-z", *options, "--stdin", feed=b"\0".join(paths) + b"\0", config=config)
 
     async def _store_files(self, paths: Collection[bytes], *options: str) -> None:
         """Stage files as they are on disk."""
@@ -376,9 +376,7 @@ class _Stage:
             return
         as_they_are = await trio.to_thread.run_sync(find_uncompressed, self._repository.top, paths)
         await self._update_index([path for path in paths if path not in as_they_are], *options)
-        if as_they_are:
-            feed = b"\0".join(as_they_are) + b"\0"
-            await self._run("update-index", "-z", *options, "--stdin", feed=feed, config=NO_COMPRESSION)
+        await self._update_index(as_they_are, *options, config=NO_COMPRESSION)
 
     async def prepare(self) -> None:
         """Copy the index, or fill one from the commit, and find the submodules."""

@@ -6,6 +6,7 @@ import json
 import os
 
 from node.base.home.paths import read_note
+from node.base.system.disk import read_end
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ def read_last_run(home: Home, *, is_running: bool = False) -> LastRun | None:
 def _without_last_words(home: Home, pid: str) -> LastRun:
     """Tell a crash of the interpreter from a kill, by the stacks that a process has left."""
     path = home.log_file.with_name(STACKS_FILE)
-    _, has_run, rest = _read_end(path).decode(errors="replace").rpartition(f"{STARTING}{pid}\n")
+    _, has_run, rest = read_end(path, END_BYTES_MAX).decode(errors="replace").rpartition(f"{STARTING}{pid}\n")
     stacks = rest.partition(STARTING)[0].strip() if has_run else ""
     if stacks.startswith("Fatal Python error: "):
         return LastRun("crashed", f"crashed: {stacks.splitlines()[0].removeprefix('Fatal Python error: ')}", path)
@@ -84,17 +85,8 @@ def _without_last_words(home: Home, pid: str) -> LastRun:
     return LastRun("killed", "was killed, or this machine was restarted", home.log_file)
 
 
-def _read_end(path: Path) -> bytes:
-    try:
-        with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
-            file.seek(max(0, os.fstat(file.fileno()).st_size - END_BYTES_MAX))
-            return file.read(END_BYTES_MAX)
-    except OSError:
-        return b""
-
-
 def _lines_backwards(log_file: Path) -> Iterator[tuple[str, str]]:
-    for line in reversed(_read_end(log_file).splitlines()):
+    for line in reversed(read_end(log_file, END_BYTES_MAX).splitlines()):
         try:
             found = json.loads(line)
             yield str(found["text"]), str(found.get("error", ""))

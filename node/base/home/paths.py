@@ -23,6 +23,28 @@ TOKEN_FILE, EXPORTS_FOLDER = "claude.token", "claude-changes"
 """In the data folder: a delegated agent's stored login, and the record of changes to an agent's own files."""
 
 
+class _DataName:
+    """An attribute of ``Home``: a path in the data folder, as text. Hooks use these, and so need no ``pathlib``."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, home: Home, _: type) -> str:
+        return os.path.join(home.data_dir, self._name)
+
+
+class _DataPath:
+    """An attribute of ``Home``: a path in the data folder."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, home: Home, _: type) -> Path:
+        from pathlib import Path
+
+        return Path(home.data_dir, self._name)
+
+
 class Home:
     """Folders and files of one node.
 
@@ -37,6 +59,73 @@ class Home:
 
     __slots__ = ("config_dir", "data_dir", "log_dir", "one_folder")
 
+    identity_dir = _DataPath("identity")
+    """Folder of the node's keys."""
+    mesh_db = _DataPath("mesh.db")
+    """Database of the mesh's records."""
+    hive_db = _DataPath("hive.db")
+    """Database of the hive's lessons."""
+    tasks_db = _DataPath("tasks.db")
+    """Database of tasks, requested and executed."""
+    sessions_db = _DataPath("sessions.db")
+    """Database of the agents' sessions and read positions in their transcripts."""
+    journal_db = _DataPath("journal.db")
+    """Database of the journal."""
+    agent_token_file = _DataName(TOKEN_FILE)
+    """The token with which delegated Claude Code logs in; not among the keys, which a join replaces."""
+    idle_file = _DataName("idle.json")
+    """The task file for the user's absences, and its state."""
+    ssh_routes_file = _DataName("ssh.json")
+    """The ssh logins by which this machine reaches others, while there are some."""
+    claims_file = _DataName("gate/claims.json")
+    """The soft claims of this machine, while there are some."""
+    handoffs_dir = _DataName("handoffs")
+    """The last hand-over of each project, and the changes that sessions made for jobs."""
+    work_file = _DataName("gate/work.json")
+    """The work that agents have submitted by their tool."""
+    roles_file = _DataName("gate/roles.json")
+    """The roles of this machine's sessions and folders."""
+    keeper_db = _DataPath("keeper.db")
+    """Database of exclusive claims and their keepers."""
+    mail_db = _DataPath("mail.db")
+    """Database of the mail between sessions."""
+    mail_dir = _DataPath("mail")
+    """Folder of the whole texts of long mail."""
+    gate_dir = _DataName("gate")
+    """Folder of the files from which the hook decides; a text, because the hook does not load ``pathlib``."""
+    undo_dir = _DataName("undo")
+    """Folder of the work that was set aside; a text, as ``gate_dir``."""
+    notices_file = _DataName("notices.json")
+    """File of the notices that were sent."""
+    grants_db = _DataPath("grants.db")
+    """Database of outsiders' grants, their use and the audit log."""
+    index_dir = _DataPath("index")
+    """Folder of the search indexes, one file for each project."""
+    tasks_dir = _DataPath("tasks")
+    """Folder of the tasks, one subfolder for each."""
+    repos_dir = _DataPath("repos")
+    """Folder of bare git repositories, by owner; no task can write to them."""
+    run_dir = _DataPath("run")
+    """Folder of the lock and of files that exist only while the node runs.
+
+    It is in the data folder and not in the login session's runtime folder, because the lock must protect the data
+    whatever the environment is, and a node continues to run after logout.
+    """
+    api_file = _DataPath("run/api.json")
+    """File with the address of the HTTP interface."""
+    api_token_file = _DataPath("run/api.token")
+    """File with the access token of the HTTP interface."""
+    chosen_token_file = _DataPath("run/api.chosen")
+    """File by which ``up`` hands the node a token that the user has chosen."""
+    dashboard_file = _DataPath("run/dashboard.html")
+    """File that leads a browser to the page, with a single-use code."""
+    tokens_dir = _DataPath("tokens")
+    """Folder of the hashes of those tokens of the HTTP interface that outlast the node's process."""
+    phone_dir = _DataPath("phone")
+    """Folder of the addresses and certificates for phones without a VPN."""
+    forwarded_ports_file = _DataPath("forwarded-ports.json")
+    """On a relay, the public port that each member has for its phones."""
+
     def __init__(self, config_dir: str, data_dir: str, log_dir: str, *, one_folder: bool) -> None:
         self.config_dir = config_dir
         self.data_dir = data_dir
@@ -48,47 +137,12 @@ class Home:
         data_dir = os.path.realpath(self.data_dir) if os.path.islink(self.data_dir) else self.data_dir
         return Home(self.config_dir, data_dir, self.log_dir, one_folder=self.one_folder)
 
-    def _data(self, *names: str) -> Path:
-        from pathlib import Path
-
-        return Path(self.data_dir, *names)
-
     @property
     def config_file(self) -> Path:
         """The settings file ``config.toml``."""
         from pathlib import Path
 
         return Path(self.config_dir, "config.toml")
-
-    @property
-    def identity_dir(self) -> Path:
-        """Folder of the node's keys."""
-        return self._data("identity")
-
-    @property
-    def mesh_db(self) -> Path:
-        """Database of the mesh's records."""
-        return self._data("mesh.db")
-
-    @property
-    def hive_db(self) -> Path:
-        """Database of the hive's lessons."""
-        return self._data("hive.db")
-
-    @property
-    def tasks_db(self) -> Path:
-        """Database of tasks, requested and executed."""
-        return self._data("tasks.db")
-
-    @property
-    def sessions_db(self) -> Path:
-        """Database of the agents' sessions and read positions in their transcripts."""
-        return self._data("sessions.db")
-
-    @property
-    def journal_db(self) -> Path:
-        """Database of the journal."""
-        return self._data("journal.db")
 
     @property
     def prices_file(self) -> Path:
@@ -99,91 +153,6 @@ class Home:
     def profiles_file(self) -> Path:
         """The profiles of repositories."""
         return self.config_file.with_name("profiles.json")
-
-    @property
-    def agent_token_file(self) -> str:
-        """The token with which delegated Claude Code logs in; not among the keys, which a join replaces."""
-        return os.path.join(self.data_dir, TOKEN_FILE)
-
-    @property
-    def idle_file(self) -> str:
-        """The task file for the user's absences, and its state."""
-        return os.path.join(self.data_dir, "idle.json")
-
-    @property
-    def ssh_routes_file(self) -> str:
-        """The ssh logins by which this machine reaches others, while there are some."""
-        return os.path.join(self.data_dir, "ssh.json")
-
-    @property
-    def claims_file(self) -> str:
-        """The soft claims of this machine, while there are some."""
-        return os.path.join(self.gate_dir, "claims.json")
-
-    @property
-    def handoffs_dir(self) -> str:
-        """The last hand-over of each project, and the changes that sessions made for jobs."""
-        return os.path.join(self.data_dir, "handoffs")
-
-    @property
-    def work_file(self) -> str:
-        """The work that agents have submitted by their tool."""
-        return os.path.join(self.gate_dir, "work.json")
-
-    @property
-    def roles_file(self) -> str:
-        """The roles of this machine's sessions and folders."""
-        return os.path.join(self.gate_dir, "roles.json")
-
-    @property
-    def keeper_db(self) -> Path:
-        """Database of exclusive claims and their keepers."""
-        return self._data("keeper.db")
-
-    @property
-    def mail_db(self) -> Path:
-        """Database of the mail between sessions."""
-        return self._data("mail.db")
-
-    @property
-    def mail_dir(self) -> Path:
-        """Folder of the whole texts of long mail."""
-        return self._data("mail")
-
-    @property
-    def gate_dir(self) -> str:
-        """Folder of the files from which the hook decides; a text, because the hook does not load ``pathlib``."""
-        return os.path.join(self.data_dir, "gate")
-
-    @property
-    def undo_dir(self) -> str:
-        """Folder of the work that was set aside; a text, as ``gate_dir``."""
-        return os.path.join(self.data_dir, "undo")
-
-    @property
-    def notices_file(self) -> str:
-        """File of the notices that were sent."""
-        return os.path.join(self.data_dir, "notices.json")
-
-    @property
-    def grants_db(self) -> Path:
-        """Database of outsiders' grants, their use and the audit log."""
-        return self._data("grants.db")
-
-    @property
-    def index_dir(self) -> Path:
-        """Folder of the search indexes, one file for each project."""
-        return self._data("index")
-
-    @property
-    def tasks_dir(self) -> Path:
-        """Folder of the tasks, one subfolder for each."""
-        return self._data("tasks")
-
-    @property
-    def repos_dir(self) -> Path:
-        """Folder of bare git repositories, by owner; no task can write to them."""
-        return self._data("repos")
 
     @property
     def log_file(self) -> Path:
@@ -198,50 +167,6 @@ class Home:
         from pathlib import Path
 
         return Path(os.path.dirname(self.log_dir), "hivemesh.mark")
-
-    @property
-    def run_dir(self) -> Path:
-        """Folder of the lock and of files that exist only while the node runs.
-
-        It is in the data folder and not in the login session's runtime folder, because the lock must protect the data
-        whatever the environment is, and a node continues to run after logout.
-        """
-        return self._data("run")
-
-    @property
-    def api_file(self) -> Path:
-        """File with the address of the HTTP interface."""
-        return self._data("run", "api.json")
-
-    @property
-    def api_token_file(self) -> Path:
-        """File with the access token of the HTTP interface."""
-        return self._data("run", "api.token")
-
-    @property
-    def chosen_token_file(self) -> Path:
-        """File by which ``up`` hands the node a token that the user has chosen."""
-        return self._data("run", "api.chosen")
-
-    @property
-    def dashboard_file(self) -> Path:
-        """File that leads a browser to the page, with a single-use code."""
-        return self._data("run", "dashboard.html")
-
-    @property
-    def tokens_dir(self) -> Path:
-        """Folder of the hashes of those tokens of the HTTP interface that outlast the node's process."""
-        return self._data("tokens")
-
-    @property
-    def phone_dir(self) -> Path:
-        """Folder of the addresses and certificates for phones without a VPN."""
-        return self._data("phone")
-
-    @property
-    def forwarded_ports_file(self) -> Path:
-        """On a relay, the public port that each member has for its phones."""
-        return self._data("forwarded-ports.json")
 
 
 def mac_folders(own: str) -> tuple[str, str]:

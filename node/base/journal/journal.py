@@ -109,10 +109,10 @@ class Journal:
         """
         await self.flush()
         read = self._database.read
-        last, first = read(store.last_number), read(partial(store.first_number_since, since_ms=since_ms))
+        last, first = read(store.last_number), read(store.first_number_since, since_ms)
         number = last if first is None else first - 1
         while follow or number < last:
-            if page := read(partial(store.read_after, number=number, limit=PAGE_ROWS)):
+            if page := read(store.read_after, number, PAGE_ROWS):
                 number = page[-1].number
                 await send([entry for entry in page if entry.number > last or entry.at_ms >= since_ms])
             elif follow:

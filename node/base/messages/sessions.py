@@ -35,6 +35,10 @@ NAME_BYTES_MAX = 128
 TIME_MS_MAX = (1 << 47) - 1
 """Latest time in a message; a later one is sent as unknown."""
 
+_Agent = Annotated[str, Size(1, 32)]
+_Session = Annotated[str, Size(1, 128)]
+_Time = Annotated[int, Range(0, TIME_MS_MAX)]
+
 
 @dataclass(frozen=True, slots=True)
 class AskRecent:
@@ -45,8 +49,8 @@ class AskRecent:
         session: Id of the session.
     """
 
-    agent: Annotated[str, Size(1, 32)]
-    session: Annotated[str, Size(1, 128)]
+    agent: _Agent
+    session: _Session
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +63,7 @@ class RecentEvent:
         text: One line without secrets.
     """
 
-    at_ms: Annotated[int, Range(0, TIME_MS_MAX)] | None
+    at_ms: _Time | None
     kind: Annotated[str, Size(1, 32)]
     text: Annotated[str, Size(0, EVENT_BYTES_MAX)]
 
@@ -80,8 +84,8 @@ class AskTurns:
         output_of: Id of a call. The answer is then that call's part, repeated with each piece of its whole result.
     """
 
-    agent: Annotated[str, Size(1, 32)]
-    session: Annotated[str, Size(1, 128)]
+    agent: _Agent
+    session: _Session
     subagent: Annotated[str, Size(0, NAME_BYTES_MAX)]
     count: Annotated[int, Range(1, PARTS_MAX)]
     output_of: Annotated[str, Size(0, NAME_BYTES_MAX)] = added_later("")
@@ -115,7 +119,7 @@ class TurnPart:
     first: bool
     role: Annotated[str, Size(1, 16)]
     state: Annotated[str, Size(1, 16)]
-    at_ms: Annotated[int, Range(0, TIME_MS_MAX)] | None
+    at_ms: _Time | None
     kind: Annotated[str, Size(1, 16)]
     text: Annotated[str, Size(0, PROSE_BYTES_MAX)]
     tool: Annotated[str, Size(0, NAME_BYTES_MAX)] | None = None
@@ -133,8 +137,8 @@ class TurnPart:
 class AskState:
     """Request for the state of a session at this moment, which its record may not show yet."""
 
-    agent: Annotated[str, Size(1, 32)]
-    session: Annotated[str, Size(1, 128)]
+    agent: _Agent
+    session: _Session
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,8 +158,8 @@ class PresentState:
 class AskDiff:
     """Request for the commits and the uncommitted changes in a session's work tree."""
 
-    agent: Annotated[str, Size(1, 32)]
-    session: Annotated[str, Size(1, 128)]
+    agent: _Agent
+    session: _Session
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,11 +186,11 @@ class AskKnown:
 class KnownSession:
     """A session whose transcript a machine has read, without secrets."""
 
-    agent: Annotated[str, Size(1, 32)]
+    agent: _Agent
     session: Annotated[str, Size(1, 256)]
     project: Annotated[str, Size(0, 64)] | None
     title: Annotated[str, Size(0, 120)] | None
-    last_ms: Annotated[int, Range(0, TIME_MS_MAX)]
+    last_ms: _Time
     repository: Annotated[str, Size(0, 64)] = added_later("")
 
 

@@ -181,7 +181,7 @@ class TaskSpec:
     kind: Annotated[int, Range(1, 255)]
     argv: Annotated[tuple[Annotated[bytes, Size(0, ARGV_BYTES_MAX)], ...], Count(ARGUMENTS_MAX)]
     project: Annotated[str, Size(0, 64)]
-    repository: Annotated[bytes, Size(16, 16)] | None
+    repository: Id | None
     tree: Annotated[str, Size(40, 64)] | None
     timeout_s: Annotated[int, Range(1, TIMEOUT_S_MAX)]
     env: Annotated[tuple[VariableName, ...], Count(VARIABLES_MAX)] = ()
@@ -492,8 +492,8 @@ class WaitingBody:
     kind: Annotated[str, Size(1, 16)]
     request: Id
     session: Annotated[str, Size(1, 64)] | None
-    task: Annotated[bytes, Size(16, 16)] | None
-    requester: Annotated[bytes, Size(16, 16)] | None
+    task: Id | None
+    requester: Id | None
     what: Annotated[str, Size(0, WHAT_BYTES_MAX)]
     command: Annotated[str, Size(0, SHOWN_BYTES_MAX)]
     complete: bool
@@ -526,7 +526,7 @@ class AskCapacity:
     """
 
     kind: Annotated[int, Range(1, 255)]
-    repository: Annotated[bytes, Size(16, 16)] | None
+    repository: Id | None
     timeout_s: Annotated[int, Range(1, TIMEOUT_S_MAX)]
     project: Annotated[str, Size(0, 64)] = ""
     agent: Word = ""

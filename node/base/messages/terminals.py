@@ -91,7 +91,7 @@ class TerminalOrder:
         force: Remove it although it has work that is stored nowhere else.
     """
 
-    terminal: Annotated[bytes, Size(16, 16)]
+    terminal: _Id
     act: Annotated[str, Size(1, 16)]
     name: Name = ""
     worktree: bool = False

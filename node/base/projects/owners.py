@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 
 from node.base.config.project_names import NAMELESS, names_of
-from node.base.projects.identity import differs, identify, is_same, quick_identity
+from node.base.projects.identity import differs, identify, is_same, joined, quick_identity
 from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 from node.base.storage.checksummed import digest, read_object, write_object
 from node.base.system.disk import Descriptor, lock_folder
@@ -58,7 +58,7 @@ class Name:
         found: dict[str, str] = {}
         for folder, identity in self.seen.items():
             first = next((one for one in found if is_same(found[one], identity)), folder)
-            found[first] = " ".join(dict.fromkeys(f"{found.get(first, '')} {identity}".split()))
+            found[first] = joined(found.get(first, ""), identity)
         return found
 
     def is_for(self, subject: str, identity: str) -> bool:

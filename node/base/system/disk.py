@@ -45,6 +45,15 @@ def read_start(path: str, bytes_max: int) -> bytes | None:
         return None
 
 
+def read_end(path: AnyPath, bytes_max: int) -> bytes:
+    """Read the last bytes of a file without ever blocking; empty if it cannot be read."""
+    try:
+        with Descriptor(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)) as handle:
+            return os.pread(handle, bytes_max, max(0, os.fstat(handle).st_size - bytes_max))
+    except (OSError, ValueError):
+        return b""
+
+
 def replace_file(
     path: AnyPath,
     data: bytes | Iterable[bytes],

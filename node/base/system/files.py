@@ -94,13 +94,16 @@ def open_plain(path: str | os.PathLike[str], *, follow: bool = False) -> int | N
     return None
 
 
-def read_plain(path: str | os.PathLike[str], bytes_max: int, *, follow: bool = False) -> bytes | None:
+def read_plain(
+    path: str | os.PathLike[str], bytes_max: int, *, follow: bool = False, at_end: bool = False
+) -> bytes | None:
     """Read the start of a plain file.
 
     Args:
         path: Anything that may stand in a folder.
         bytes_max: Read so much at most.
         follow: Whether a link under that very name is followed.
+        at_end: Read its end instead.
 
     Returns:
         The bytes, or None where there is no plain file that may be read.
@@ -109,7 +112,8 @@ def read_plain(path: str | os.PathLike[str], bytes_max: int, *, follow: bool = F
     if handle is None:
         return None
     try:
-        return os.pread(handle, bytes_max, 0)
+        start = max(0, os.fstat(handle).st_size - bytes_max) if at_end else 0
+        return os.pread(handle, bytes_max, start)
     except OSError:
         return None
     finally:

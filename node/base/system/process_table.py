@@ -10,7 +10,7 @@ import os
 import stat
 import time
 from contextlib import suppress
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from node.base.system import processes
 from node.base.system.processes import LINUX, parents, stat_fields
@@ -42,38 +42,6 @@ class ProcessFacts(NamedTuple):
     cpu_s: float
     in_terminal: bool = False
     started_ms: int = 0
-
-
-class ProcessTable(Protocol):
-    """Reads facts about processes; a process that has ended or belongs to another user has none."""
-
-    def pids(self) -> list[int]:
-        """List all process ids."""
-        ...
-
-    def facts(self, pid: int) -> ProcessFacts | None:
-        """Read a process; None if it has ended, also if its parent has not collected it yet."""
-        ...
-
-    def name(self, pid: int) -> str:
-        """Read the program's name; empty if the process has ended."""
-        ...
-
-    def command(self, pid: int) -> tuple[list[str], str]:
-        """Read a process's arguments and its working folder; empty if they cannot be read."""
-        ...
-
-    def children(self, pid: int) -> list[int]:
-        """List the ids of a process's children."""
-        ...
-
-    def variable(self, pid: int, name: str) -> str:
-        """Read one environment variable of a process; empty if it is not set or cannot be read."""
-        ...
-
-    def open_files(self, pid: int, *, only_writable: bool = False) -> list[str]:
-        """List the paths of open files; empty if they cannot be read. A file of unknown mode counts as writable."""
-        ...
 
 
 class LinuxProcesses:
@@ -218,6 +186,10 @@ class OtherProcesses:
         except self._psutil.Error:
             return []
         return [file.path for file in files if not only_writable or getattr(file, "mode", None) != "r"]
+
+
+ProcessTable = LinuxProcesses | OtherProcesses
+"""Reads facts about processes; a process that has ended or belongs to another user has none."""
 
 
 def process_table() -> ProcessTable:

@@ -329,17 +329,17 @@ class Call:
             return self._read_files(tool, fields, folder)
         if name not in _HARMLESS or _text(fields, "url").startswith("file:"):
             self.unknown_tools.append((tool, fields, folder))
-        for path in filter(None, [_text(fields, "file_path", "path"), *_texts(fields, "paths")]):
+        for path in filter(None, [_text(fields, "file_path", "path"), *texts_in(fields.get("paths"))]):
             self._add(NAMES, joined(folder, path), None)
         if name.startswith("mcp__") and any(word in name.rpartition("__")[2] for word in ("sql", "query", "migration")):
             self.sql = "" if "search" in name or "docs" in name else _text(fields, "sql", "query", "statement")
-        self.urls += filter(None, [_text(fields, "url"), *_texts(fields, "urls")])
+        self.urls += filter(None, [_text(fields, "url"), *texts_in(fields.get("urls"))])
         return _text(fields, "url", "file_path", "query", "pattern", "path", "command", "description", "input")
 
     def _read_files(self, tool: str, fields: Mapping[str, Any], folder: str) -> str:
         name = tool_name(tool)
         paths = [path for key in ("file_path", "notebook_path", "path") if (path := _text(fields, key).strip())]
-        for path in _texts(fields, "paths"):
+        for path in texts_in(fields.get("paths")):
             paths += [path, *self._expand(joined(folder, path))] if is_glob(path) else [path]
         if tool.lower() == "apply_patch":
             self.patches.append((folder, _text(fields, "command", "input", "patch")))
@@ -523,10 +523,10 @@ def _text(fields: Mapping[str, Any], *names: str) -> str:
     return next((value for name in names if isinstance(value := fields.get(name), str) and value), "")
 
 
-def _texts(fields: Mapping[str, Any], name: str) -> list[str]:
-    """Read a field that is one text or a list of them."""
-    value = fields.get(name)
-    return [one for one in (value if isinstance(value, list) else [value]) if isinstance(one, str) and one]
+def texts_in(value: object) -> list[str]:
+    """Return the texts of a field that holds one, or a list of them."""
+    values = value if isinstance(value, list) else [value]
+    return [text for text in values if isinstance(text, str) and text]
 
 
 def _command_line(fields: Mapping[str, Any]) -> str | None:

@@ -198,8 +198,7 @@ class Decider:
         denies.
         """
         if self._compiled["danger"] == "deny" or any(
-            rule["action"] in ("deny", "ask") and _may_name_shell_call(rule) and self._applies(rule)
-            for rule in (*self._repositories.rules.values(), *self._compiled["rules"])
+            _may_name_shell_call(rule) and self._applies(rule) for rule in self._cautious_lines()
         ):
             return True
         from node.hooks.gate.unreadable import may_meet_a_row  # slow to import

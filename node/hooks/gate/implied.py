@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 
 from hive.shell.invocation import Invocation, joined
-from node.hooks.gate.call import PRINTERS, Call
+from node.hooks.gate.call import PRINTERS, Call, texts_in
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def _inputs_of(tool: str, fields: Mapping[str, Any], folder: str, top: str) -> l
                 inputs += [("Bash", {"command": line, "workdir": start}) for line in _lines(name, value, named)]
                 continue
             is_path = name.endswith(_PATH_FIELDS) or name.removesuffix("s").endswith((*_PATH_FIELDS, *_TARGET_FIELDS))
-            for text in _texts(value):
+            for text in texts_in(value):
                 if (is_path or text.startswith("file://")) and len(text) <= _PATH_CHARS_MAX and "\n" not in text:
                     paths += _spellings(text, start, top)
     if len(inputs) > COMMANDS_MAX:
@@ -97,20 +97,15 @@ def _tables(fields: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
             waiting += value
 
 
-def _texts(value: object) -> list[str]:
-    values = value if isinstance(value, list) else [value]
-    return [text for text in values if isinstance(text, str) and text]
-
-
 def _lines(name: str, value: object, table: Mapping[str, Any]) -> list[str]:
     """Read a command field: a line, several lines, or the words of one; its arguments may be in a field beside it."""
-    texts = _texts(value)
+    texts = texts_in(value)
     if name.endswith("s") or not texts:
         return texts
     line = _quoted(texts) if isinstance(value, list) else texts[0]
     arguments = table.get("args") or table.get("arguments")
     if isinstance(arguments, list):
-        arguments = _quoted(_texts(arguments))
+        arguments = _quoted(texts_in(arguments))
     return [f"{line} {arguments}" if isinstance(arguments, str) else line]
 
 

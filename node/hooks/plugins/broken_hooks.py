@@ -4,6 +4,9 @@ nothing.
 An agent goes on without a word when its hook fails. Hooks that work are rewritten only for a new mod: Codex would stop
 trusting them, and two installations would take them from each other.
 What a person has deleted, edited or switched off is only reported.
+
+Codex's trust covers every file of the plugin. So an upgrade leaves a trusted plugin as it is until the person agrees to
+trust it again. The hooks of an older plugin start the installed HiveMesh, so rules hold.
 """
 
 from __future__ import annotations
@@ -28,6 +31,7 @@ from node.hooks.plugins.verify import UPGRADE
 UPGRADE_S = 60.0
 """Seconds that another installation gets to rewrite a plugin."""
 _UNKNOWN = "it is unknown whether"
+REPLACE_TRUSTED = f"{UPGRADE} --replace-trusted"
 
 
 class Target(NamedTuple):
@@ -229,3 +233,31 @@ def unless_heard(plugin: Plugin, problem: Problem) -> Problem | None:
         if last_heard(plugin.home)[plugin.agent]["at_ms"] >= changed_ms:
             return None
     return problem
+
+
+def would_lose_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> bool:
+    """Tell whether the agent runs the hooks now, and would skip them after an installation; may start the agent.
+
+    Raises:
+        MeshError: The installation cannot be planned.
+    """
+    if not plugin.part.trusted_folders:
+        return False
+    loaded = plugin.folder / plugin.part.trusted_folders[0]
+    if not any(change.path.is_relative_to(loaded) for change in plugin.plan_install()):
+        return False
+    try:
+        return plugin.part.trusts_any_hook(plugin.folder, environ, program)
+    except MeshError:
+        return True  # An old plugin does less harm than none.
+
+
+def check_age(plugin: Plugin) -> Problem | None:
+    """Name a plugin that is whole and reaches this installation, but that this version would write differently."""
+    try:
+        if not plugin.is_installed() or not is_whole(plugin) or not plugin.plan_install():
+            return None
+    except MeshError:
+        return None
+    mend = f"{REPLACE_TRUSTED}; then {plugin.part.trust}" if plugin.part.trust else UPGRADE
+    return Problem(f"the plugin in {plugin.folder} is of an older HiveMesh; its hooks still apply your rules", mend)

@@ -5,22 +5,30 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from mesh.base.errors import MeshError
 from node.base.agents.parts.plugin import FILE_BYTES_MAX, Problem, parse_json, read_file
 from node.base.agents.registry import get_agent, hook_of
 from node.base.system.files import read_plain
-from node.hooks.mcp.probe import probe_server
-from node.hooks.mcp.tools import TOOLS
+from node.hooks.mcp.tools import SERVER, TOOLS
 from node.hooks.plugins.install import Plugin
 from node.hooks.protocol import PRE_TOOL_USE, PROBE_SESSION
 
 PROBE_COMMAND = "git push --force hivemesh-doctor main"
 """A call of the danger table. It is only described to the hook, never run."""
 PROBE_S = 30.0
-"""Seconds that the hook has for it; then it counts as broken."""
+"""Seconds that the hook has for it, and the server for its requests; then it counts as broken."""
 UPGRADE = "hivemesh init --upgrade"
 _REFUSALS = ("deny", "end_turn", "ask")
+_REQUESTS: tuple[tuple[str, dict[str, object]], ...] = (
+    (
+        "initialize",
+        {"protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": {"name": "doctor", "version": "1"}},
+    ),
+    ("tools/list", {}),
+    ("tools/call", {"name": "list_agents", "arguments": {}}),
+)
 
 
 def check_files(plugin: Plugin) -> Problem | None:
@@ -119,3 +127,30 @@ def probe_tools(plugin: Plugin, environ: Mapping[str, str], *, has_node: bool) -
             f"a call of a tool failed: {found.failure[:200]}", "restart the node: hivemesh down, then hivemesh up -d"
         )
     return None
+
+
+class Probed(NamedTuple):
+    """The number of tools that the server lists, and the text of the call's error or an empty one."""
+
+    tools: int
+    failure: str
+
+
+def probe_server(config: bytes, environ: Mapping[str, str]) -> Probed | None:
+    """Run the server of a ``.mcp.json``; None if it does not run or does not speak MCP."""
+    lines = "".join(
+        json.dumps({"jsonrpc": "2.0", "id": at, "method": method, "params": params}) + "\n"
+        for at, (method, params) in enumerate(_REQUESTS)
+    )
+    try:
+        server = json.loads(config)["mcpServers"][SERVER]
+        # Without its variables, so that the call is that of who runs the check.
+        argv = [server["command"], *server["args"]]
+        done = subprocess.run(
+            argv, input=lines.encode(), env=environ, cwd="/", capture_output=True, timeout=PROBE_S, check=False
+        )
+        results = {reply["id"]: reply["result"] for reply in map(json.loads, done.stdout.splitlines())}
+        called = results.get(2, {"isError": True, "content": [{"text": "the node does not answer"}]})
+        return Probed(len(results[1]["tools"]), str(called["content"][0]["text"]) if called["isError"] else "")
+    except (OSError, ValueError, TypeError, LookupError, RecursionError, subprocess.SubprocessError):
+        return None

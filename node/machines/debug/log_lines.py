@@ -11,7 +11,7 @@ import sysconfig
 from collections.abc import Iterator
 from pathlib import Path
 
-from node.base.system.files import open_plain
+from node.base.system.files import read_plain
 from node.machines.debug.templates import GAP, Templates
 
 TAIL_BYTES = 2 << 20
@@ -36,15 +36,7 @@ _LIBRARIES = ("trio", "apsw", "ssl", "json", "socket", "subprocess", "zlib", "st
 
 def read_tail(path: Path) -> bytes:
     """Read the end of a file; empty if there is none."""
-    handle = open_plain(path)
-    if handle is None:
-        return b""
-    try:
-        return os.pread(handle, TAIL_BYTES, max(0, os.fstat(handle).st_size - TAIL_BYTES))
-    except OSError:
-        return b""
-    finally:
-        os.close(handle)
+    return read_plain(path, TAIL_BYTES, at_end=True) or b""
 
 
 def log_lines_untrusted(data: bytes, templates: Templates) -> list[dict[str, object]]:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from mesh.base.errors import Usage
 from node.base.agents.claude.hook import PART as HOOK
 from node.base.agents.claude.managed import PLUGIN_ID, check_managed
-from node.base.agents.claude.status_line import with_status_line
 from node.base.agents.parts.plugin import (
     BLOCK_ON_FAILURE,
     FILE_BYTES_MAX,
@@ -38,6 +39,9 @@ _WAKING = {"asyncRewake": True, "rewakeMessage": WAKE_PREFIX, "rewakeSummary": W
 _WEEK_S = 7 * 86_400
 _OLD_NAMES = {"brain": "gate", "brain-stats": "stats", "auto-insights": "insights"}
 """Names that claudectl has for three of the slash commands."""
+_START = """hivemesh_in=$(cat); case $hivemesh_in in *'"rate_limits"'*) printf %s "$hivemesh_in" 2>/dev/null >"""
+_THEN = """;; esac; printf '%s\\n' "$hivemesh_in" | eval """
+_WRAPPED = re.compile(f"{re.escape(_START)}.*?{re.escape(_THEN)}(.*)", re.DOTALL)
 
 
 class _Plugin(PluginPart):
@@ -101,7 +105,38 @@ class _Plugin(PluginPart):
         return None
 
     def with_status_line(self, data: bytes | None, saved_input: str | None) -> bytes | None:
-        return with_status_line(data, saved_input)
+        """Edit the content of ``settings.json``; it is returned as it is if nothing changes.
+
+        The status line is the only place where a session tells its quota before that is used up. A plugin cannot have
+        one, so the command stands in the person's settings. It is plain shell that saves its input for the node and
+        then runs the person's own command, so that one keeps working whatever becomes of HiveMesh.
+
+        Args:
+            data: The content; None if there is no such file.
+            saved_input: The file in which the status line saves its input; None leaves only the person's own.
+
+        Raises:
+            Usage: The settings, or their status line, are not as Claude Code expects them.
+        """
+        if saved_input is None and b"hivemesh_in=" not in (data or b""):
+            return data
+        try:
+            text = (data or b"").decode("utf-8-sig").strip() or "{}"
+            settings = json.loads(text)
+            line = settings.get("statusLine") or {"type": "command"}
+            own = before = line.get("command", "")
+            if wrapped := _WRAPPED.fullmatch(before):
+                [own] = shlex.split(wrapped[1])
+        except (ValueError, TypeError, AttributeError, RecursionError):
+            raise Usage("it is not JSON with a valid statusLine", hint="correct that file") from None
+        command = f"{_START}{shlex.quote(saved_input)}{_THEN}{shlex.quote(own)}" if saved_input else own
+        if command == before:
+            return data
+        settings["statusLine"] = line | {"command": command}
+        if not command:
+            del settings["statusLine"]
+        # This is how Claude Code writes the file.
+        return json.dumps(settings, indent=2, ensure_ascii=False).encode(errors="backslashreplace") + b"\n"
 
 
 def _handler(starts: Starts, event: str) -> dict[str, Any]:

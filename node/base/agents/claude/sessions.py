@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 
 from mesh.base.clock import parse_rfc3339_ms
 from node.base.agents.claude import transcript
-from node.base.agents.parts.sessions import LeftOut, PromptLink, SessionsPart, Skimming, TypedPrompt
-from node.base.agents.transcript import Row, TokenUsage, load_object_untrusted, word
-from node.base.system.files import open_plain
+from node.base.agents.parts.sessions import PromptLink, SessionsPart, TypedPrompt
+from node.base.agents.transcript import Row, load_object_untrusted, word
+from node.base.system.files import read_plain
 from node.base.system.process_table import ProcessTable
 
 _TAIL_BYTES = 4 << 20
@@ -52,12 +51,7 @@ class _Sessions(SessionsPart):
         return PromptLink(word(row.get("parentUuid")) or "", own, at_ms) if own and at_ms else None
 
     def last_typed_prompt(self, path: str) -> TypedPrompt | None:
-        handle = open_plain(path, follow=True)
-        if handle is None:
-            return None
-        with open(handle, "rb") as file:
-            file.seek(max(0, os.fstat(handle).st_size - _TAIL_BYTES))
-            lines = file.read(_TAIL_BYTES).splitlines()
+        lines = (read_plain(path, _TAIL_BYTES, follow=True, at_end=True) or b"").splitlines()
         prompts = (transcript.parse_typed_untrusted(line) for line in reversed(lines) if _OWN_USER_LINE.match(line))
         return next(filter(None, prompts), None)
 
@@ -65,8 +59,7 @@ class _Sessions(SessionsPart):
         row = transcript.parse_line_untrusted(line)
         return () if row is None else (row,)
 
-    def skimmer(self, left_out: LeftOut, count: Callable[[TokenUsage], None]) -> Skimming:
-        return transcript.Skimmer(left_out, count)
+    skimmer = staticmethod(transcript.Skimmer)
 
     def states_answers(self, *, attended: bool) -> bool:
         return True

@@ -1,4 +1,7 @@
-"""Claude Code in a task. It reads only the user's settings, in the task's own home."""
+"""Claude Code in a task. It reads only the user's settings, in the task's own home.
+
+Its output is that of ``claude -p --output-format stream-json``.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +10,26 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from node.base.agents.catalog import HOOK, QUESTIONS
+from node.base.agents.claude.errors import stated_cause
 from node.base.agents.claude.login import ADDRESS, API_SERVER, KEYS, LOGIN_FILE, claude_settings, find_login
-from node.base.agents.claude.output import read_line
 from node.base.agents.claude.provider import provider_name
-from node.base.agents.credentials import Login, LoginSource, UnusableSettings
+from node.base.agents.credentials import Login, UnusableSettings
 from node.base.agents.parts.task import Command, JobPart, Launch
-from node.base.agents.task_events import Event
+from node.base.agents.service_errors import Cause
+from node.base.agents.task_events import (
+    CALLS_MAX,
+    AgentFinished,
+    AgentText,
+    AgentWarning,
+    Event,
+    ModelReply,
+    ToolUsed,
+    as_count,
+    as_micro,
+    as_text,
+    describe_use,
+    session_started,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -55,8 +72,7 @@ class _Task(JobPart):
     own_files = ("home/.claude.json*", "tmp/claude-*/started", "tmp/claude-*-cwd", "tmp/claude-*/fswatch-probe-*")
     review_models = ("opus", "sonnet")
 
-    def login(self, source: LoginSource) -> Login:
-        return find_login(source)
+    login = staticmethod(find_login)
 
     def reader(self) -> Callable[[Any], list[Event]]:
         return read_line
@@ -108,8 +124,7 @@ class _Task(JobPart):
     def replaces_keys(self, login: Login) -> bool:
         return bool(login.file or login.env)
 
-    def provider_name(self, environ: Mapping[str, str]) -> str:
-        return provider_name(environ)
+    provider_name = staticmethod(provider_name)
 
     def variables_in_settings(self, folder: Path) -> Mapping[str, str]:
         try:
@@ -175,6 +190,78 @@ def _home_files(launch: Launch) -> dict[str, bytes]:
         f"{QUESTIONS}/ask": HOOK.encode(),
         f"{QUESTIONS}/server": SERVER.encode(),
     }
+
+
+def read_line(found: Any) -> list[Event]:
+    """Convert one line of the output."""
+    kind = found["type"]
+    if kind == "assistant":
+        return _reply(found)
+    if kind == "system" and found["subtype"] == "init":
+        return session_started(found["session_id"])
+    if kind == "system" and found["subtype"] == "api_retry":
+        return [
+            AgentWarning(
+                f"the model's API failed: {as_text(found.get('error')) or 'unknown error'}; the agent tries again"
+            )
+        ]
+    if kind != "result":
+        return []
+    models = [one for one in found.get("modelUsage", {}).values() if isinstance(one, dict)] or [{}]
+    read = ("inputTokens", "cacheReadInputTokens", "cacheCreationInputTokens")
+    error = ""
+    if found.get("is_error"):
+        errors = found.get("errors")
+        error = (
+            as_text(found.get("result"))
+            or (as_text(errors[0]) if isinstance(errors, list) and errors else "")
+            or as_text(found["subtype"])
+            or "unknown error"
+        )
+    denials = found.get("permission_denials")
+    return [
+        AgentFinished(
+            error=error,
+            text=as_text(found.get("result")),
+            cost_micro=as_micro(found.get("total_cost_usd")),
+            input_tokens=sum(as_count(one.get(name)) for one in models for name in read),
+            output_tokens=sum(as_count(one.get("outputTokens")) for one in models),
+            denials=len(denials) if isinstance(denials, list) else 0,
+            kind=as_text(found.get("subtype"))[:100],
+            cause=_cause(error, found, found.get("stop_reason")) if error else None,
+        )
+    ]
+
+
+def _cause(text: str, found: Any, stop_reason: object) -> Cause | None:
+    status = found.get("api_error_status")
+    return stated_cause(
+        text, error=found.get("error"), api_error=found.get("api_error"), status=status, stop_reason=stop_reason
+    )
+
+
+def _reply(found: Any) -> list[Event]:
+    """Parse a reply of the model; of the agent's helpers only the tools are shown, not their text."""
+    message = found["message"]
+    usage = message.get("usage") or {}
+    written = usage.get("cache_creation") or {}
+    write_1h = as_count(written.get("ephemeral_1h_input_tokens"))
+    write_5m = max(0, as_count(usage.get("cache_creation_input_tokens")) - write_1h)
+    tokens = (
+        as_count(usage.get("input_tokens")),
+        as_count(usage.get("cache_read_input_tokens")),
+        write_5m,
+        write_1h,
+        as_count(usage.get("output_tokens")),
+    )
+    cause = None if found.get("parent_tool_use_id") else _cause("", found, message.get("stop_reason"))
+    events: list[Event] = [ModelReply(as_text(message["id"])[:200], as_text(message["model"])[:200], tokens, cause)]
+    for part in message["content"][:CALLS_MAX]:
+        if part["type"] == "text" and not found.get("parent_tool_use_id") and as_text(part["text"]).strip():
+            events.append(AgentText(as_text(part["text"]).strip()))
+        elif part["type"] == "tool_use":
+            events.append(ToolUsed(describe_use(as_text(part["name"]), part.get("input"))))
+    return events
 
 
 PART = _Task()

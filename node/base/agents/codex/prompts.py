@@ -8,10 +8,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from mesh.base.errors import Refused
 from node.base.agents.calls import edited_paths
-from node.base.agents.codex.plan import carry_out_plan
+from node.base.agents.codex.server import open_requests
 from node.base.agents.codex.server_dialogs import follow_dialogs
-from node.base.agents.parts.prompts import EDITS, RULE, SESSION, LastingChoice, OnScreen, PromptListener, PromptsPart
+from node.base.agents.parts.prompts import EDITS, RULE, SESSION, LastingChoice, OnScreen, PromptsPart
+from node.base.agents.transcript import mapping
 
 _COMMAND = "Would you like to run the following command?"
 _EDITS = "Would you like to make the following edits?"
@@ -20,11 +22,14 @@ _CUT = re.compile(r"\n *\[\u2026 [0-9]+ lines?\][^\n]*\Z")
 """Last line of a dialog that is higher than the window."""
 _LASTING = re.compile(r"Yes, and don't ask again for (.+) \([a-z]\)")
 _LASTING_STARTS = {"commands that start with `": RULE, "this command in this session": SESSION, "these files": EDITS}
+_PLAN_PROMPT = (
+    "Implement the plan.\n(Approved in the HiveMesh inbox. If this window still asks about the plan, press Escape.)"
+)
+"""The server cannot close a plan's dialog, but the hook refuses a yes in it (:mod:`node.hooks.approved_plans`)."""
 
 
 class _Prompts(PromptsPart):
-    async def follow(self, folder: Path, listener: PromptListener) -> None:
-        await follow_dialogs(folder, listener)
+    follow = staticmethod(follow_dialogs)
 
     def on_screen(self, text: str, choices: Sequence[str], tool: str, given: Mapping[str, Any]) -> OnScreen | None:
         if tool == "ExitPlanMode" and self.asks_about_plan(choices):
@@ -54,7 +59,24 @@ class _Prompts(PromptsPart):
         return bool(choices) and choices[0].startswith("Yes, implement this plan")
 
     async def carry_out_plan(self, folder: Path, session: str) -> None:
-        await carry_out_plan(folder, session)
+        """Begin the turn that a yes to a plan begins. It names no approvals and no sandbox, so both stay.
+
+        Only Codex's window has a dialog for a plan, and no hook fires.
+
+        Raises:
+            Refused: The session does not wait in the server, or that does not answer.
+        """
+        async with open_requests(folder) as ask:
+            thread = mapping((await ask("thread/read", {"threadId": session})).get("thread"))
+            if mapping(thread.get("status")).get("type") != "idle":
+                raise Refused("the session no longer waits for this answer")
+            present = await ask("thread/resume", {"threadId": session, "excludeTurns": True})
+            # Plan mode has an effort of its own.
+            config = mapping((await ask("config/read", {"cwd": thread.get("cwd")})).get("config"))
+            settings = {"model": present.get("model"), "reasoning_effort": config.get("model_reasoning_effort")}
+            mode = {"mode": "default", "settings": settings}
+            prompt = [{"type": "text", "text": _PLAN_PROMPT}]
+            await ask("turn/start", {"threadId": session, "input": prompt, "collaborationMode": mode})
 
     def side_questions(self, tool: str, given: Mapping[str, Any]) -> Mapping[str, Any] | None:
         if tool != "request_user_input_async":

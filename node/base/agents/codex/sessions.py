@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 import uuid
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from node.base.agents.codex import rewind, transcript
-from node.base.agents.parts.sessions import IdleSession, ProcessRole, SessionsPart
-from node.base.agents.transcript import Row
+from mesh.base.clock import parse_rfc3339_ms
+from node.base.agents.codex import transcript
+from node.base.agents.parts.sessions import HistoryBase, IdleSession, ProcessRole, SessionsPart
+from node.base.agents.transcript import Row, count, load_object_untrusted, mapping, word
 
-_HOOKED = frozenset({"Bash", "exec_command", "shell", "shell_command", "apply_patch"})
-"""Tools that fire a hook in every version; scripts, plans and searches do not."""
 _HELPERS = ("codex-code-mode", "codex-linux-san")
 _ID = re.compile(r"([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}(?=(_[0-9a-f-]{36})?(\.jsonl)?\Z)")
 _HEAD = re.compile(
     r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: "
     r"0|Script \w+)\n)+Output:\n*)+"
 )
+_SEGMENT = re.compile(r"_[0-9a-f-]{36}\.jsonl(?:\.zst)?\Z")
+_PLACE = re.compile(r"(.*)/(?:sessions/[0-9]+/[0-9]+/[0-9]+|archived_sessions)/[^/]+")
 
 
 class _Sessions(SessionsPart):
@@ -45,19 +47,37 @@ class _Sessions(SessionsPart):
     owner_of = staticmethod(transcript.owner_of)
     sidecar_of = staticmethod(transcript.sidecar_of)
     parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
-    history_base = staticmethod(rewind.history_base)
     command_mark = b'_call"'
     lacks_prose = staticmethod(transcript.lacks_prose)
+    hooked_tools = ("Bash", "exec_command", "shell", "shell_command", "apply_patch")
+    """Tools that fire a hook in every version; scripts, plans and searches do not."""
 
     def parse(self, line: bytes) -> Sequence[Row]:
         row = transcript.parse_line_untrusted(line)
         return () if row is None else (row,)
 
+    def history_base(self, path: str, first_line: bytes) -> HistoryBase | None:
+        """Read the start of a rollout; None for one that began empty. Raises BadLine.
+
+        A rewind goes on in a new file, ``rollout-TIME-THREAD_SEGMENT.jsonl``, and a fork in that of a new thread.
+        Neither copies the history: the first line names the earlier file by the last id in its name, and a length in
+        it.
+        """
+        row = load_object_untrusted(first_line)
+        base = mapping(mapping(row.get("payload")).get("history_base"))
+        is_rewind = _SEGMENT.search(path) is not None
+        at_ms = parse_rfc3339_ms(word(row.get("timestamp")) or "")
+        if at_ms is None or not (base or is_rewind):
+            return None
+        name, place = word(base.get("thread_id")) or "", _PLACE.fullmatch(path)
+        patterns: tuple[str, ...] = ()
+        if place and re.fullmatch("[0-9a-f-]{36}", name):
+            folders = ("sessions/*/*/*", "archived_sessions")
+            patterns = tuple(f"{glob.escape(place[1])}/{folder}/rollout-*{name}.jsonl*" for folder in folders)
+        return HistoryBase(at_ms, is_rewind, patterns, count(base.get("end_byte_offset")) or 0)
+
     def without_bookkeeping(self, output: str) -> str:
         return _HEAD.sub("", output)
-
-    def is_hooked(self, tool: str) -> bool:
-        return tool in _HOOKED
 
     def role_of(self, name: str, arguments: Sequence[str]) -> ProcessRole:
         server = "app-server" in arguments

@@ -1,26 +1,43 @@
-"""Codex in a task. It ignores the settings of a project that is not trusted."""
+"""Codex in a task. It ignores the settings of a project that is not trusted.
+
+Its output is that of ``codex exec --json``.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import json
 import re
+import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from node.base.agents.codex.login import ADDRESS, KEYS, LOGIN_FILE, SERVER, find_login
-from node.base.agents.codex.output import read_line
 from node.base.agents.codex.provider import provider_name
-from node.base.agents.credentials import Login, LoginSource
+from node.base.agents.credentials import Login
 from node.base.agents.parts.plugin import BLOCK_ON_FAILURE
 from node.base.agents.parts.task import Command, Handler, JobPart, Launch
-from node.base.agents.task_events import Event
+from node.base.agents.task_events import (
+    CALLS_MAX,
+    OWN_TREE,
+    AgentFinished,
+    AgentText,
+    AgentWarning,
+    Event,
+    ToolUsed,
+    as_count,
+    as_text,
+    session_started,
+    short_line,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from node.base.agents.config import ConfigFormat
     from node.base.agents.program_run import ProgramRun
+SHELL_CHARS_MAX = 16_384
+"""Characters of a shell command that is shown without its ``sh -c``; a longer one is shown as it is."""
 
 
 class _Task(JobPart):
@@ -40,8 +57,7 @@ class _Task(JobPart):
     review_models = ("gpt-6.2-astra", "gpt-6.2-sol")
     model_names = "gpt|codex|o[0-9]"
 
-    def login(self, source: LoginSource) -> Login:
-        return find_login(source)
+    login = staticmethod(find_login)
 
     def reader(self) -> Callable[[Any], list[Event]]:
         return read_line
@@ -75,8 +91,7 @@ class _Task(JobPart):
         handler: Handler = {"type": "command", "command": "true", "timeout": 60}
         return await trusts_hook(program, environ, codex_hooks({"PreToolUse": handler}))
 
-    def provider_name(self, environ: Mapping[str, str]) -> str:
-        return provider_name(environ)
+    provider_name = staticmethod(provider_name)
 
     async def without_tools(self, program: ProgramRun, login: Login, folder: Path) -> tuple[Sequence[str], str] | None:
         from node.base.agents.codex.ask import without_tools
@@ -128,6 +143,54 @@ def codex_hooks(handlers: Mapping[str, Handler]) -> str:
         hooks.append(f"{event}=[{{hooks=[{{{fields}}}]}}]")
         states.append(f'"/<session-flags>/config.toml:{name}:0:0"={{enabled=true,trusted_hash="sha256:{digest}"}}')
     return f"hooks={{{','.join(hooks)},state={{{','.join(states)}}}}}"
+
+
+def read_line(found: Any) -> list[Event]:
+    """Convert one line of the output."""
+    kind = found["type"]
+    if kind in ("item.started", "item.completed"):
+        return _item(found["item"], begins=kind == "item.started")
+    if kind == "thread.started":
+        return session_started(found["thread_id"])
+    if kind == "error":
+        return [AgentWarning(short_line(as_text(found["message"])))]
+    if kind == "turn.failed":
+        return [AgentFinished(as_text(found["error"]["message"]) or "unknown error", "", None, 0, 0, 0, kind)]
+    if kind == "turn.completed":
+        usage = found.get("usage") or {}
+        return [
+            AgentFinished(
+                "", "", None, as_count(usage.get("input_tokens")), as_count(usage.get("output_tokens")), 0, kind
+            )
+        ]
+    return []
+
+
+def _item(item: Any, *, begins: bool) -> list[Event]:
+    """Parse a step of Codex: a command is reported when it starts, everything else when it is complete."""
+    kind = item["type"]
+    if kind == "command_execution":
+        return [ToolUsed(short_line(f"$ {_without_shell(as_text(item['command']))}"))] if begins else []
+    if begins:
+        return []
+    if kind == "agent_message":
+        return [AgentText(as_text(item["text"]).strip())]
+    if kind == "file_change":
+        return [
+            ToolUsed(short_line(f"{as_text(one['kind'])}: {OWN_TREE.sub('', as_text(one['path']))}"))
+            for one in item["changes"][:CALLS_MAX]
+        ]
+    if kind == "error":
+        return [AgentWarning(short_line(as_text(item["message"])))]
+    if kind == "mcp_tool_call":
+        return [ToolUsed(short_line(f"{as_text(item['server'])}: {as_text(item['tool'])}"))]
+    return [ToolUsed(short_line(f"search: {as_text(item['query'])}"))] if kind == "web_search" else []
+
+
+def _without_shell(command: str) -> str:
+    """Remove the ``sh -c`` around a command; a long command is left as it is, because parsing it would take seconds."""
+    words = shlex.split(command) if len(command) <= SHELL_CHARS_MAX else []
+    return words[2] if len(words) == 3 and words[1] in ("-c", "-lc") else command
 
 
 PART = _Task()

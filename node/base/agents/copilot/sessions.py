@@ -9,7 +9,6 @@ from node.base.agents.parts.sessions import ProcessRole, SessionsPart
 from node.base.agents.transcript import Owner, Row
 
 _LOG = "events.jsonl"
-_HOOKED = frozenset({"bash", "create", "edit", "apply_patch", "view", "grep", "rg", "glob", "web_fetch"})
 
 
 class _Sessions(SessionsPart):
@@ -21,6 +20,7 @@ class _Sessions(SessionsPart):
     process_prefix = "copilot"
     owner_variable = "COPILOT_AGENT_SESSION_ID"  # MCP servers have it too, but lead no session.
     commands_outlast_calls = True
+    hooked_tools = ("bash", "create", "edit", "apply_patch", "view", "grep", "rg", "glob", "web_fetch")
 
     def owner_of(self, parts: Sequence[str]) -> Owner | None:
         return Owner(parts[0]) if len(parts) == 2 and parts[1] == _LOG else None
@@ -40,9 +40,6 @@ class _Sessions(SessionsPart):
 
     def lacks_prose(self, line: bytes) -> bool:
         return line.startswith((b'{"type":"tool.', b'{"type":"system.', b'{"type":"hook.')) and b"}\r{" not in line
-
-    def is_hooked(self, tool: str) -> bool:
-        return tool in _HOOKED
 
     def transcript_of(self, open_path: str) -> str | None:
         folder, name = os.path.split(open_path)

@@ -1,4 +1,7 @@
-"""Copilot CLI in a task, with a token or an own provider. It loads no hooks from a folder that is not trusted."""
+"""Copilot CLI in a task, with a token or an own provider. It loads no hooks from a folder that is not trusted.
+
+Its output is that of ``copilot --output-format json``, which has no tokens.
+"""
 
 from __future__ import annotations
 
@@ -6,12 +9,21 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from node.base.agents.copilot.output import Reader
 from node.base.agents.credentials import Login, LoginSource, UnusableSettings, key_of, read_json_settings
 from node.base.agents.parts.plugin import at, parse_settings
 from node.base.agents.parts.task import Command, Launch, TaskPart
-from node.base.agents.registry import plugin_of
-from node.base.agents.task_events import Event
+from node.base.agents.task_events import (
+    AgentFinished,
+    AgentText,
+    AgentWarning,
+    Event,
+    ToolUsed,
+    as_text,
+    call_failed,
+    describe_use,
+    session_started,
+    short_line,
+)
 
 if TYPE_CHECKING:
     from node.base.agents.config import Collector, ConfigFormat
@@ -83,7 +95,7 @@ class _Task(TaskPart):
         words += [f"--model={spec.model}"] if spec.model else []
         words += [f"--reasoning-effort={spec.effort}"] if spec.effort else []
         words += [f"--resume={launch.resume}"] if launch.resume else []
-        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
+        files = launch.gate_files()
         files[".copilot/settings.json"] = b'{"disableAllHooks": false}'
         return Command(words, files, {**launch.login.settings, "COPILOT_HOME": f"{launch.home}/.copilot"})
 
@@ -117,6 +129,30 @@ class _Task(TaskPart):
             },
             locked=(".copilot/settings.json", ".copilot/hooks"),
         ).as_format()
+
+
+class Reader:
+    """Converts the lines of one run. The result has only an exit code, so the last error is kept for it."""
+
+    def __init__(self) -> None:
+        self._error = ""
+
+    def read_line(self, found: Any) -> list[Event]:
+        """Convert one line; of sub-agents only the tools are shown."""
+        kind, data = found["type"], found.get("data") or {}
+        if kind == "assistant.message" and not (data.get("parentToolCallId") or found.get("agentId")):
+            return [AgentText(text)] if (text := as_text(data["content"]).strip()) else []
+        if kind == "tool.execution_start":
+            return [ToolUsed(describe_use(as_text(data["toolName"]), data.get("arguments")))]
+        if kind == "tool.execution_complete":
+            return call_failed(data.get("error"))
+        if kind == "session.error":
+            self._error = short_line(as_text(data["message"]))
+            return [AgentWarning(self._error)]
+        if kind != "result":
+            return []
+        error = (self._error or "unknown error") if found["exitCode"] else ""
+        return [*session_started(found.get("sessionId")), AgentFinished(error, "", None, 0, 0, 0, kind)]
 
 
 PART = _Task()

@@ -2,6 +2,8 @@
 
 It reads its settings before ``--skip-trust`` takes effect, so it drops those of the tree with their hooks and servers.
 That is observed and not promised, so a test checks it.
+
+Its output is that of ``gemini --output-format stream-json``.
 """
 
 from __future__ import annotations
@@ -21,11 +23,20 @@ from node.base.agents.credentials import (
     read_json_settings,
     read_settings_file,
 )
-from node.base.agents.gemini.output import Reader
 from node.base.agents.parts.plugin import at, parse_settings
 from node.base.agents.parts.task import Command, Launch, TaskPart
-from node.base.agents.registry import plugin_of
-from node.base.agents.task_events import Event
+from node.base.agents.task_events import (
+    AgentFinished,
+    AgentText,
+    AgentWarning,
+    Event,
+    ToolUsed,
+    as_count,
+    as_text,
+    describe_use,
+    session_started,
+    short_line,
+)
 
 if TYPE_CHECKING:
     from node.base.agents.config import ConfigFormat
@@ -42,6 +53,8 @@ _ASSIGNMENT = re.compile(r"""^[ \t]*(?:export )?(\w+)[ \t]*=[ \t]*["']?([^\s"'#\
 _KEY_METHODS = ("", "gemini-api-key", "oauth-personal")
 """Ways to log in at the server that also takes an API key."""
 SYSTEM_FOLDERS = ("/etc/gemini-cli", "/Library/Application Support/GeminiCli")
+TEXT_CHARS_MAX = 1 << 20
+"""Characters of a message that are joined from its pieces; a longer one is shown in several parts."""
 
 
 def _stored_variables(source: LoginSource) -> dict[str, str]:
@@ -95,7 +108,7 @@ class _Task(TaskPart):
         words = ["--approval-mode=yolo", "--skip-trust", "--output-format=stream-json"]
         words += [f"--model={launch.spec.model}"] if launch.spec.model else []
         words += [f"--resume={launch.resume}"] if launch.resume else []
-        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
+        files = launch.gate_files()
         settings = {**_SETTINGS, "context": {"includeDirectories": [*launch.trees, *launch.given]}}
         files[".gemini/settings.json"] = json.dumps(settings).encode()
         files[".gemini/projects.json"] = json.dumps({"projects": {launch.start: _PROJECT}}).encode()
@@ -131,6 +144,44 @@ class _Task(TaskPart):
             },
             locked=(".gemini/settings.json", ".gemini/extensions"),
         ).as_format()
+
+
+class Reader:
+    """Converts the lines of one run. A message comes in pieces, and ends at the next event of another kind."""
+
+    def __init__(self) -> None:
+        self._pieces: list[str] = []
+        self._chars = 0
+        self._error = ""
+
+    def read_line(self, found: Any) -> list[Event]:
+        """Convert one line."""
+        if found["type"] == "message" and found["role"] == "assistant":
+            if piece := as_text(found["content"]):
+                self._pieces.append(piece)
+                self._chars += len(piece)
+            if self._chars < TEXT_CHARS_MAX:
+                return []
+        events, text = self._events(found), "".join(self._pieces).strip()
+        self._pieces, self._chars = [], 0
+        return [AgentText(text), *events] if text else events
+
+    def _events(self, found: Any) -> list[Event]:
+        kind = found["type"]
+        if kind == "init":
+            return session_started(found["session_id"])
+        if kind == "tool_use":
+            return [ToolUsed(describe_use(as_text(found["tool_name"]), found.get("parameters")))]
+        if kind == "error":
+            self._error = short_line(as_text(found["message"]))
+            return [AgentWarning(self._error)]
+        if kind != "result":
+            return []
+        error, stats = "", found.get("stats") or {}
+        if found["status"] != "success":
+            error = as_text((found.get("error") or {}).get("message")) or self._error or "unknown error"
+        tokens = as_count(stats.get("input_tokens")), as_count(stats.get("output_tokens"))
+        return [AgentFinished(error, "", None, *tokens, 0, kind)]
 
 
 PART = _Task()

@@ -7,8 +7,6 @@ from collections.abc import Collection, Sequence
 from node.base.agents.parts.sessions import ProcessRole, SessionDatabase, SessionsPart
 from node.base.system.process_table import ProcessTable
 
-_HOOKED = frozenset({"shell", "bash", "write", "edit", "patch", "apply_patch", "read", "grep", "glob", "webfetch"})
-
 
 class _Sessions(SessionsPart):
     database_name = "opencode.db"
@@ -18,6 +16,7 @@ class _Sessions(SessionsPart):
     by_folder = True
     process_prefix = "opencode"
     owner_variable = "OPENCODE_SESSION_ID"  # Version 1 does not set it.
+    hooked_tools = ("shell", "bash", "write", "edit", "patch", "apply_patch", "read", "grep", "glob", "webfetch")
 
     def database(self) -> SessionDatabase:
         from node.base.agents.opencode import database
@@ -26,9 +25,6 @@ class _Sessions(SessionsPart):
 
     def states_answers(self, *, attended: bool) -> bool:
         return attended  # Without a person, opencode refuses in the same words.
-
-    def is_hooked(self, tool: str) -> bool:
-        return tool in _HOOKED
 
     def detaches_only_commands(self, arguments: Sequence[str]) -> bool:
         return "serve" not in arguments  # The server of version 2 also detaches MCP servers.

@@ -1,4 +1,7 @@
-"""opencode 2 in a task, with one provider. Version 1 runs the tree's plugins whatever it is told, so it is refused."""
+"""opencode 2 in a task, with one provider. Version 1 runs the tree's plugins whatever it is told, so it is refused.
+
+Its output is that of ``opencode run --format json``, which leaves out the steps of sub-agents.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +10,20 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import Refused
-from node.base.agents.credentials import Login, LoginSource
+from node.base.agents.credentials import Login
 from node.base.agents.opencode.login import ADDRESS, KEY, SETTINGS_FILES, USUAL_KEYS, find_login
-from node.base.agents.opencode.output import Reader
 from node.base.agents.parts.task import Command, Launch, TaskPart
-from node.base.agents.registry import plugin_of
-from node.base.agents.task_events import Event
+from node.base.agents.task_events import (
+    AgentFinished,
+    AgentText,
+    Event,
+    ToolUsed,
+    as_micro,
+    as_text,
+    call_failed,
+    describe_use,
+    session_started,
+)
 
 if TYPE_CHECKING:
     from node.base.agents.config import ConfigFormat
@@ -42,8 +53,7 @@ class _Task(TaskPart):
     companions = ("-wal",)
     own_files = (f"home/{_FOLDER}", "home/.bun/install/cache", "tmp/opencode*")
 
-    def login(self, source: LoginSource) -> Login:
-        return find_login(source)
+    login = staticmethod(find_login)
 
     def model_domains(self, login: Login) -> tuple[str, ...]:
         # It fetches its list of models from the first two.
@@ -63,7 +73,7 @@ class _Task(TaskPart):
         model = f"{spec.model}#{spec.effort}" if spec.effort else spec.model
         words = ["run", "--standalone", "--auto", "--format=json", f"--model={model}", "--title=task"]
         words += [f"--session={launch.resume}"] if launch.resume else []
-        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
+        files = launch.gate_files()
         files[f"{_FOLDER}/opencode.json"] = json.dumps(launch.login.settings["config"]).encode()
         folders = {"XDG_CONFIG_HOME": f"{launch.home}/.config", "XDG_DATA_HOME": f"{launch.home}/.local/share"}
         return Command(words, files, {**launch.login.settings["variables"], **folders})
@@ -97,6 +107,35 @@ class _Task(TaskPart):
             },
             locked=(_FOLDER,),
         ).as_format()
+
+
+class Reader:
+    """Converts the lines of one run. There is no result: the run ends with a step that calls no tool."""
+
+    def __init__(self) -> None:
+        self._micro = 0
+
+    def read_line(self, found: Any) -> list[Event]:
+        """Convert one line."""
+        kind, part = found["type"], found.get("part") or {}
+        if kind == "step_start":
+            return session_started(found["sessionID"])
+        if kind == "text":
+            return [AgentText(text)] if (text := as_text(part["text"]).strip()) else []
+        if kind == "tool_use":
+            state = part["state"]
+            return [ToolUsed(describe_use(as_text(part["tool"]), state.get("input"))), *call_failed(state.get("error"))]
+        if kind == "error":
+            error = as_text(found["error"].get("message")) or "unknown error"
+            return [*session_started(found.get("sessionID")), self._finished(error)]
+        if kind != "step_finish":
+            return []
+        self._micro += as_micro(part.get("cost")) or 0
+        return [] if part.get("reason") == "tool-calls" else [self._finished("")]
+
+    def _finished(self, error: str) -> AgentFinished:
+        # It states 0 for a model whose price it does not know.
+        return AgentFinished(error, "", self._micro or None, 0, 0, 0, "")
 
 
 PART = _Task()

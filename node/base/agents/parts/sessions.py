@@ -248,9 +248,12 @@ class SessionsPart:
     polls_during_hooks = False
     """While a hook keeps a call waiting, the agent goes on asking its model."""
 
+    hooked_tools: Collection[str] = ()
+    """The tools whose calls reach the hook; empty if all do."""
+
     def is_hooked(self, tool: str) -> bool:
         """Tell whether every call of a tool, by its name in the transcript, fires ``PreToolUse``."""
-        return True
+        return not self.hooked_tools or tool in self.hooked_tools
 
     version_start = b""
     """Pattern of what stands before the agent's version in a transcript; empty if it has none."""

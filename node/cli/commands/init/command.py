@@ -28,8 +28,8 @@ from node.cli.shared.right_questions import settle_answer_from, settle_runs
 from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
 from node.hooks.command import hook_argv
 from node.hooks.mcp.command import server_argv
+from node.hooks.plugins.broken_hooks import check_age
 from node.hooks.plugins.install import Change, Plugin
-from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import check_consent
 from node.hooks.rules_file import write_rules_file
 

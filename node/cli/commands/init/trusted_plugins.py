@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from node.base.config.settings import Settings
 from node.cli.console import Console, shown
-from node.hooks.plugins.broken_hooks import works_unchanged
+from node.hooks.plugins.broken_hooks import REPLACE_TRUSTED, works_unchanged, would_lose_trust
 from node.hooks.plugins.install import Plugin
-from node.hooks.plugins.upgrade import REPLACE_TRUSTED, would_lose_trust
 from node.tasks.agent.setup import find_executable
 
 

@@ -17,9 +17,9 @@ from node.cli.console import Console, age
 from node.cli.shared.agents.further_logins import describe_login
 from node.cli.shared.agents.missing_hooks import check_rules
 from node.hooks.last_event import last_heard
+from node.hooks.plugins.broken_hooks import check_age
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
-from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import check_consent, check_files, probe_hook, probe_tools
 from node.hooks.protocol import TRIAL_COMMAND
 from node.machines.doctor.lapses.record import AgentRecord, describe, likely_causes, open_records

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from node.base.agents.parts.plugin import Problem
 from node.cli.console import Console
 from node.hooks.gate.compiled import read_compiled
+from node.hooks.plugins.broken_hooks import check_age
 from node.hooks.plugins.install import Plugin
-from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import UPGRADE, check_consent, check_files
 
 

@@ -14,11 +14,11 @@ from node.base.config.settings import load_settings, set_setting
 from node.base.home.paths import find_home
 from node.base.operations.protocol import REQUEST_BYTES_MAX
 from node.hooks.mcp.command import server_argv
-from node.hooks.mcp.probe import probe_server
 from node.hooks.mcp.protocol import MESSAGE_BYTES_MAX, Request, parse_answer_untrusted, parse_message_untrusted
 from node.hooks.mcp.server import CALLS_MAX
 from node.hooks.mcp.tools import OPERATIONS, TOOLS, verdict_in_advance
 from node.hooks.plugins.content import plugin_files
+from node.hooks.plugins.verify import probe_server
 from node.hooks.rules_file import write_rules_file
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.mcp_client import call_line, open_client

@@ -18,9 +18,8 @@ from node.base.home.paths import find_home
 from node.hooks import command
 from node.hooks.last_event import note_heard
 from node.hooks.plugins import broken_hooks
-from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
+from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard, would_lose_trust
 from node.hooks.plugins.install import Plugin, find_plugins
-from node.hooks.plugins.upgrade import would_lose_trust
 from node.hooks.plugins.verify import check_files, probe_tools
 from node.machines.doctor import watch_protections
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.base.agents.claude.output import read_line
+from node.base.agents.claude.task import read_line
 from node.base.agents.pricing import PRICES
 from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, Event, ModelReply
 from node.base.messages.agents import MESSAGE_BYTES_MAX, AgentReport
