@@ -7,7 +7,7 @@ from functools import partial
 from mesh.base.errors import Usage
 from node.base import replies
 from node.web.route import Request, Route, get, pass_on, post
-from node.web.start_arguments import START_FIELDS, start_arguments
+from node.web.start_routes import START_FIELDS, start_arguments
 
 _ORDERS = {
     "approve": ("Approve a plan; `digest` is the hash of the version that you read.", ("digest",)),

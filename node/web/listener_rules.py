@@ -5,11 +5,21 @@ from __future__ import annotations
 import ipaddress
 import re
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
+from node.base.config.addresses import Endpoint
+from node.base.system.processes import LINUX
 from node.web.tokens import DIRECT, Ticket, Token
 from query.server.request_filter import is_address
+
+_BROWSER = re.compile(
+    r"(google |ungoogled-)?chrom(e|ium)\b|(firefox|librewolf|brave|msedge|microsoft edge|opera|vivaldi)\b"
+    r"|headless_shell|(com\.apple\.)?webkit\.?network",
+    re.IGNORECASE,
+)
+"""Starts of the names of the processes that hold browsers' connections, on Linux and macOS."""
+
 
 _HOST = re.compile(r"(\[[0-9a-f:.]{2,45}\]|[a-z0-9._-]{1,253})(?::[0-9]{1,5})?")
 
@@ -60,3 +70,23 @@ class Entrance:
     def allows_origin(self, origin: str, host: str) -> bool:
         """Return whether an Origin header, in lower case, is that of the node's own page."""
         return origin == f"{'https' if self.tls else 'http'}://{host}"
+
+
+def keeping_origin(entrance: Entrance, accepted_at: Endpoint, programs: Collection[str]) -> str | None:
+    """Return the only origin under which a page's token may be kept for all tabs, or None.
+
+    Whoever answers at an origin serves the script that can read its storage. So a token is kept only under an origin at
+    which nobody else can answer for as long as the token is valid: the very address on which this node listens, as seen
+    by a browser on this machine. Behind a forwarded port the origin is on another machine, and can change hands while
+    the node runs. No request shows that a port was forwarded, so the program that holds the connection must be known as
+    a browser.
+
+    Args:
+        entrance: Rules of the listener.
+        accepted_at: The node's end of the connection.
+        programs: Names of this user's processes that hold the other end.
+    """
+    # Outside Linux, another program can bind one address of a port on which the node listens with all.
+    is_exclusive = ipaddress.ip_address(accepted_at.host).is_loopback and (LINUX or not entrance.any_address)
+    is_browser = bool(programs) and all(map(_BROWSER.match, programs))
+    return f"http://{accepted_at}" if is_exclusive and is_browser else None

@@ -31,8 +31,7 @@ from node.web.message_routes import message_routes
 from node.web.phone_routes import phone_routes
 from node.web.ports import WebParts
 from node.web.route import Raw, Request, Route, Stream, get, pass_on, post
-from node.web.start_arguments import START_FIELDS, callers_limit, start_arguments
-from node.web.start_routes import sandboxed_answer, start_routes
+from node.web.start_routes import START_FIELDS, callers_limit, sandboxed_answer, start_arguments, start_routes
 from node.web.stop_routes import stop_routes
 from node.web.terminal_routes import terminal_routes
 from node.web.tokens import ORDINARY_ONLY

@@ -25,7 +25,7 @@ from node.base.system.process_table import process_table
 from node.web.arguments import parse_body_untrusted, parse_query_untrusted
 from node.web.connections import Connection, Connections
 from node.web.feed import Feed
-from node.web.kept_login import keeping_origin
+from node.web.listener_rules import keeping_origin
 from node.web.openapi import openapi_document
 from node.web.page_files import PageFile, read_page
 from node.web.ports import WebParts

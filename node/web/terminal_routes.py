@@ -24,7 +24,7 @@ from node.base.messages.screen import (
 )
 from node.base.system.late_keys import KEYS_BYTES_MAX, Stamp
 from node.web.route import Request, Route, Send, Stream, data_of, get, pass_on, post, sse
-from node.web.start_arguments import START_FIELDS, start_arguments
+from node.web.start_routes import START_FIELDS, start_arguments
 
 WAITING_MAX = 64
 """Messages of one page that wait for its terminal; then the page has to wait."""

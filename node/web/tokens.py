@@ -24,6 +24,7 @@ import trio
 
 from mesh.base.clock import Now, rfc3339
 from mesh.base.errors import Refused, Usage, write_fault
+from mesh.base.recent import put_newest
 from node.base.storage.restore_mark import ACCEPT_HINT
 from node.base.system.disk import replace_file, sync_path
 from node.base.system.files import read_plain
@@ -289,9 +290,7 @@ class TokenStore:
         """
         self._check(ticket)
         code = secrets.token_urlsafe(24)
-        self._codes[_digest(code)] = ticket, self._clock().wall_ms + int(1000 * valid_s)
-        if len(self._codes) > CODES_MAX:
-            del self._codes[next(iter(self._codes))]
+        put_newest(self._codes, _digest(code), (ticket, self._clock().wall_ms + int(1000 * valid_s)), CODES_MAX)
         return code
 
     def new_handover(self, device: Token, secret: str) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import statistics
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -104,6 +105,7 @@ class _State(msgspec.Struct, frozen=True):
     asks_about_folders: bool = True
 
 
+@dataclass
 class MessageConsent:
     """Asks for the consent, and tells what it covers.
 
@@ -115,36 +117,28 @@ class MessageConsent:
         sessions_elsewhere: Counts a project's sessions on the owner's other machines. Blocks.
     """
 
-    def __init__(
-        self,
-        past: PastSessions,
-        gate_dir: str,
-        box: NodeQuestions,
-        switches: Switches,
-        logins: Callable[[], Awaitable[list[ReadingLogin]]],
-        now_ms: Callable[[], int],
-        on_answer: Callable[[], None],
-    ) -> None:
-        self._past = past
-        self._gate_dir = gate_dir
-        self._box = box
-        self._switches = switches
-        self._logins = logins
-        self._now_ms = now_ms
-        self._on_answer = on_answer
-        self._file = typed_file(f"{gate_dir}/read-messages.json", _State(), _State)
+    past: PastSessions
+    gate_dir: str
+    box: NodeQuestions
+    switches: Switches
+    logins: Callable[[], Awaitable[list[ReadingLogin]]]
+    now_ms: Callable[[], int]
+    on_answer: Callable[[], None]
+
+    def __post_init__(self) -> None:
+        self._file = typed_file(f"{self.gate_dir}/read-messages.json", _State(), _State)
         self._open: dict[str, Question] = {}
         self._lock = trio.Lock()
         self.sessions_elsewhere: Callable[[str], int] = lambda _: 0
 
     async def history(self) -> History:
         """Read this machine's projects."""
-        return await trio.to_thread.run_sync(self._past.history, self._file.state.folders)
+        return await trio.to_thread.run_sync(self.past.history, self._file.state.folders)
 
     def is_given(self, project: Project) -> bool:
         """Tell whether a model may read a project. A yes in the inbox is for one repository of that name."""
         agreed = self._agreed(project.name)
-        return project.name in self._switches.projects() and (project.key in agreed or not agreed)
+        return project.name in self.switches.projects() and (project.key in agreed or not agreed)
 
     def _agreed(self, name: str) -> list[str]:
         return [key for key, one in self._file.state.projects.items() if one.name == name and one.agreed_ms]
@@ -153,7 +147,7 @@ class MessageConsent:
         """List what a model may read of a project now."""
         if not self.is_given(project):
             return []
-        return await trio.to_thread.run_sync(partial(self._by_login, project, await self._logins(), is_offer=False))
+        return await trio.to_thread.run_sync(partial(self._by_login, project, await self.logins(), is_offer=False))
 
     def _answers(self, project: Project) -> _Answers:
         return self._file.state.projects.get(project.key) or _Answers(project.name)
@@ -165,7 +159,7 @@ class MessageConsent:
             login.provider: Readable(project, login, [], [], answers.agreed_ms, answers.is_wide) for login in logins
         }
         for session in project.sessions:
-            recorded = provider_of(self._gate_dir, session.agent, session.session)
+            recorded = provider_of(self.gate_dir, session.agent, session.session)
             provider = recorded or answers.covered.get(session.mark, "")
             if is_offer and not provider:
                 provider = next((login.provider for login in logins if login.may_have_run(session)), "")
@@ -188,17 +182,17 @@ class MessageConsent:
                         questions.append(await self._open_offer([project], SESSIONS_MIN))
             wanted = {question.key: question for question in questions if question is not None}
             for key in self._open.keys() - wanted.keys():
-                self._box.withdraw(key)
+                self.box.withdraw(key)
             self._open = wanted
             for question in wanted.values():
-                await self._box.ask_person(question)
+                await self.box.ask_person(question)
 
     async def _follow_answers(self) -> None:
         """End a yes that 0.8.0 kept after a no. One that was switched off returns narrow if it is set by hand."""
         for key, answers in self._file.state.projects.items():
             if answers.is_declined and answers.agreed_ms:
                 await self._decline(key, answers.name)
-            elif answers.is_wide and answers.name not in self._switches.projects():
+            elif answers.is_wide and answers.name not in self.switches.projects():
                 await self._store(key, replace(answers, is_wide=False))
 
     async def _store(self, key: str, answers: _Answers) -> None:
@@ -207,7 +201,7 @@ class MessageConsent:
     async def _decline(self, key: str, name: str) -> None:
         # This comes first: without a stored yes, the setting would cover every repository of that name.
         if set(self._agreed(name)) <= {key}:
-            await self._switches.end(name)
+            await self.switches.end(name)
         await self._store(key, _Answers(name, is_declined=True))
 
     def _has_said_no(self, project: Project) -> bool:
@@ -240,10 +234,10 @@ class MessageConsent:
                 return None
             if offer.key in self._open:
                 self._open[offer.key] = offer
-            return await self._box.ask_person(offer)
+            return await self.box.ask_person(offer)
 
     async def _offer(self, project: Project, sessions_min: int) -> _Offer | None:
-        offered = await trio.to_thread.run_sync(partial(self._by_login, project, await self._logins(), is_offer=True))
+        offered = await trio.to_thread.run_sync(partial(self._by_login, project, await self.logins(), is_offer=True))
         agreed = await self.readable(project)
         further = sum(len(one.sessions) for one in offered) - sum(len(one.sessions) for one in agreed)
         if further < sessions_min:
@@ -252,7 +246,7 @@ class MessageConsent:
         parts: list[tuple[ReadingLogin, list[Message], str]] = []
         left_out = unrecorded = 0
         for readable in offered:
-            reading = await trio.to_thread.run_sync(self._past.read, readable.sessions, is_wide, abandon_on_cancel=True)
+            reading = await trio.to_thread.run_sync(self.past.read, readable.sessions, is_wide, abandon_on_cancel=True)
             left_out += reading.left_out
             read = {message.session for message in reading.messages}
             unrecorded += sum(session.session in read for session in readable.unrecorded)
@@ -279,7 +273,7 @@ class MessageConsent:
             text = f"{what_is_sent(name, is_wide=offers[0].is_wide)}\n{offers[0].amounts}"
             if self.is_given(offers[0].project):
                 text += "\nThis includes further sessions. A no also ends your earlier yes."
-            if not self._switches.reads_excerpts():
+            if not self.switches.reads_excerpts():
                 options.insert(1, ALSO_EXCERPTS)
                 text += f"\n{EXCERPTS}"
         return Question(
@@ -308,12 +302,12 @@ class MessageConsent:
                 if number not in ticks:
                     await self._decline(project.key, project.name)
                     continue
-                answers = replace(self._answers(project), agreed_ms=self._now_ms(), covered=covered, is_wide=is_wide)
+                answers = replace(self._answers(project), agreed_ms=self.now_ms(), covered=covered, is_wide=is_wide)
                 # This comes first: the setting alone would cover every repository of that name.
                 await self._store(project.key, replace(answers, name=project.name, is_declined=False))
-                await self._switches.agree(project.name, to_excerpts=option == ALSO_EXCERPTS)
+                await self.switches.agree(project.name, to_excerpts=option == ALSO_EXCERPTS)
             self._open.pop(_offer_key([offer.project for offer in offers]), None)
-        self._on_answer()
+        self.on_answer()
         if ticks:
             name = offers[min(ticks) - 1].project.name
             command = f"hivemesh config remove hive.read_messages {name}"
@@ -379,7 +373,7 @@ class MessageConsent:
     async def _assign(self, offered: Sequence[Guess], projects: dict[str, str], option: str, words: str) -> str:
         if option == STOP_ASKING:
             await self._file.change(lambda state: replace(state, asks_about_folders=False))
-            self._on_answer()
+            self.on_answer()
             return "sessions of vanished folders count only where their project was recorded"
         names = assignments(offered, option or words, list(projects))
         if not names or not set(names.values()) <= {"", *projects}:
@@ -387,11 +381,11 @@ class MessageConsent:
         assigned = {mark_of(folder): (name, projects.get(name, "")) for folder, name in names.items()}
         await self._file.change(lambda state: replace(state, folders=state.folders | assigned))
         for key in self._open:  # The offers count these sessions too now.
-            self._box.withdraw(key)
+            self.box.withdraw(key)
         self._open = {}
-        self._on_answer()
+        self.on_answer()
         note = f"{sum(map(bool, names.values()))} of {counted(len(names), 'folder')} now belong to a project"
-        if set(names.values()) & set(self._switches.projects()):
+        if set(names.values()) & set(self.switches.projects()):
             return f"{note}; to have their sessions read, type there: hivemesh lesson distill"
         return note
 

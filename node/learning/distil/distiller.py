@@ -9,6 +9,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
@@ -100,6 +101,7 @@ class _Case(NamedTuple):
         return self.provider, self.seen[0].project, short_id(self.repository)
 
 
+@dataclass
 class SessionDistiller:
     """Suggests lessons.
 
@@ -117,19 +119,16 @@ class SessionDistiller:
         without_model: Number of sessions with cases whose provider is unknown, or cannot be asked here.
     """
 
-    def __init__(
-        self,
-        curator: Curator,
-        sessions_db: Path,
-        gate_dir: str,
-        ask: Ask,
-        may_ask: Callable[[], bool],
-        providers: Callable[[], Awaitable[set[str]]],
-        retire: Callable[[Collection[bytes]], Awaitable[None]],
-    ) -> None:
-        self._curator, self._sessions_db, self._ask, self._may_ask = curator, sessions_db, ask, may_ask
-        self._gate_dir, self._providers, self._retire = gate_dir, providers, retire
-        self._file = typed_file(f"{gate_dir}/distilled.json", _State(), _State)
+    curator: Curator
+    sessions_db: Path
+    gate_dir: str
+    ask: Ask
+    may_ask: Callable[[], bool]
+    providers: Callable[[], Awaitable[set[str]]]
+    retire: Callable[[Collection[bytes]], Awaitable[None]]
+
+    def __post_init__(self) -> None:
+        self._file = typed_file(f"{self.gate_dir}/distilled.json", _State(), _State)
         self._lock = trio.Lock()
         self.troubles: dict[str, tuple[int, str]] = {}
         self.without_model = 0
@@ -139,12 +138,12 @@ class SessionDistiller:
         return [at_ms for at_ms in self._file.state.runs if abs(self._now_ms() - at_ms) < DAY_MS]
 
     def _now_ms(self) -> int:
-        return self._curator.view.viewpoint().now_ms
+        return self.curator.view.viewpoint().now_ms
 
     async def distil(self, age_ms_min: int = 0) -> None:
         """Work through the cases with new observations of some age."""
         async with self._lock:
-            usable = await self._providers() if self._may_ask() else set()
+            usable = await self.providers() if self.may_ask() else set()
             cases = await trio.to_thread.run_sync(self._find_cases, self._now_ms() - age_ms_min, usable)
             state, oldest_ms = self._file.state, self._now_ms() - AGE_MS_MAX
             read = {name: at_ms for name, at_ms in state.read.items() if at_ms >= oldest_ms}
@@ -154,17 +153,17 @@ class SessionDistiller:
                     await self._distil_alone(*await self._with_excerpts([case]))
                     read[case.name] = case.seen[0].at_ms
             await self._file.save(replace(state, read=read, asked=asked), if_changed=True)
-            while self._may_ask() and (batch := self._next_batch(cases)):
+            while self.may_ask() and (batch := self._next_batch(cases)):
                 await self._distil_with_model(batch)
 
     def _find_cases(self, until_ms: int, usable: set[str]) -> list[_Case]:
         """List the failures, the most frequent first, and then the messages. Blocks."""
         since_ms, topics = self._now_ms() - AGE_MS_MAX, dict[bytes, dict[str, list[Stored]]]()
-        failed = read_once(self._sessions_db, partial(known_failures, since_ms=since_ms))
-        said = read_once(self._sessions_db, partial(possible_corrections, since_ms=since_ms)) if self._may_ask() else []
+        failed = read_once(self.sessions_db, partial(known_failures, since_ms=since_ms))
+        said = read_once(self.sessions_db, partial(possible_corrections, since_ms=since_ms)) if self.may_ask() else []
         sessions = {(one.agent, one.session) for one in (*failed, *said)}
-        folders, at = read_once(self._sessions_db, partial(first_folders, sessions=sessions)), cache(repository_at)
-        providers = {key: used for key in sessions if usable and (used := provider_of(self._gate_dir, *key)) in usable}
+        folders, at = read_once(self.sessions_db, partial(first_folders, sessions=sessions)), cache(repository_at)
+        providers = {key: used for key in sessions if usable and (used := provider_of(self.gate_dir, *key)) in usable}
         self.without_model = len(sessions) - len(providers)
 
         def repository_of(one: Stored) -> str:
@@ -176,7 +175,7 @@ class SessionDistiller:
             return _Case(name, seen, repository_of(seen[0]), provider, sent)
 
         for one in failed:
-            if one.topic and one.at_ms <= until_ms and not self._curator.is_forgotten(one.topic):
+            if one.topic and one.at_ms <= until_ms and not self.curator.is_forgotten(one.topic):
                 topics.setdefault(one.topic, {}).setdefault(short_id(repository_of(one)), []).append(one)
         failures = [
             case_of(key[:8].hex() + (repository if len(groups) > 1 else ""), seen)
@@ -186,26 +185,26 @@ class SessionDistiller:
         ]
         failures.sort(key=lambda case: (-len(case.seen), case.name))
         messages = [
-            case_of(one.source[:8].hex(), [one]) for one in said if not self._curator.is_forgotten(one.topic or b"")
+            case_of(one.source[:8].hex(), [one]) for one in said if not self.curator.is_forgotten(one.topic or b"")
         ]
         return failures[:CASES_MAX] + messages[:CASES_MAX]
 
     async def _with_excerpts(self, cases: Sequence[_Case], *, for_model: bool = False) -> list[_Case]:
         wanted = [(case.sent if for_model else case.seen)[:SESSIONS_READ] for case in cases]
         read = partial(read_excerpts, observations=[one for seen in wanted for one in seen])
-        found = await trio.to_thread.run_sync(read_once, self._sessions_db, read, abandon_on_cancel=True)
+        found = await trio.to_thread.run_sync(read_once, self.sessions_db, read, abandon_on_cancel=True)
         return [
             case._replace(excerpts=[found[one.source] for one in seen if one.source in found])
             for case, seen in zip(cases, wanted, strict=True)
         ]
 
     async def _known(self, case: _Case) -> list[Lesson]:
-        return await known_lessons(self._curator, self._gate_dir, case.seen[0].project, case.repository)
+        return await known_lessons(self.curator, self.gate_dir, case.seen[0].project, case.repository)
 
     async def _texts_to_merge_with(self, case: _Case) -> list[str]:
-        recorded = partial(provider_of, self._gate_dir)
+        recorded = partial(provider_of, self.gate_dir)
         return [
-            one.unit.text for one in lessons_for_model(self._curator, await self._known(case), case.provider, recorded)
+            one.unit.text for one in lessons_for_model(self.curator, await self._known(case), case.provider, recorded)
         ]
 
     async def _cure_for(self, case: _Case) -> Lesson | None:
@@ -262,7 +261,7 @@ class SessionDistiller:
                 await self._suggest(text, case, f"{origin}\n{shown.evidence()}")
                 source = case.seen[0]
                 if source.category == LESSON and source.topic and source.pattern != text_pattern(text):
-                    await self._retire([source.topic])
+                    await self.retire([source.topic])
         asked = {case.name: (case.seen[0].at_ms, max(1, len(case.seen) - 1)) for case in batch}
         await self._file.change(lambda state: replace(state, asked=state.asked | asked))
 
@@ -271,7 +270,7 @@ class SessionDistiller:
         before = self.runs()
         await self._file.change(lambda state: replace(state, runs=[*before, self._now_ms()]))
         try:
-            answer = await self._ask(agent, project, prompt, provider)
+            answer = await self.ask(agent, project, prompt, provider)
         except Refused:
             await self._file.change(lambda state: replace(state, runs=before))
             raise
@@ -289,7 +288,7 @@ class SessionDistiller:
             digest(one.session.encode(), pattern.encode(), size=16, person=b"hivemesh-distil") for one in case.seen
         )
         class_ = known.unit.class_ if known else ""
-        await self._curator.count(
+        await self.curator.count(
             [
                 Finding(
                     source,

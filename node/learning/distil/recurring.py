@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
@@ -73,27 +74,20 @@ class Progress(msgspec.Struct, frozen=True):
     is_wide: bool = False
 
 
+@dataclass
 class RecurringLessons:
     """Suggests lessons from the messages that a model may read; the runs count towards the distiller's cap."""
 
-    def __init__(
-        self,
-        curator: Curator,
-        past: PastSessions,
-        gate_dir: str,
-        distiller: SessionDistiller,
-        proposals: LessonProposals,
-        effects: LessonEffects,
-        git: Git,
-    ) -> None:
-        self._effects = effects
-        self._git = git
-        self._curator = curator
-        self._past = past
-        self._gate_dir = gate_dir
-        self._distiller = distiller
-        self._proposals = proposals
-        self._file = typed_file(f"{gate_dir}/recurring.json", {}, dict[str, Progress], "runs")
+    curator: Curator
+    past: PastSessions
+    gate_dir: str
+    distiller: SessionDistiller
+    proposals: LessonProposals
+    effects: LessonEffects
+    git: Git
+
+    def __post_init__(self) -> None:
+        self._file = typed_file(f"{self.gate_dir}/recurring.json", {}, dict[str, Progress], "runs")
 
     def progress(self, readable: Readable) -> Progress:
         """Return the state of the runs for a project and login."""
@@ -102,7 +96,7 @@ class RecurringLessons:
     async def distil(self, readable: Readable, *, is_asked_for: bool = False) -> None:
         """Ask the model if that is due. A person's request waits neither for the week nor after a failure."""
         progress = self.progress(readable)
-        now_ms = self._curator.view.viewpoint().now_ms
+        now_ms = self.curator.view.viewpoint().now_ms
         # A later yes to further sessions must not wait for the week's end.
         has_run = abs(now_ms - progress.run_ms) < WEEK_MS and readable.agreed_ms <= progress.run_ms
         is_paused = not is_asked_for and 0 < progress.retry_ms - now_ms <= DAY_MS
@@ -115,7 +109,7 @@ class RecurringLessons:
         ):
             return
         reading = await trio.to_thread.run_sync(
-            self._past.read, readable.sessions, readable.is_wide, abandon_on_cancel=True
+            self.past.read, readable.sessions, readable.is_wide, abandon_on_cancel=True
         )
         new = {message for message in reading.messages if message.at_ms > progress.read.get(_mark(message), 0)}
         new.update(message for message in reading.messages if message.is_further and is_widened)
@@ -152,23 +146,23 @@ class RecurringLessons:
         for session in readable.sessions:
             if await trio.Path(session.folder).is_dir():
                 with suppress(GitFailed):  # It has none.
-                    return (await self._git.run(words, cwd=Path(session.folder))).decode(errors="replace")
+                    return (await self.git.run(words, cwd=Path(session.folder))).decode(errors="replace")
                 break
         return ""
 
     async def _ask(self, readable: Readable, messages: Sequence[Message], new: set[Message], instructions: str) -> None:
         project, login = readable.project, readable.login
-        if len(self._distiller.runs()) >= RUNS_MAX:
+        if len(self.distiller.runs()) >= RUNS_MAX:
             raise Refused(f"the agents have run {RUNS_MAX} times for lessons today", reason="limit")
-        known = await known_lessons(self._curator, self._gate_dir, project.name, project.repository)
+        known = await known_lessons(self.curator, self.gate_dir, project.name, project.repository)
         sessions = {(session.agent, session.session) for session in readable.sessions}
-        shown = lessons_for_model(self._curator, known, login.provider, lambda *key: login.provider * (key in sessions))
+        shown = lessons_for_model(self.curator, known, login.provider, lambda *key: login.provider * (key in sessions))
         shown = self._without_superseded(shown)
         prompt = await trio.to_thread.run_sync(
             prompt_for, messages, [lesson.unit.text for lesson in shown], instructions
         )
-        answer = await self._distiller.run(login.agent, project.name, prompt, login.provider)
-        judged = [lesson for lesson in known if not is_bare(self._curator, lesson)]
+        answer = await self.distiller.run(login.agent, project.name, prompt, login.provider)
+        judged = [lesson for lesson in known if not is_bare(self.curator, lesson)]
         said: dict[bytes, list[Message]] = {lesson.key: [] for lesson in shown}
         for instruction in instructions_in(answer, messages, len(shown)):
             if instruction.repeats is not None:
@@ -183,10 +177,10 @@ class RecurringLessons:
 
     def _without_superseded(self, lessons: list[Lesson]) -> list[Lesson]:
         """Leave out earlier wordings and copies of lessons in use, or the model could count the repeats for those."""
-        in_use = [lesson for lesson in lessons if self._proposals.in_use(lesson.key)]
+        in_use = [lesson for lesson in lessons if self.proposals.in_use(lesson.key)]
 
         def is_superseded(lesson: Lesson) -> bool:
-            if self._effects.all().get(lesson.lesson, Effect()).is_replaced:
+            if self.effects.all().get(lesson.lesson, Effect()).is_replaced:
                 return True
             return any(says_the_same(lesson.unit.text, other.unit.text) for other in in_use)
 
@@ -197,15 +191,15 @@ class RecurringLessons:
         wording, command = scrubbed(repeat.text), _command_of(repeat)
         if text_pattern(wording) == lesson.pattern:
             wording = ""
-        await self._effects.change(lesson.unit, lambda effect: replace(effect, wording=wording, command=command))
+        await self.effects.change(lesson.unit, lambda effect: replace(effect, wording=wording, command=command))
 
     async def _count(self, project: Project, messages: Sequence[Message], said: dict[bytes, list[Message]]) -> None:
         """Count the sessions for each lesson that the model looked for, and add to the evidence of suggested ones."""
         sessions = await trio.to_thread.run_sync(self._sessions_of, messages)
         for key, cited in said.items():
-            if (lesson := self._curator.view.lesson(key)) is None:
+            if (lesson := self.curator.view.lesson(key)) is None:
                 continue
-            await self._effects.count(lesson.unit, sessions, set(map(_mark, cited)))
+            await self.effects.count(lesson.unit, sessions, set(map(_mark, cited)))
             if lesson.state == "suggested" and key == _key_of(project, lesson.unit.text):
                 await self._add_evidence(project, lesson.unit.text, cited)
 
@@ -213,14 +207,14 @@ class RecurringLessons:
         sessions = {}
         for message in messages:
             if _mark(message) not in sessions:
-                stored = session_entry(self._gate_dir, message.agent, message.session).read() or {}
+                stored = session_entry(self.gate_dir, message.agent, message.session).read() or {}
                 sessions[_mark(message)] = ReadSession(message.at_ms, stored.get("lessons", ()))
         return sessions
 
     async def _add_evidence(self, project: Project, text: str, cited: Sequence[Message]) -> None:
-        now_ms = self._curator.view.viewpoint().now_ms
+        now_ms = self.curator.view.viewpoint().now_ms
         one_a_session = {message.session: message for message in cited}
-        await self._curator.count([_finding(project, text, message, now_ms) for message in one_a_session.values()])
+        await self.curator.count([_finding(project, text, message, now_ms) for message in one_a_session.values()])
 
     async def _suggest(
         self, project: Project, instruction: Instruction, replaced: Lesson | None, known: Sequence[Lesson]
@@ -237,14 +231,14 @@ class RecurringLessons:
             text = with_trigger(_command_of(instruction), "", text)
         key = _key_of(project, text) if text and same is None else None
         if replaced is not None:
-            await self._proposals.take_back(replaced.unit, key, project.name, _quote(latest))
+            await self.proposals.take_back(replaced.unit, key, project.name, _quote(latest))
         if key is None:
             return same
         await self._add_evidence(project, text, instruction.cited)
         if instruction.is_in_files:
-            await self._proposals.mark_in_files(key)
+            await self.proposals.mark_in_files(key)
         elif instruction.is_general:
-            await self._proposals.mark_general(key)
+            await self.proposals.mark_general(key)
         return key
 
 

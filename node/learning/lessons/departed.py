@@ -14,7 +14,6 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from hive.knowledge.curator import Curator
 from hive.unit import APPROVE, LESSON, NOTE, Unit, short_id_of
 from mesh.base.clock import rfc3339
 from mesh.base.names import NodeId, base32, name_key
@@ -25,7 +24,10 @@ from node.base.operations.call import Call
 from node.base.peers.machine_names import title
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.storage.state_file import typed_file
-from node.inbox.sources.questions import NodeQuestions, Proposal
+from node.base.supervisor import Supervisor
+from node.inbox.feature import INBOX
+from node.inbox.sources.questions import Proposal
+from node.learning.feature import HIVE
 
 SAVED_MAX = 3_000
 """Saved lessons; beyond it no further one is saved."""
@@ -52,13 +54,15 @@ class Saved(msgspec.Struct, frozen=True):
 class DepartedLessons:
     """Keeps the saved lessons current, and handles the operations on them."""
 
-    def __init__(self, node: Node, curator: Curator, questions: NodeQuestions) -> None:
+    def __init__(self, node: Node, nursery: Supervisor) -> None:
         self._replica = node.replica
         self._live = node.live
-        self._curator = curator
-        self._questions = questions
+        self._curator = node.get(HIVE)
+        self._questions = node.get(INBOX).questions
         self._given_up: Collection[NodeId] = ()
         self._file = typed_file(f"{node.home.gate_dir}/saved-lessons.json", {}, dict[bytes, Saved], "lessons")
+        self._curator.on_forget.append(self.erase)
+        nursery.keep_running("learning", self.run)
 
     async def run(self) -> None:
         """Save and ask after each change of lessons or members, until cancelled."""

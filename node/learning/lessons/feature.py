@@ -7,7 +7,6 @@ from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
-from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
 from node.learning.lessons.departed import DepartedLessons
 from node.learning.lessons.handlers import HiveHandlers
@@ -24,13 +23,6 @@ def _open_files(node: Node, nursery: Supervisor) -> LessonFileHandlers:
     return files
 
 
-def _open_departed(node: Node, nursery: Supervisor) -> DepartedLessons:
-    departed = DepartedLessons(node, node.get(HIVE), node.get(INBOX).questions)
-    node.get(HIVE).on_forget.append(departed.erase)
-    nursery.keep_running("learning", departed.run)
-    return departed
-
-
 def _open_lessons(node: Node, nursery: Supervisor) -> HiveHandlers:
     def saved(prefix: str) -> list[Unit]:
         return node.get(DEPARTED_LESSONS).starting_with(prefix)
@@ -40,7 +32,7 @@ def _open_lessons(node: Node, nursery: Supervisor) -> HiveHandlers:
 
 DEPARTED_LESSONS: Feature[DepartedLessons] = Feature(
     "lessons",
-    _open_departed,
+    DepartedLessons,
     operations=(
         Operation(replies.HIVE_DEPARTED, "listed", agents="refused", command="lesson import"),
         Operation(replies.HIVE_KEEP, "keep", agents="refused", command="lesson import"),

@@ -52,16 +52,14 @@ async def open_memory(node: Node, nursery: Supervisor) -> Memory:
     database = await trio.to_thread.run_sync(open_database, node.home, "memory.db")
     node.get(MEMORY_SWITCH).resources.callback(database.close)
     books = await trio.to_thread.run_sync(Notebooks, database, node.live.current.agent_folders[NOTES_AGENT], author)
-    memory = Memory(node, books)
     node.get(MEMORY_SWITCH).resources.push_async_callback(books.stop)
-    memory.start(nursery)
-    return memory
+    return Memory(node, books, nursery)
 
 
 class Memory:
     """The agents' memory on this machine. It rests while the setting is off."""
 
-    def __init__(self, node: Node, books: Notebooks) -> None:
+    def __init__(self, node: Node, books: Notebooks, nursery: Supervisor) -> None:
         self._node, self._books = node, books
         self._questions = node.get(INBOX).questions
         self._asked = QuestionGroup(self._questions)
@@ -70,10 +68,7 @@ class Memory:
         self._look = Wakeup()
         self.exchange = Exchange(node, node.get(MEMORY_SWITCH), books, self._look.set)
 
-    def start(self, nursery: Supervisor) -> None:
-        """Connect to hooks, tasks and settings, and start the loops."""
-        node, hooks = self._node, self._node.get(HOOKS)
-        tasks = node.get(TASKS).context
+        hooks, tasks = node.get(HOOKS), node.get(TASKS).context
         tasks.notes.source = TaskNotes(tasks, self._books, self.exchange)
         hooks.add_responder(SESSION_START, self._start_session, ReplyRank.MEMORY)
         hooks.observe(lambda event: self._look.set() if event.name == STOP else None)

@@ -44,9 +44,7 @@ class Dialogs:
             put_newest(self._call_ids, call_key(event), event.call_id, DIALOGS_MAX)
         elif event.name == PERMISSION_REQUEST and event.interactive is not False and teaches(event):
             asked = self.decision(replace(event, call_id=event.call_id or self._call_ids.get(call_key(event), "")), "")
-            self._open[asked.source_id] = asked
-            if len(self._open) > DIALOGS_MAX:
-                del self._open[next(iter(self._open))]
+            put_newest(self._open, asked.source_id, asked, DIALOGS_MAX)
 
     def decision(self, event: HookEvent, verdict: str) -> PromptDecision:
         """Describe a decision about a call, with the session's present figures."""

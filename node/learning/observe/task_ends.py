@@ -11,6 +11,7 @@ import logging
 import re
 import shlex
 from contextlib import suppress
+from dataclasses import dataclass
 
 import trio
 
@@ -61,11 +62,14 @@ def _name(task: Task) -> str:
     return f"{task.text_id} {task.key.attempt}"
 
 
+@dataclass
 class TaskEnds:
     """Follows the journal for tasks that end."""
 
-    def __init__(self, observer: Observer, curator: Curator, tasks: Tasks, journal: Journal) -> None:
-        self._observer, self._curator, self._tasks, self._journal = observer, curator, tasks, journal
+    observer: Observer
+    curator: Curator
+    tasks: Tasks
+    journal: Journal
 
     async def run(self, since_ms: int) -> None:
         """Learn from the stored tasks, the first time from all, then from those that end after a time,
@@ -73,12 +77,12 @@ class TaskEnds:
         """
         while True:
             try:
-                first = not self._observer.has(_HISTORY.source(""))
-                for task in reversed(self._tasks.listed(all_=first)):
+                first = not self.observer.has(_HISTORY.source(""))
+                for task in reversed(self.tasks.listed(all_=first)):
                     await self._learn(task)
                 if first:
-                    await self._observer.add(_HISTORY.stored([Sighting("", since_ms, "", "", "")]))
-                await self._journal.read(since_ms, self._take, follow=True)
+                    await self.observer.add(_HISTORY.stored([Sighting("", since_ms, "", "", "")]))
+                await self.journal.read(since_ms, self._take, follow=True)
             except MeshError as error:
                 _log.error("the ends of tasks could not be learned: %s", error.message)
                 await trio.sleep(RETRY_S)
@@ -86,7 +90,7 @@ class TaskEnds:
     def repository_of(self, name: str) -> str:
         """Return the identity of a task's repository; empty if the task was removed."""
         try:
-            return identity_of_task(self._tasks.task(name).spec)
+            return identity_of_task(self.tasks.task(name).spec)
         except Usage:
             return ""
 
@@ -95,16 +99,16 @@ class TaskEnds:
         for entry in entries:
             if entry.event.removeprefix("task.") in _ENDS and entry.fields.get("side") == "requested":
                 with suppress(Usage):  # The task was removed.
-                    await self._learn(self._tasks.task(str(entry.fields.get("task"))))
+                    await self._learn(self.tasks.task(str(entry.fields.get("task"))))
 
     async def _learn(self, task: Task) -> None:
         origin = Origin("task", task.text_id, task.spec.project)
         source = origin.source(_name(task))
-        if task.key.side != "requested" or task.state not in _ENDS or not origin.project or self._observer.has(source):
+        if task.key.side != "requested" or task.state not in _ENDS or not origin.project or self.observer.has(source):
             return
         if agent := task.spec.agent:
             head = (source, ACCURACY, origin.project, task.ended_ms or task.created_ms, TASK_TOOL, agent.agent)
-            await self._curator.count(
+            await self.curator.count(
                 [
                     Finding(
                         *head,
@@ -118,14 +122,14 @@ class TaskEnds:
         elif task.spec.step is not None:
             return
         output = "" if agent else await self._last_output(task)
-        await self._observer.add(await trio.to_thread.run_sync(lambda: origin.stored(observations_of(task, output))))
+        await self.observer.add(await trio.to_thread.run_sync(lambda: origin.stored(observations_of(task, output))))
 
     async def _last_output(self, task: Task) -> str:
         """Read the last whole lines of a task's output, one stream after the other."""
         start = max(0, task.output_bytes - 2 * OUTPUT_CHARS_MAX)
         streams: dict[int, bytes] = {}
         with suppress(OSError, MeshError):
-            async for piece in self._tasks.follow(task.key, start, wait=False):
+            async for piece in self.tasks.follow(task.key, start, wait=False):
                 if isinstance(piece, Frame):
                     streams[piece.stream] = streams.get(piece.stream, b"") + piece.data
         return b"\n".join(data.partition(b"\n")[2] if start else data for _, data in sorted(streams.items())).decode(

@@ -8,6 +8,7 @@ import trio
 
 from hive.observation.command_kinds import classify_untrusted
 from hive.unit import short_id_of
+from mesh.base.recent import put_newest
 from node.base.agents.transcript import subject_of
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import PRE_TOOL_USE, SESSION_START, TRIGGERED
@@ -38,9 +39,8 @@ class CallLessons:
     async def _respond(self, event: HookEvent) -> HookReply:
         keys = [bytes.fromhex(name) for name in dict.fromkeys(event.text.split()) if name in self._files.triggers.state]
         context = event.agent, event.session, event.subagent
-        told = self._told[context] = self._told.pop(context, {})
-        if len(self._told) > CONTEXTS_MAX:
-            del self._told[next(iter(self._told))]
+        told = self._told.get(context, {})
+        put_newest(self._told, context, told, CONTEXTS_MAX)
         # A lookup may only have quoted the error.
         is_lookup = (
             event.reason == "PostToolUse" and not classify_untrusted(subject_of(dict(event.tool_input))).commands

@@ -62,12 +62,11 @@ class LessonUse:
     def told(self, lessons: Iterable[str], at_call_of: tuple[str, ...] = ()) -> None:
         """Count that an agent got lessons; a session that gets one at its start and at a call counts once."""
         for name in lessons:
-            use = self._uses.pop(name, Use())
+            use = self._uses.get(name, Use())
             told = use.told + (name not in self._at_start.get(at_call_of, ()))
             latest = {**use.latest, _hashed(at_call_of): False} if at_call_of else use.latest
-            self._uses[name] = Use(told, use.failed_again, dict([*latest.items()][-RETIRING_SESSIONS:]))
-            if len(self._uses) > COUNTED_MAX:
-                del self._uses[next(iter(self._uses))]
+            use = Use(told, use.failed_again, dict([*latest.items()][-RETIRING_SESSIONS:]))
+            put_newest(self._uses, name, use, COUNTED_MAX)
             self._changed.set()
 
     def failed(self, key: bytes, session: tuple[str, ...], *, was_reminded: bool) -> None:

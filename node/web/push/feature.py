@@ -37,4 +37,4 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
         node.load_soon(WEB_PUSH)
 
 
-WEB_PUSH: Feature[object] = Feature("push notifications", "node.web.push.service:open_push", prepare=_prepare)
+WEB_PUSH: Feature[object] = Feature("push notifications", "node.web.push.service:WebPush", prepare=_prepare)

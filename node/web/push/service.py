@@ -91,6 +91,9 @@ class WebPush:
         self._has_shown = Wakeup()
         path = str(node.home.tokens_dir / "push.json")
         self._file = StateFile(path, _Stored(new_key(), {}), lambda fields: msgspec.convert(fields, _Stored), _encode)
+        node.warnings.append(self.warnings)
+        nursery.keep_running("push notifications", self.run)
+        nursery.keep_running("push notifications", self.run_closing)
 
     async def run(self) -> None:
         """Forget the subscription of each phone that is removed, until cancelled."""
@@ -230,12 +233,3 @@ class WebPush:
 
     async def _forget(self, id_: str, endpoint: str) -> None:
         await self._keep(lambda _, other: other != endpoint, ended=id_)
-
-
-def open_push(node: Node, nursery: Supervisor) -> WebPush:
-    """Start to send the notifications of phones."""
-    push = WebPush(node, nursery)
-    node.warnings.append(push.warnings)
-    nursery.keep_running("push notifications", push.run)
-    nursery.keep_running("push notifications", push.run_closing)
-    return push

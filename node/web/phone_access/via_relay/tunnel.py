@@ -6,7 +6,7 @@ import math
 import shlex
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 import trio
@@ -41,6 +41,7 @@ def _place(way: RelayWay) -> Place:
     return Place(way.host, way.port, True, None)
 
 
+@dataclass
 class Tunnel:
     """The way of phones through a relay.
 
@@ -48,16 +49,13 @@ class Tunnel:
         saved: The relay, address and authority to which a person has agreed.
     """
 
-    def __init__(
-        self,
-        remote: Remote,
-        directory: Directory,
-        ports: RemotePorts,
-        certificates: Certificates,
-        saved: StateFile[RelayWay | None],
-    ) -> None:
-        self.saved = saved
-        self._remote, self._directory, self._ports, self._certificates = remote, directory, ports, certificates
+    remote: Remote
+    directory: Directory
+    ports: RemotePorts
+    certificates: Certificates
+    saved: StateFile[RelayWay | None]
+
+    def __post_init__(self) -> None:
         self._open: RelayWay | None = None
         self._fault: MeshError | None = None
         self._is_pairing = False
@@ -77,10 +75,10 @@ class Tunnel:
         self._check_certificate.set()
 
     def _needed(self) -> RelayWay | None:
-        return self.saved.state if self._is_pairing or self._remote.is_in_use(VIA_RELAY) else None
+        return self.saved.state if self._is_pairing or self.remote.is_in_use(VIA_RELAY) else None
 
     def _relay(self, way: RelayWay) -> Member:
-        relay = self._directory.member(NodeId(unbase32(way.relay)))
+        relay = self.directory.member(NodeId(unbase32(way.relay)))
         if relay is None or not relay.is_in:
             hint = "revoke its phones; see: hivemesh dashboard phone list"
             raise Refused("the relay has left the fleet", reason="relay_port", hint=hint)
@@ -93,8 +91,8 @@ class Tunnel:
             await self._certify(way, call)
             before = self.saved.state
             if before is None or not before.has_address_of(way):
-                await self._remote.end_way(VIA_RELAY)
-            elif self._remote.is_in_use(VIA_RELAY):
+                await self.remote.end_way(VIA_RELAY)
+            elif self.remote.is_in_use(VIA_RELAY):
                 way = replace(way, port=before.port)
             await self.saved.save(way)
             self._is_pairing, self._fault = True, None
@@ -110,7 +108,7 @@ class Tunnel:
                 self.wake()
 
     async def _certify(self, way: RelayWay, call: Call) -> None:
-        certificates, now_ms = self._certificates, read_clock().wall_ms
+        certificates, now_ms = self.certificates, read_clock().wall_ms
         is_same_authority = self.saved.state is None or self.saved.state.authority == way.authority
         if now_ms >= certificates.due_ms(way) or not is_same_authority:
             await call.note(f"getting a certificate for {way.host}")
@@ -124,10 +122,10 @@ class Tunnel:
             await call.warn(UNTRUSTED)
 
     def _open_challenge_port(self, way: RelayWay, answer: Answer) -> AbstractAsyncContextManager[object]:
-        return self._ports.open(self._relay(way), OpenPort(CHALLENGE, 0), answer)
+        return self.ports.open(self._relay(way), OpenPort(CHALLENGE, 0), answer)
 
     def _is_host_shared(self, way: RelayWay) -> bool:
-        return self._ports.outsiders_hosts.get(NodeId(unbase32(way.relay))) == way.host
+        return self.ports.outsiders_hosts.get(NodeId(unbase32(way.relay))) == way.host
 
     async def _wait_open(self) -> Place:
         while self._open is None or self._open != self.saved.state:
@@ -154,24 +152,24 @@ class Tunnel:
             await self._check_port.wait(RETRY_S)
 
     async def _hold_port(self, asked: RelayWay) -> None:
-        async with self._ports.open(self._relay(asked), OpenPort(PHONES, asked.port), self._serve) as (port, channel):
+        async with self.ports.open(self._relay(asked), OpenPort(PHONES, asked.port), self._serve) as (port, channel):
             way = replace(asked, port=port)
             await self.saved.change(lambda saved: way if saved == asked else saved, if_changed=True)
             self._open, self._fault = way, None
             self._tried.set()
             while self._needed() == way:
-                code_s = self._remote.code.until_s - trio.current_time()
+                code_s = self.remote.code.until_s - trio.current_time()
                 with trio.move_on_after(code_s if code_s > 0 else LOOK_S) as self._watching:
                     await channel.receive()
                     return
             await trio.sleep(PARTING_S)
 
     async def _serve(self, stream: trio.SocketStream, address: str) -> None:
-        if self._open is not None and self._certificates.current is not None:
-            entrance = self._remote.entrance(VIA_RELAY, _place(self._open), self._certificates.current)
+        if self._open is not None and self.certificates.current is not None:
+            entrance = self.remote.entrance(VIA_RELAY, _place(self._open), self.certificates.current)
             is_shared = self._is_host_shared(self._open)
             entrance = replace(entrance, takes_cookie=lambda: not is_shared)
-            await self._remote.web.serve_forwarded(stream, entrance, address)
+            await self.remote.web.serve_forwarded(stream, entrance, address)
 
     async def run_renewal(self) -> None:
         """Renew the certificate while it is needed, until cancelled."""
@@ -180,7 +178,7 @@ class Tunnel:
                 way = self._needed()
                 wait_s = math.inf if way is None else RETRY_S
                 if way is not None and self._open is not None:
-                    wait_s = await self._certificates.renew_if_due(way, partial(self._open_challenge_port, way))
+                    wait_s = await self.certificates.renew_if_due(way, partial(self._open_challenge_port, way))
             await self._check_certificate.wait(wait_s)
 
     def warnings(self) -> tuple[str, ...]:
@@ -189,10 +187,10 @@ class Tunnel:
             return ()
         if self._fault is not None:
             return (f"phones are not served at {self.url}: {explained(self._fault)}",)
-        fault = self._certificates.fault
-        if not (why := explained(fault) if fault else self._certificates.attempts(way).error):
+        fault = self.certificates.fault
+        if not (why := explained(fault) if fault else self.certificates.attempts(way).error):
             return ()
-        until_ms = self._certificates.until_ms(way)
+        until_ms = self.certificates.until_ms(way)
         end = f"expires at {rfc3339(until_ms)}" if until_ms > read_clock().wall_ms else "is no longer valid"
         with suppress(Refused):
             why += f"; to try now: hivemesh dashboard phone --via {shlex.quote(self._relay(way).name)}"

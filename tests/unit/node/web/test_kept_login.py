@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.base.config.addresses import Endpoint
-from node.web.kept_login import keeping_origin
-from node.web.listener_rules import Entrance
+from node.web.listener_rules import Entrance, keeping_origin
 
 ENTRANCE, HERE = Entrance(frozenset(), frozenset({"page"})), Endpoint("127.0.0.1", 9876)
 

@@ -10,8 +10,8 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.errors import PortTaken, Refused
 from node.web.phone_access.devices import Uses
+from node.web.phone_access.feature import push_lines
 from node.web.phone_access.listener import OuterListener
-from node.web.phone_access.push import push_lines
 from node.web.phone_access.shared_session import Watched, view_of
 from node.web.tokens import Ticket, TokenStore
 from tests.fakes.phones import Authority
