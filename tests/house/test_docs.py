@@ -147,7 +147,7 @@ FIELDS = [
     ("lesson status", "hive.knowledge.curator", "status"),
     ("A lesson", "hive.knowledge.lessons", "shown"),
     ("lesson show", "hive.knowledge.curator", "show"),
-    ("lesson add TEXT", "node.learning.lessons.handlers", "_counts"),
+    ("lesson add TEXT", "node.learning.lessons.handlers", "learn"),
     ("share add --outsider", "query.access.grants", "_public"),
     ("share list --outsider", "query.access.grants", "as_json"),
     ("share index ask", "query.search.answer", "cited"),
