@@ -49,7 +49,7 @@ def test_the_workflow_runs_every_shard():
         ("node/jobs/steps/budget.py", {"jobs"}),
         ("node/cli/commands/job/start.py", {"cli", "jobs"}),
         ("node/cli/commands/apply.py", {"cli", "tasks"}),
-        ("node/cli/shared/sessions/git_text.py", {"cli", "sessions"}),
+        ("node/cli/shared/sessions/fleet_table.py", {"cli", "sessions"}),
         ("node/tasks/terminals/pty.py", {"tasks", "terminals"}),
         ("node/base/git/snapshot.py", {"base", "tasks"}),
         ("pyproject.toml", ROOMS),

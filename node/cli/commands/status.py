@@ -62,46 +62,42 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_status(console: Console, found: Any) -> None:
+    def row(head: str, text: str) -> None:
+        console.text(f"  {head:<10}{text}", indent=12)
+
     node, mesh = found["node"], found["mesh"]
     console.line(f"{shown(node['name'])}  {shown(node['fingerprint'])}")
-    console.text(f"  owner     {shown(node['owner'])}", indent=12)
-    console.text(
-        f"  version   {shown(node['version'])}{'+' + shown(node['build'][:8]) if node.get('build') else ''}, "
+    row("owner", shown(node["owner"]))
+    row(
+        "version",
+        f"{shown(node['version'])}{'+' + shown(node['build'][:8]) if node.get('build') else ''}, "
         f"up {age(node['uptime_s'])}",
-        indent=12,
     )
     if (update := found.get("update")) and update["state"] in ("started", "updated"):
-        console.text(
-            f"  update    {shown('{state} by {by} at {at}, from {from} to {to}'.format_map(update))}", indent=12
-        )
-    console.text(
-        f"  mesh      {shown(mesh['id'])}, {counted(mesh['members'], 'machine')}, this one is "
-        f"{shown(', '.join(mesh['roles']))}",
-        indent=12,
+        row("update", shown("{state} by {by} at {at}, from {from} to {to}".format_map(update)))
+    row(
+        "mesh",
+        f"{shown(mesh['id'])}, {counted(mesh['members'], 'machine')}, this one is {shown(', '.join(mesh['roles']))}",
     )
-    console.text(f"  listens   {shown(', '.join(found['listen'])) or 'nowhere'}", indent=12)
+    row("listens", shown(", ".join(found["listen"])) or "nowhere")
     if mapping := found.get("port_mapping"):
         text = mapping["reason"] or "forwards {address} ({protocol})".format_map(mapping)
-        console.text(f"  router    {shown(text)}", indent=12)
-    console.text(f"  api       {shown(found['api'] or 'off')}", indent=12)
+        row("router", shown(text))
+    row("api", shown(found["api"] or "off"))
     discovery = found["discovery"]
-    console.text(
-        f"  discovery {'on' if discovery['on'] else 'off'}"
-        f"{shown(': ' + discovery['reason'] if discovery['reason'] else '')}",
-        indent=12,
+    row(
+        "discovery",
+        f"{'on' if discovery['on'] else 'off'}{shown(': ' + discovery['reason'] if discovery['reason'] else '')}",
     )
-    console.text(
-        f"  runs      {shown(found['runs'])}, sandbox {shown(found['sandbox'])}{_because(found.get('sandbox_reason'))}",
-        indent=12,
-    )
+    row("runs", f"{shown(found['runs'])}, sandbox {shown(found['sandbox'])}{_because(found.get('sandbox_reason'))}")
     if disk := found.get("disk"):
-        console.text(f"  disk      {usage_line(disk)}", indent=12)
+        row("disk", usage_line(disk))
     if found.get("sleep_reason"):
-        console.text(f"  sleep     may interrupt tasks: {shown(found['sleep_reason'])}", indent=12)
+        row("sleep", f"may interrupt tasks: {shown(found['sleep_reason'])}")
     for link in found["links"]:
         how = f"via {shown(link['via'])}" if link["via"] else shown(link["kind"])
         if link.get("ssh"):
             how = "through ssh"
         rtt = f", {link['rtt_ms']:.0f} ms" if link["rtt_ms"] is not None else ""
-        console.text(f"  link      {shown(link['name'])} {how}{rtt}", indent=12)
+        row("link", f"{shown(link['name'])} {how}{rtt}")
     console.warn_each(found["warnings"])

@@ -143,9 +143,9 @@ def _path_of(typed: str, entry: Entry, reversal: Reversal) -> str:
 
 def _prefers_part(entry: Entry, later: Sequence[str], console: Console) -> bool:
     """Name the later work that a whole copy replaces, and offer to restore less; raises Refused without a terminal."""
-    console.warn(f"the whole copy {'replaces' if entry.changed is not None else 'may replace'} later work in:")
-    for line in _lines(later, console):
-        console.warn(line)
+    _warn_of(
+        f"the whole copy {'replaces' if entry.changed is not None else 'may replace'} later work in:", later, console
+    )
     if console.yes:
         return False
     option = _option_for(entry)
@@ -160,6 +160,11 @@ def _lines(names: Sequence[str], console: Console, unnamed: int = 0) -> list[str
     if more := len(names) + unnamed - len(lines):
         lines.append(f"  and {more} more")
     return lines
+
+
+def _warn_of(heading: str, names: Sequence[str], console: Console) -> None:
+    for line in (heading, *_lines(names, console)):
+        console.warn(line)
 
 
 def _reasons_json(reasons: Mapping[str, str]) -> list[dict[str, str]]:
@@ -321,8 +326,7 @@ def _warn_left(entry: Entry, reversal: Reversal, console: Console) -> None:
     for reason, words in WHY_LEFT.items():
         names = sorted(entry.name_of(path) for path, why in reversal.left.items() if why == reason)
         if names and reason != IN_USE:
-            for line in (f"left as it is, because {words}:", *_lines(names, console)):
-                console.warn(line)
+            _warn_of(f"left as it is, because {words}:", names, console)
     if paths := sorted(path for path, why in reversal.left.items() if why not in (DAMAGED, IN_USE, PARTLY_SAVED)):
         console.note(f"to take the saved version: {_command_for(entry, entry.name_of(paths[0]))} --overwrite")
     if PARTLY_SAVED in reversal.left.values():
@@ -331,8 +335,7 @@ def _warn_left(entry: Entry, reversal: Reversal, console: Console) -> None:
         console.warn(f"warning: the copy of the database {shown(name)} is incomplete; it may not open, or lack data")
     for writer in sorted(set(reversal.writers.values())):
         names = sorted(entry.name_of(path) for path, other in reversal.writers.items() if other == writer)
-        for line in (f"left as it is, because {shown(str(writer))} has it open for writing:", *_lines(names, console)):
-            console.warn(line)
+        _warn_of(f"left as it is, because {shown(str(writer))} has it open for writing:", names, console)
         console.warn("to restore it, stop that program, then repeat this command")
 
 
@@ -348,9 +351,11 @@ def _warn_deleted(entry: Entry, deleted: Sequence[DeletedFile], console: Console
     """Name the programs that write to deleted files, and say how to keep what they have written."""
     for writer in sorted({file.writer for file in deleted}):
         files = [file for file in deleted if file.writer == writer]
-        console.warn(f"warning: {shown(str(writer))} still writes to the deleted version of:")
-        for line in _lines([entry.name_of(file.path) for file in files], console):
-            console.warn(line)
+        _warn_of(
+            f"warning: {shown(str(writer))} still writes to the deleted version of:",
+            [entry.name_of(file.path) for file in files],
+            console,
+        )
         console.warn("what it has written since the deletion is not restored, and is lost when it ends")
         readable = [file for file in files if file.link and not file.path.endswith(INDEX_SUFFIX)]
         if not readable:
@@ -451,14 +456,14 @@ def _put_back(
         console.text("nothing to restore: " + ("the call changed no file" if entry.changed == [] else why))
     console.flush()
     if alone:
-        console.warn("left alone, since you, a server or another agent may have changed it:")
-        for line in _lines(alone, console):
-            console.warn(line)
+        _warn_of("left alone, since you, a server or another agent may have changed it:", alone, console)
         console.note(f"to take back one of these too: hivemesh undo {copy.id} PATH")
     if lost:
-        console.warn("not restored, because it was left out of the copy:")
-        for line in _lines([f"{name} ({REASONS[reason]})" for name, reason in sorted(lost.items())], console):
-            console.warn(line)
+        _warn_of(
+            "not restored, because it was left out of the copy:",
+            [f"{name} ({REASONS[reason]})" for name, reason in sorted(lost.items())],
+            console,
+        )
     if changing := sorted(name for name, reason in lost.items() if reason == CHANGES_OFTEN):
         _note_earlier_copy(entry, changing[0], console)
     _warn_left(entry, reversal, console)

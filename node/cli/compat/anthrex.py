@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import tomllib
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.cli.compat.anthrex_environment import prepare_start
-from node.cli.compat.row import HELP_FLAGS, Row, with_node
+from node.cli.compat.row import HELP_FLAGS, Finish, Row, with_node
 from node.cli.console import Console
 from node.cli.folder import current_folder
 
-_Finish = Callable[[list[str], dict[str, str], Console], list[str]]
 SCREEN = "fleet tui --keys anthrex"
 _BY_POLICY = "each machine decides that by its settings tasks.*"
 
@@ -38,7 +37,7 @@ def with_daemon(rest: list[str], values: dict[str, str], console: Console) -> li
 
 
 def _without_effect(
-    new: str, flags: Mapping[str, str], options: Mapping[str, Any] | None = None, finish: _Finish | None = None
+    new: str, flags: Mapping[str, str], options: Mapping[str, Any] | None = None, finish: Finish | None = None
 ) -> Row:
     """Make a row with flags that have no effect, each with the reason that is printed."""
 

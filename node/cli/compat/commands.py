@@ -278,7 +278,7 @@ def _new_line(program: str, old: list[str], console: Console) -> list[str]:
     new = shlex.split(row.new)
     parser = parser_at(find_command(new)[0])
     own = {option for action in parser._actions for option in action.option_strings} if parser else set()
-    rest, values = _options(program, row, rest, own, console)
+    rest, values = _options(program, row, rest, own)
     return new + (row.finish(rest, values, console) if row.finish else rest)
 
 
@@ -294,9 +294,7 @@ def _find(program: str, old: list[str]) -> tuple[Row, list[str]]:
     raise Usage(f"`{' '.join([program, *named])}` has no counterpart in this version", hint=_HELP.format(program))
 
 
-def _options(
-    program: str, row: Row, old: list[str], own: set[str], console: Console
-) -> tuple[list[str], dict[str, str]]:
+def _options(program: str, row: Row, old: list[str], own: set[str]) -> tuple[list[str], dict[str, str]]:
     """Translate the arguments behind a row's words; also returns the values for its ``finish``."""
     new: list[str] = []
     values: dict[str, str] = {}

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.cli.compat.row import HELP_FLAGS, Option, Row
+from node.cli.compat.row import HELP_FLAGS, Finish, Option, Row
 from node.cli.console import Console
 
 _KINDS = {
@@ -35,7 +35,7 @@ def _kind(value: str) -> list[str]:
     return ["--kind", _KINDS.get(value, value)]
 
 
-def _operands(*names: str) -> Callable[[list[str], dict[str, str], Console], list[str]]:
+def _operands(*names: str) -> Finish:
     """Make the function that turns required options into the new command's operands."""
 
     def finish(rest: list[str], values: dict[str, str], console: Console) -> list[str]:

@@ -18,6 +18,7 @@ from node.cli.console import counted
 from node.cli.shared.sessions.fleet_table import is_paused
 from node.cli.table import machine
 from node.cli.tui.calls import Host
+from node.cli.tui.client import error_text
 from node.cli.tui.dialogs import Alert, Confirmation, Field, Form
 from node.cli.tui.state import Row
 from node.cli.tui.stop_actions import StopActions
@@ -146,7 +147,7 @@ class Actions(TaskActions, StopActions):
                 )
                 self._app.tell(recorded_text(found))
             except MeshError as error:
-                self._app.tell("; ".join(filter(None, (error.message, error.hint))), error=True)
+                self._app.tell(error_text(error), error=True)
 
         def start(values: dict[str, str]) -> None:
             self._app.start(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.base import replies
 from node.cli.console import age, counted
-from node.cli.shared.sessions.git_text import git_branch, git_words
+from node.cli.shared.sessions.fleet_table import git_branch, git_words
 from node.cli.tui.lines import Line, Span, clipped, spread, width_of_line
 from node.cli.tui.state import FleetState
 

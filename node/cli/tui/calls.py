@@ -11,10 +11,9 @@ from mesh.base.errors import MeshError
 from node.base import replies
 from node.cli.client import NodeError
 from node.cli.console import counted, shown
-from node.cli.tui.client import NodeClient
-from node.cli.tui.dialogs import Confirmation, Dialog, Field
+from node.cli.tui.client import NodeClient, error_text
+from node.cli.tui.dialogs import Confirmation, Dialog, Field, QuestionDialog
 from node.cli.tui.options import Options
-from node.cli.tui.question import QuestionDialog
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry
 
@@ -139,7 +138,7 @@ class Calls:
                         dialog, lambda answer: self._call(operation, {**args, **added(answer)}, then, questions, form)
                     )
                 else:
-                    app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
+                    app.tell(error_text(error), error=True)
                 return
             if form and self._failed.get(form[0]) is form[1]:
                 del self._failed[form[0]]

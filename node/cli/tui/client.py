@@ -92,3 +92,8 @@ class NodeClient:
         except TimeoutError:
             raise OurFault("the node does not answer", hint="check it: hivemesh doctor") from None
         return cast("Reply", exchange.result)
+
+
+def error_text(error: Exception) -> str:
+    """Format the error of a call, with its hint if it has one."""
+    return "; ".join(filter(None, (str(error), getattr(error, "hint", ""))))

@@ -17,7 +17,19 @@ from textual.content import Content
 from textual.screen import ModalScreen
 
 from mesh.base.printable import escaped
-from node.cli.tui.lines import Line, LinesView, Span, accent_of, border_colour, clipped, folded, width_of_line
+from node.base import replies
+from node.cli.shared.tasks.sent_paths import sent_lines
+from node.cli.tui.lines import (
+    Line,
+    LinesView,
+    Span,
+    accent_of,
+    border_colour,
+    clipped,
+    folded,
+    folded_lines,
+    width_of_line,
+)
 
 COLUMNS = 80
 """Width of a dialog on a screen that is wide enough."""
@@ -27,6 +39,8 @@ TEXT_CHARS_MAX = 16_384
 """Characters of a field; a key or paste that would exceed them is refused with the bell."""
 CANCEL = ("escape", "ctrl+c")
 _STEPS = {"j": 1, "down": 1, "k": -1, "up": -1}
+
+_PICKING_KEYS = "↑ ↓ move · Space tick · Enter send the ticked ones · Esc cancel"
 
 
 class Dialog(ModalScreen[None], inherit_bindings=False):
@@ -54,7 +68,7 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
 
     def compose(self) -> ComposeResult:
         """Show the box."""
-        self.view.styles.border = "round", border_colour(accent_of(self), "blue")
+        self.view.styles.border = "round", border_colour(accent_of(self))
         self.draw()
         yield self.view
 
@@ -93,6 +107,10 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
     def click(self, line: int) -> None:
         """Act on a click on a line."""
 
+    def scroll_lines(self, count: int) -> None:
+        """Scroll the text down by that many lines."""
+        self.view.scroll_relative(y=count, animate=False, immediate=True)
+
     def close(self, result: object) -> None:
         """End the dialog."""
         self.closed, self.result = True, result
@@ -116,12 +134,12 @@ class Confirmation(Dialog):
 
     def lines(self, columns: int) -> list[Line]:
         """Show the question in full."""
-        return [((part, ""),) for part in folded(self._text, columns)]
+        return folded_lines(self._text, columns)
 
     def press(self, key: str) -> None:
         """Take the answer."""
         if key in ("down", "up"):
-            self.view.scroll_relative(y=_STEPS[key], animate=False, immediate=True)
+            self.scroll_lines(_STEPS[key])
         else:
             self.close(self._answers.get(key))
 
@@ -135,14 +153,14 @@ class Alert(Dialog):
 
     def lines(self, columns: int) -> list[Line]:
         """Show the text."""
-        return [((part, ""),) for part in folded(self._text, columns)]
+        return folded_lines(self._text, columns)
 
     def press(self, key: str) -> None:
         """Confirm at Enter."""
         if key == "enter":
             self.close(True)
         elif key in ("down", "up"):
-            self.view.scroll_relative(y=_STEPS[key], animate=False, immediate=True)
+            self.scroll_lines(_STEPS[key])
 
 
 @dataclass(slots=True)
@@ -340,3 +358,53 @@ class Form(Dialog):
         if line in self._by_line:
             self._at = self._by_line[line]
             self._at.press("right" if self._at.choices else "end")
+
+
+class QuestionDialog(Dialog):
+    """Takes a choice's first letter, or Enter for the default, as the command line does. Its result is an answer."""
+
+    def __init__(self, question: replies.Question) -> None:
+        self._question = question
+        self._choices = {choice[0]: choice for choice in question["choices"]}
+        keys = [f"{key}{' or Enter' * (one == question['default'])} {one}" for key, one in self._choices.items()]
+        super().__init__("Question", " · ".join([*keys, "Esc cancel"]))
+        self._choices["enter"] = question["default"]
+        self._paths = [row["path"] for row in question["paths"]]
+        self._going: set[str] | None = None
+        """The ticked paths, once the person chooses."""
+        self._at = 0
+
+    def lines(self, columns: int) -> list[Line]:
+        """Show the question in full, or the page of its paths that has the cursor."""
+        if self._going is None:
+            return folded_lines(self._question["text"], columns)
+        lines: list[Line] = []
+        height, top = max(1, self.app.size.height - 2), 0
+        for at, text in enumerate(sent_lines(self._question["paths"])):
+            mark = "[x]" if self._paths[at] in self._going else "[ ]"
+            lines += folded_lines(f"{mark} {text}", columns, "reverse" if at == self._at else "")
+            if at == self._at:
+                top = max(0, len(lines) - height)
+        return lines[top : top + height]
+
+    def press(self, key: str) -> None:
+        """Take the answer; any other key does nothing."""
+        choice, pick = self._choices.get(key), self._question["pick"]
+        if self._going is not None:
+            self._pick(key, self._going)
+        elif choice == "choose" and pick:
+            self._going = set(self._paths if pick == "keep" else ())
+            self.view.border_subtitle = Content(_PICKING_KEYS)
+        elif choice:
+            self.close({"choice": choice})
+        elif key in _STEPS:
+            self.scroll_lines(_STEPS[key])
+
+    def _pick(self, key: str, going: set[str]) -> None:
+        if key == "enter":
+            picked = going if self._question["pick"] == "send" else set(self._paths) - going
+            self.close({"choice": "choose", "paths": sorted(picked)})
+        elif key == "space":
+            going ^= {self._paths[self._at]}
+        else:
+            self._at = (self._at + _STEPS.get(key, 0)) % len(self._paths)

@@ -18,16 +18,17 @@ from node.cli.console import age, counted, shown, size
 from node.cli.shared.sessions.fleet_table import (
     context_text,
     cost_text,
+    git_branch,
+    git_words,
+    health_fields,
     on_screen,
     seconds,
     short_id,
     status_of,
     tokens_used,
 )
-from node.cli.shared.sessions.git_text import git_branch, git_words
-from node.cli.shared.sessions.health_text import health_fields
 from node.cli.shared.tasks import task_report
-from node.cli.tui.lines import Line, clipped, folded, spread
+from node.cli.tui.lines import Line, clipped, folded, folded_lines, spread
 from node.cli.tui.request import Marked, action_lines, asker, mark_style, marked_lines
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState
@@ -51,7 +52,7 @@ Field = tuple[str, str | None]
 
 def request_lines(item: replies.InboxItem, columns: int) -> list[Line]:
     """Format an inbox item in full."""
-    lines: list[Line] = [((part, "bold"),) for part in folded(item_title(item).replace("\n", " "), columns)]
+    lines = folded_lines(item_title(item).replace("\n", " "), columns, "bold")
     lines += _marked(marked_lines(item), columns)
     for note in filter(None, (asker(item), *item_notes(item, datetime.now(UTC)))):
         first, *further = folded(note.replace("\n", " "), columns - 2)
@@ -157,7 +158,7 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
         style = "bold red" if item.get("dangerous") else "bold cyan"
         lines = _shortened(item, request_lines(item, columns), max(2, _request_rows(item, columns, rows)))
         numbered = _marked(action_lines(item), columns) if fits(item, columns, rows) else []
-        return [*lines, *(((part, style),) for part in folded(how, columns)), *numbered]
+        return [*lines, *folded_lines(how, columns, style), *numbered]
     return [((part, "bold"),) for part in folded(row.get("waiting_for") or "", columns)[:VALUE_LINES_MAX] if part]
 
 
@@ -198,10 +199,7 @@ def overview_lines(
             "! a command.\ng starts a job from a goal.\nA pairs with another machine.\n\n"
             "Agents that you start elsewhere appear by themselves."
         )
-        return [
-            ((part, ""),)
-            for part in folded("Nothing matches; Esc shows everything again." if view.filtered else empty, columns)
-        ]
+        return folded_lines("Nothing matches; Esc shows everything again." if view.filtered else empty, columns)
     below = [entry for entry in listed if entry.parent == group.key]
     statuses = Counter(in_words(status_of(on_screen(entry.session))) for entry in below if entry.kind == "session")
     total = (
@@ -213,7 +211,7 @@ def overview_lines(
     return [
         spread([(group.name, "bold")], [(group.aside, "cyan")], columns),
         (),
-        *(((part, ""),) for part in folded(total, columns)),
+        *folded_lines(total, columns),
         *(line for entry in below[:MEMBERS_MAX] for line in _member_lines(entry, state, columns)),
     ]
 

@@ -65,6 +65,11 @@ def folded(text: str, columns: int) -> list[str]:
     return lines
 
 
+def folded_lines(text: str, columns: int, style: str = "") -> list[Line]:
+    """Fold a text into lines of one style."""
+    return [((part, style),) for part in folded(text, columns)]
+
+
 @lru_cache(64)
 def _style(words: str, accent: str) -> Style:
     return Style.parse(words.replace("accent", accent or "blue"))
@@ -81,9 +86,9 @@ def accent_of(widget: Widget) -> str:
     return options.accent if options else ""
 
 
-def border_colour(accent: str, default: str) -> str:
+def border_colour(accent: str) -> str:
     """Return the accent, or else a colour of the terminal, in Textual's words."""
-    return accent if accent.startswith("#") else f"ansi_{accent or default}"
+    return accent if accent.startswith("#") else f"ansi_{accent or 'blue'}"
 
 
 class LinesView(ScrollView, can_focus=False, inherit_bindings=False):

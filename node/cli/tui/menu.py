@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from mesh.base.printable import one_line
 from node.cli.tui.dialogs import Dialog, Field
 from node.cli.tui.keys import Command
-from node.cli.tui.lines import Line, clipped, folded, spread
+from node.cli.tui.lines import Line, clipped, folded_lines, spread
 
 ROWS_MAX = 24
 """Commands that are in sight at once on a tall screen."""
@@ -58,7 +58,7 @@ class Menu(Dialog):
         lines = lines or [((" No command has these words.", "dim"),)]
         lines += [()] * (rows - len(lines))
         reason = self._listed[self._at][0].refused if self._listed else None
-        below: list[Line] = [((part, "bold"),) for part in folded(reason, columns)] if reason else []
+        below: list[Line] = folded_lines(reason, columns, "bold") if reason else []
         if not below and (more := len(self._listed) - self._top - rows) > 0:
             below = [((f" ↓ {more} more", "dim"),)]
         below += [()] * (REASON_ROWS - len(below))
@@ -110,4 +110,4 @@ class Help(Dialog):
         if key in ("q", "?", "enter"):
             self.close(None)
         elif step := {"down": 1, "j": 1, "up": -1, "k": -1, "space": self.view.size.height - 1}.get(key):
-            self.view.scroll_relative(y=step, animate=False, immediate=True)
+            self.scroll_lines(step)

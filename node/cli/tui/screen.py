@@ -20,18 +20,17 @@ from mesh.base.errors import MeshError
 from node.cli.console import shown
 from node.cli.tui import keys
 from node.cli.tui.alerts import Alerts, window_title
+from node.cli.tui.answers import ListAsker
 from node.cli.tui.bar import bar_line
 from node.cli.tui.client import NodeClient
 from node.cli.tui.graph_view import GraphView
 from node.cli.tui.inspector import fits, inspector_lines, overview_lines
 from node.cli.tui.layout import Layout, low_rows
 from node.cli.tui.lines import Line, LinesView, folded
-from node.cli.tui.list_asker import ListAsker
 from node.cli.tui.messages import ClosePane, HintsChanged, Notice, ShowPane
-from node.cli.tui.navigation import Navigation
 from node.cli.tui.notices import Notices
 from node.cli.tui.options import Options
-from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
+from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Navigation, Sidebar
 from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_ready, run_watch
 from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_of
 

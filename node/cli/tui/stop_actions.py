@@ -9,6 +9,7 @@ from functools import partial
 from mesh.base.errors import MeshError
 from node.cli.console import shown
 from node.cli.tui.calls import Calls
+from node.cli.tui.client import error_text
 from node.cli.tui.dialogs import Alert, Confirmation
 from node.cli.tui.state import HOLD_ARGS, Row
 from node.cli.tui.tree import Entry, is_task
@@ -114,7 +115,7 @@ class StopActions(Calls):
             try:
                 outcome = await work(partial(app.client.call, timeout_s=STEP_S))
             except (MeshError, OSError) as error:
-                app.tell("; ".join(filter(None, (str(error), getattr(error, "hint", "")))), error=True)
+                app.tell(error_text(error), error=True)
                 return
             finally:
                 self._state.under_way.remove(doing)

@@ -20,7 +20,7 @@ from mesh.base.errors import MeshError
 from node.base.operations.caller import ProcessKey
 from node.base.system.processes import parents, start_time
 from node.cli import console as console_module
-from node.cli.commands.say import session as say_session
+from node.cli.commands.say import command as say_command
 from node.limits.hold.stop import stop_all
 from node.sessions.processes import family
 from node.sessions.processes.family import ProcessFamily
@@ -246,7 +246,7 @@ def test_a_scripts_words_are_a_note_unless_it_asks_for_a_prompt(
     until("laptop lists it", lambda: session.id in str(operate(laptop, "fleet")))
     call = Mock(wraps=console_module.call)
     monkeypatch.setattr(console_module, "call", call)
-    monkeypatch.setattr(say_session, "is_typed", lambda: False)
+    monkeypatch.setattr(say_command, "is_typed", lambda: False)
     for options, is_prompt in (((), False), (("--as-prompt",), True)):
         notes = laptop.run("say", session.id, "hello", *options).err
         assert (call.call_args.args[2]["typed"], "add --as-prompt" in notes) == (is_prompt, not is_prompt)

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from mesh.base.codec import encode
-from node.cli.commands.self.passphrase import first_line_untrusted
+from node.cli.commands.self.backup_restore import first_line_untrusted
 from node.machines.backup import archive
 from node.machines.backup.contents import is_saved
 from node.machines.debug.log_lines import log_lines_untrusted
@@ -58,7 +58,7 @@ BACKUP: dict[str, Target] = {
     "node.machines.backup.archive.parse_frames_untrusted": Target(
         _frames, (_BETWEEN.join([encode(_MANIFEST), encode(_ENTRY), zlib.compress(b"KEY=1")]),)
     ),
-    "node.cli.commands.self.passphrase.first_line_untrusted": Target(
+    "node.cli.commands.self.backup_restore.first_line_untrusted": Target(
         first_line_untrusted, (b"correct horse battery\r\n", "Äpfel\n".encode("utf-16"))
     ),
     "node.machines.debug.log_lines.log_lines_untrusted": Target(

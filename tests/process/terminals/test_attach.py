@@ -1,7 +1,7 @@
 """Tests of ``attach`` and ``type``: ``laptop`` enters the terminals of ``tower`` through a relay, in the windows of a
 private tmux.
 
-They drive node.cli.commands.terminal.attach_view, node.cli.commands.terminal.attach_picture,
+They drive node.cli.commands.terminal.attach_view,
 node.cli.commands.terminal.node_link, node.cli.commands.terminal.local_terminal and node.cli.commands.terminal.type
 against node.terminals.attach.server, node.terminals.attach.viewer and node.terminals.attach.tmux_client.
 """

@@ -101,7 +101,7 @@ def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
 
         offer_setup(console)
         start_node(console)
-    opener = _opener(console) if console.on_terminal and not (console.as_json or arguments.no_open) else None
+    opener = _opener(console) if console.on_terminal and not arguments.no_open else None
     found: Any = console.call("dashboard", {"opens": opener is not None})
     check_listener(found["host"], found["port"])
     if console.as_json:

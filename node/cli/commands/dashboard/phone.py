@@ -125,7 +125,7 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
         asked["replace"] = _agree_to_replace(console, machine, arguments.name)
     if way or may_ask or machine:
         asked |= _agree(console, machine, way, may_ask=may_ask, given=consents)
-    return _pair(console, machine, asked, waits=console.on_terminal and not (arguments.no_wait or console.as_json))
+    return _pair(console, machine, asked, waits=console.on_terminal and not arguments.no_wait)
 
 
 def _call_on(

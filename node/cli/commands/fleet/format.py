@@ -8,7 +8,7 @@ from typing import Any, Final
 from mesh.base.errors import Usage
 from node.base import replies
 from node.cli.console import shown
-from node.cli.shared.sessions.git_text import git_marks
+from node.cli.shared.sessions.fleet_table import git_marks
 
 NUMBERS: Final = ("tokens", "cost_usd", "context_pct", "errors", "subagents", "age_s", "attached")
 FIELDS: Final = (

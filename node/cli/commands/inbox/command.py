@@ -13,11 +13,11 @@ from node.cli.client import NodeError
 from node.cli.commands.inbox.item_text import has_choices, item_notes, quoted_text, ready_words, said_lines
 from node.cli.commands.inbox.results import list_results, print_results
 from node.cli.commands.rule.suggest import mention_new
-from node.cli.console import Console, age, counted, shown, size
+from node.cli.console import Console, counted, shown, size
 from node.cli.lists import Listing, fields, filters_of
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.task_report import answer_command
-from node.cli.table import machine, print_table
+from node.cli.table import machine, print_table, time_ago
 from node.cli.unheard import empty_note
 from node.cli.watch import watch
 
@@ -96,12 +96,7 @@ def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: ar
     if runs or asking:
         empty = "no prompts wait for you"
     rows = [
-        (
-            str(row["id"])[:12],
-            row["kind"],
-            machine(row),
-            age((now - datetime.fromisoformat(row["since"])).total_seconds() if row["since"] else None),
-        )
+        (str(row["id"])[:12], row["kind"], machine(row), time_ago(row["since"]))
         for row in labelled(console, (*found, *ready))
     ]
     below = [item_lines(console, row, now) for row in found] + [_ready_lines(console, row) for row in ready]

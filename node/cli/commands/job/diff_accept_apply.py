@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from mesh.base.errors import Refused
 from node.base import replies
-from node.cli.client import NodeError, stream
+from node.cli.client import NodeError
 from node.cli.commands.apply import SHOWN_MAX, folder_argument, list_files, some_paths
-from node.cli.commands.job.accept_text import accept_warnings
-from node.cli.commands.job.text import caution_lines
+from node.cli.commands.job.text import accept_warnings, caution_lines
 from node.cli.console import Console, counted, shown
 from node.cli.diff_text import print_diff
 from node.cli.set_aside import print_losses
@@ -177,10 +176,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
     while True:
         plan: dict[str, Any] = {}
         try:
-            with stream(console.home, "job.apply", args) as conversation:
-                for event, _ in conversation.events():
-                    plan.update(event)
-                found: Any = conversation.result
+            found = console.call("job.apply", args, timeout_s=None, on_event=plan.update)
             break
         except NodeError as refusal:
             if refusal.reason != "needs_yes" or not console.may_ask():

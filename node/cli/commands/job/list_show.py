@@ -152,11 +152,10 @@ def _print_job(console: Console, found: replies.Job, arguments: argparse.Namespa
 
 def _show_document(job: str, arguments: argparse.Namespace, console: Console) -> int:
     def read(version: int | None) -> Any:
-        found: Any = console.call(
+        return console.call(
             replies.JOB_SHOW,
             {"job": job, "document": arguments.document} | ({} if version is None else {"version": version}),
         )
-        return found
 
     found = read(arguments.version)
     if arguments.diff:

@@ -11,8 +11,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base import replies
-from node.cli.commands.job.accept_text import accept_warnings
-from node.cli.commands.job.text import ENDED, check_lead, read_text, short, standing
+from node.cli.commands.job.text import ENDED, accept_warnings, check_lead, read_document, read_text, short, standing
 from node.cli.console import Console, shown
 
 ORDER_S = 180.0
@@ -109,8 +108,7 @@ def _receivers(console: Console, job: replies.Job, named: str) -> list[str]:
 def _plan_of(console: Console, job: replies.Job) -> dict[str, Any]:
     import tomllib
 
-    found: Any = console.call("job.show", {"job": job["job"], "document": "plan"})
-    return tomllib.loads(found["text"])
+    return tomllib.loads(read_document(console, job, "plan")["text"])
 
 
 def with_text(arguments: argparse.Namespace, console: Console) -> int:
@@ -304,7 +302,7 @@ def _edit_copy(console: Console, job: replies.Job, document: str) -> str | None:
                 f"then hivemesh job revise edit {short(job)} FILE"
             ),
         )
-    found: Any = console.call("job.show", {"job": job["job"], "document": document})
+    found = read_document(console, job, document)
     try:
         handle, path = tempfile.mkstemp(".toml" if document == "plan" else ".md", f"{document}-")
         with open(handle, "wb") as file:

@@ -17,7 +17,7 @@ def run(arguments: argparse.Namespace, console: Console) -> int:
         {"job": arguments.id, **({"off": True} if getattr(arguments, "off", False) else {})},
         timeout_s=None,
     )
-    console.show(found, lambda *_: _print(found, console))
+    console.show(found, _print)
     return 1 if found["trouble"] and arguments.verb != "prs" else 0
 
 
@@ -37,7 +37,7 @@ def comment(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _print(found: Any, console: Console) -> None:
+def _print(console: Console, found: Any) -> None:
     rows = [
         (one["stage"], one["state"], one["ci"] if one["state"] == "open" else None, one["url"] or one["title"])
         for one in found["prs"]

@@ -20,9 +20,17 @@ from node.base import replies
 from node.base.agents.registry import DEFAULT
 from node.cli.client import NodeError
 from node.cli.commands.job.file import PlanFile, load_plan, read_file, show_dry_run
-from node.cli.commands.job.first_check import offer_last_passed, offer_proposal
 from node.cli.commands.job.follow import follow, report_end
-from node.cli.commands.job.text import check_lead, lacks_profile, next_steps, print_document, read_text, short
+from node.cli.commands.job.profile import call_profile, confirm_unproved, print_tail, proof_text
+from node.cli.commands.job.text import (
+    check_lead,
+    lacks_profile,
+    next_steps,
+    print_document,
+    read_document,
+    read_text,
+    short,
+)
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.names.resolve import run_instead
@@ -32,6 +40,9 @@ from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import PARALLEL_MAX
 
 EXIT_OF_ANTHREX_WITHOUT_PROFILE = 3
+
+TAIL_LINES = 5
+"""Lines of a failed command's output that are printed, the last."""
 
 
 def run(arguments: argparse.Namespace, console: Console) -> int:
@@ -171,7 +182,7 @@ def offer_plan(arguments: argparse.Namespace, console: Console, job: replies.Job
     if not (is_here and console.offer("Run the plan?", default=True)):
         console.note(next_steps(job, console)[0], quotes=True)
         return 0
-    found: Any = console.call("job.show", {"job": job["job"], "document": "plan"})
+    found = read_document(console, job, "plan")
     with tempfile.NamedTemporaryFile(suffix=".toml", buffering=0) as file:
         file.write(found["text"].encode())
         lead = job.get("lead")
@@ -185,7 +196,7 @@ def _print_plan(job: replies.Job, console: Console, ask_profile: Callable[[], bo
     job = follow(console, job["job"], ask_profile=ask_profile)
     if job["state"] not in ("ready", "discarded"):
         return report_end(job, console)
-    found: Any = console.call("job.show", {"job": job["job"], "document": "plan"})
+    found = read_document(console, job, "plan")
     if console.as_json:
         console.json(found)
         return 0
@@ -196,3 +207,50 @@ def _print_plan(job: replies.Job, console: Console, ask_profile: Callable[[], bo
         f"then hivemesh job start --file plan.toml"
     )
     return 0
+
+
+def offer_last_passed(console: Console, folder: str) -> None:
+    """Before a first job, propose the test command that last passed in this clone, and store it if it can run.
+
+    If it fails, the job asks about that as about any check that fails at its start.
+    """
+    profile = call_profile(console, "show", cwd=folder)
+    command = profile.get("last_passed")
+    if profile["state"] != "none" or not command:
+        return
+    if not console.ask(f"Test with {shown(command)}?", default=True):
+        return
+    profile = call_profile(console, "edit", cwd=folder, key="check", value=command, complete=True)
+    if profile["stored"]:
+        console.note(shown(proof_text(profile["checked"])))
+        return
+    print_tail(console, profile["checked"], 0, TAIL_LINES)
+    console.flush()
+    console.note("it cannot run in a fresh copy, so the job looks for another test command")
+
+
+def offer_proposal(console: Console, folder: str) -> bool:
+    """Ask about the profile that was detected; return True if the job can go on."""
+    profile = call_profile(console, "show", cwd=folder)
+    if profile["state"] != "proposed":
+        return False
+    is_agreed = confirm_unproved(console, profile) if profile["unproved"] else _confirm_proved(console, profile)
+    if is_agreed:
+        call_profile(console, "use", cwd=folder, digest=profile["digest"], detach=True)
+    return is_agreed
+
+
+def _confirm_proved(console: Console, profile: Any) -> bool:
+    """Show each command that the yes covers, since they come from the repository."""
+    rows = {row["key"]: row for row in profile["keys"]}
+    setup = rows["setup"]["value"]
+    installs = profile["installs"] or ([] if setup in ("", "none", "auto") else [setup])
+    if installs:
+        console.warn(f"Install with: {shown(' && '.join(installs))}", quotes=True)
+    for key, label in (("test_one", "One test with"), ("affected", "Affected tests with")):
+        if rows[key]["value"]:
+            console.warn(f"{label}: {shown(rows[key]['value'])}", quotes=True)
+    if profile["left_out"]:
+        console.warn("This leaves out a part of the project's checks: hivemesh job profile show")
+    check = rows["check"]
+    return console.ask(shown(f"Test with {check['value']}, which {proof_text(check['checked'])}?"), default=True)

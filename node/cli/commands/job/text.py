@@ -238,7 +238,25 @@ def read_text(words: Sequence[str], arguments: argparse.Namespace, console: Cons
     return text
 
 
+def read_document(console: Console, job: replies.Job, document: str) -> Any:
+    """Fetch the newest version of one of a job's documents."""
+    return console.call("job.show", {"job": job["job"], "document": document})
+
+
 def print_document(text: str, console: Console) -> None:
     """Print a document that an agent may have written; only on a terminal its control characters are escaped."""
     lines = text.rstrip("\n").split("\n")
     console.line("\n".join(shown(line.expandtabs(4)) for line in lines) if sys.stdout.isatty() else "\n".join(lines))
+
+
+def accept_warnings(found: Any) -> list[str]:
+    """List what was not tested, and what ``git commit`` would have done."""
+    lines = [f"untested: {one}" for one in found.get("untested", ())]
+    lines += [f"this pull request stays open: {link}" for link in found.get("open_prs", ())]
+    if hooks := found.get("skipped_hooks"):
+        lines.append(f"your git hooks did not run: {', '.join(hooks)}")
+    if found.get("unsigned"):
+        lines.append("the new commits are not signed, although commit.gpgsign is set")
+    if found.get("warning"):
+        lines.append(f"warning: {found['warning']}")
+    return lines

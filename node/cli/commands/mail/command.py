@@ -12,8 +12,8 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.operations.protocol import REQUEST_BYTES_MAX
-from node.cli.commands.mail.pauses import pauses_in_force
 from node.cli.console import Console, shown
 from node.cli.lists import Listing, filters_of
 from node.cli.names.resolve import session_named
@@ -44,6 +44,8 @@ MAIL = Listing(
 )
 
 Row = Mapping[str, Any]
+
+_KINDS = {"paused": "pause", "stopped": "stop"}
 
 
 def declare_list(parser: argparse.ArgumentParser) -> None:
@@ -395,3 +397,35 @@ def _ack(arguments: argparse.Namespace, console: Console) -> int:
 def _subscribe(arguments: argparse.Namespace, console: Console) -> int:
     found = _call(console, "subscribe", role=arguments.topic, off=arguments.off)
     return console.show_text(found, f"subscribed to {', '.join(map(shown, found['subscriptions'])) or 'nothing'}")
+
+
+def pauses_in_force(console: Console, kind: str | None) -> list[Mapping[str, Any]]:
+    """Find the message of each paused session; a session whose message is not on this machine is named in a note.
+
+    Their mail is done as soon as the session is paused, so the list of interrupts would lack them.
+    """
+    if kind not in ("interrupt", *_KINDS.values()):
+        return []
+    paused = [
+        (row, word)
+        for row in console.call(replies.FLEET)
+        for word in _KINDS
+        if word in (row.get("health") or ()) and kind in ("interrupt", _KINDS[word])
+    ]
+    sent: Any = console.call("mail.sent", {}) if paused else {}
+    found = []
+    for row, word in paused:
+        own = (
+            one
+            for one in sent["messages"]
+            if (one["kind"], one["result"]) == (_KINDS[word], word) and one["to"] in (row["session"], row.get("role"))
+        )
+        if message := next(own, None):
+            found.append(message | {"reason": "in force"})
+        console.note(
+            shown(
+                f"session {str(row['session'])[:13]} on {row['name']} is {word}; to see by whom: "
+                f"hivemesh session show {str(row['session'])[:13]}"
+            )
+        )
+    return found

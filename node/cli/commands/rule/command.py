@@ -612,9 +612,12 @@ def _accepted(part: Part, console: Console) -> bool:
     """
     if not console.may_ask():
         return False
-    rest = (
-        r"\S*" if parse_rule_untrusted(part.line).pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
-    )
-    line = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", part.line)
+    line = with_only_hosts(part.line)
     console.warn(shown(f"{part.origin}: {line}"), quotes=True)
     return _asked(console, "Switch this line on?")
+
+
+def with_only_hosts(line: str) -> str:
+    """Hide all of a rule's URLs but their hosts, which the user needs to judge the rule."""
+    rest = r"\S*" if parse_rule_untrusted(line).pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
+    return re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", line)

@@ -67,9 +67,7 @@ def compiled_rules(console: Console) -> dict[str, Any] | None:
         if in_force is None
         else "the hook does not have your last edit of config.toml"
     )
-    console.warn(
-        f"warning: {fault}; to write it again: hivemesh {'up -d' if not console.has_node() else 'config reload'}"
-    )
+    console.warn(f"warning: {fault}; to write it again: hivemesh {'config reload' if console.has_node() else 'up -d'}")
     return None if in_force is None else compiled
 
 

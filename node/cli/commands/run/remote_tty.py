@@ -212,7 +212,7 @@ class _Keys(threading.Thread):
             self._last_keys = (self._last_keys + keys)[-2:]
             self._type(keys, self._terminal.typed_ms, seen)
         if (
-            self._size() != self._stated_size
+            self._terminal.size_within(CELLS_MAX) != self._stated_size
             or self._shown - self._stated_offset > WINDOW_BYTES // 8
             or steady_ms() - self._sent_ms > 1000 * BEAT_S
         ):
@@ -239,12 +239,8 @@ class _Keys(threading.Thread):
         else:
             self._notice("keys before them were lost; pause for a second")
 
-    def _size(self) -> tuple[int, int]:
-        cols, rows = self._terminal.size()
-        return min(cols, CELLS_MAX), min(rows, CELLS_MAX)
-
     def _queue(self, stamp: Stamp, keys: bytes, seen: int) -> None:
-        self._stated_size, self._stated_offset, self._sent_ms = self._size(), seen, steady_ms()
+        self._stated_size, self._stated_offset, self._sent_ms = self._terminal.size_within(CELLS_MAX), seen, steady_ms()
         if self._connection is not None and (keys or len(self._unsent) < UNSENT_BYTES_MAX):
             frame = TtyFrame(stamp.typed_ms, seen, stamp.drops, *self._stated_size, keys).encode()
             self._unsent += len(frame).to_bytes(4, "big") + frame

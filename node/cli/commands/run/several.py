@@ -12,8 +12,7 @@ from node.base import replies
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.commands.run.follow import handling_interrupts, note_arguments, reconnect
 from node.cli.commands.run.lost_reader import leave_tasks
-from node.cli.commands.run.parts_view import PartsView
-from node.cli.commands.run.schedule_view import ScheduleView
+from node.cli.commands.run.parts_view import PartsView, ScheduleView
 from node.cli.console import Console, OutputLost, shown
 from node.cli.shared.tasks.status_line import LiveLine
 

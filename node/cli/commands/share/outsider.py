@@ -145,7 +145,7 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
     # Only an answer opens a port or builds an index, which the command does not name.
     if _is_at_terminal(console) and not console.yes and console.has_node():
         from node.cli.commands.share.first_token import offer_updates, prepare
-        from node.cli.commands.share.optional_formats import offer_formats
+        from node.cli.commands.share.link_checks import offer_formats
 
         wants = {"wants_index": not arguments.no_index, "wants_server": arguments.url is None}
         if project and arguments.parent is None:
@@ -157,7 +157,7 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         else:
             offer_updates(console, _project_of(console, str(given["parent"])), **wants)
     elif project and not console.as_json:
-        from node.cli.commands.share.optional_formats import name_left_out
+        from node.cli.commands.share.link_checks import name_left_out
 
         name_indexed(console, project)
         name_left_out(console, project)

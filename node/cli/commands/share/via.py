@@ -17,8 +17,7 @@ from node.cli.commands.share.index.build import build_for_link
 from node.cli.commands.share.index.local_grants import active_here, publication_of
 from node.cli.commands.share.index.publish import print_unpublished, warn_old_tokens
 from node.cli.commands.share.index.start_server import Place, ask_place, offer_certificate
-from node.cli.commands.share.link_checks import answers
-from node.cli.commands.share.optional_formats import name_left_out, offer_formats
+from node.cli.commands.share.link_checks import answers, name_left_out, offer_formats
 from node.cli.console import Console, counted, shown
 from node.machines.query_server.places import in_url
 from query.search.index import index_path

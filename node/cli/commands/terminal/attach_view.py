@@ -12,6 +12,7 @@ from mesh.base.errors import MeshError
 from node.base.messages.attach import (
     CELLS_MAX,
     PIECE_BYTES_MAX,
+    SCROLLBACK_BYTES_MAX,
     Closed,
     Colours,
     Copied,
@@ -26,11 +27,10 @@ from node.base.messages.attach import (
 )
 from node.base.system.late_keys import DROPS, KEYS_BYTES_MAX, TEXT_BYTES_MAX, KeySender, steady_ms
 from node.cli.client import NodeError
-from node.cli.commands.terminal.attach_picture import Picture
 from node.cli.commands.terminal.extended_keys import Key
 from node.cli.commands.terminal.local_terminal import LOOK_S, LocalTerminal
 from node.cli.commands.terminal.node_link import NodeLink
-from node.cli.commands.terminal.output_filter import COPY_BYTES_MAX
+from node.cli.commands.terminal.output_filter import COPY_BYTES_MAX, styled_text_untrusted
 from node.cli.commands.terminal.prefix_key import Colour, KeyReader, PasteReader, Prefix, is_report
 
 SILENT_MS = 3000
@@ -49,11 +49,9 @@ _ASK_COLOURS = b"\x1b]10;?\x1b\\\x1b]11;?\x1b\\"
 _PASSING = ("limit", "unreachable", "caller_unknown")
 """Reasons of refusals that a later attempt may not meet."""
 
-
-def size_of(terminal: LocalTerminal) -> tuple[int, int]:
-    """Return the columns and rows that a viewer uses."""
-    cols, rows = terminal.size()
-    return min(cols, CELLS_MAX), min(rows, CELLS_MAX)
+_CLEAR = b"\x1b[1;2H\x1b[J\x1b[H\x1b[K"
+_HOLD, _RELEASE = b"\x1b[?2026h", b"\x1b[?2026l"
+"""Synchronized output: the terminal shows the old picture until the new one is there."""
 
 
 class AttachView:
@@ -139,7 +137,7 @@ class AttachView:
             self._note_loss()
         if self._link is None:
             if now_ms >= self._retry_ms:
-                self._tried_ms, self._size = now_ms, size_of(self._terminal)
+                self._tried_ms, self._size = now_ms, self._terminal.size_within(CELLS_MAX)
                 self._link = self._connect(self._size, self._mark, self._picture.alternate)
             return
         if now_ms - max(self._heard_ms, self._tried_ms) > DEAD_MS:
@@ -148,7 +146,7 @@ class AttachView:
         if self._received - self._confirmed >= CONFIRM_BYTES:
             self._confirmed = self._received
             self._send(Shown(self._received))
-        if self._entered is not None and self._size != (size := size_of(self._terminal)):
+        if self._entered is not None and self._size != (size := self._terminal.size_within(CELLS_MAX)):
             self._size = size
             self._send(Resize(*size))
 
@@ -298,3 +296,51 @@ class AttachView:
         if text and (again or text != self._drawn_notice):
             self._terminal.notice(text)
         self._drawn_notice = text
+
+
+class Picture:
+    """Draws on the main screen, and on the alternate one while the program does.
+
+    Attributes:
+        alternate: The alternate screen is in use.
+    """
+
+    def __init__(self, terminal: LocalTerminal) -> None:
+        self._terminal = terminal
+        self._scrollback = bytearray()
+        self.alternate = self._held = False
+        terminal.write(b"\r" + b"\n" * (terminal.size()[1] - 1))
+
+    def restart(self) -> None:
+        """Begin the stream of a new connection."""
+        self._scrollback.clear()
+        self._terminal.use_screen(alternate=self.alternate)
+        self._terminal.write(self._terminal.filter.extend_keys())
+
+    def add_scrollback(self, piece: bytes) -> None:
+        """Keep a piece of scrollback until its end arrives."""
+        self._scrollback += piece[: SCROLLBACK_BYTES_MAX - len(self._scrollback)]
+
+    def show(self, output: Output) -> None:
+        """Draw output."""
+        terminal = self._terminal
+        if output.scrolled:
+            self.alternate, self._held = output.alternate, True
+            terminal.write(_HOLD + terminal.filter.end_link())
+            terminal.switch_screen(alternate=False)
+            lines = styled_text_untrusted(bytes(self._scrollback)).removesuffix(b"\r\n")
+            scrolled = lines + b"\x1b[m\r" + b"\n" * terminal.size()[1] if self._scrollback else b""
+            self._scrollback.clear()
+            # The main screen is left empty, because it has the first pictures of a program that has moved to the
+            # alternate one.
+            terminal.write(b"\x1b7\x1b[m" + _CLEAR + scrolled + (b"\x1b[H" if output.alternate else b"\x1b8"))
+            terminal.switch_screen(alternate=output.alternate)
+            terminal.write(terminal.filter.extend_keys())
+        else:
+            terminal.write(terminal.filter.take_untrusted(output.data) + (_RELEASE if self._held else b""))
+            self._held = False
+
+    def finish(self) -> None:
+        """Put the cursor on a free line of the main screen."""
+        self._terminal.use_screen(alternate=False)
+        self._terminal.write(b"\r\n\x1b[J")

@@ -52,6 +52,11 @@ class LocalTerminal:
             cols = rows = 0
         return cols or 80, rows or 24
 
+    def size_within(self, cells_max: int) -> tuple[int, int]:
+        """Return the columns and rows, each at most what the other machine takes."""
+        cols, rows = self.size()
+        return min(cols, cells_max), min(rows, cells_max)
+
     def wait(self, others: Sequence[int], timeout_s: float, *, writing: Sequence[int] = ()) -> tuple[bytes, list[int]]:
         """Wait for keys, a change of size or other files, for LOOK_S at most; returns the keys and the
         readable files.

@@ -14,7 +14,7 @@ from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.client import NodeError
-from node.cli.commands.session.move import MAY_ASK
+from node.cli.commands.session.move import MAY_ASK, fork
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.names.any_name import with_any_name
@@ -124,7 +124,6 @@ def _bind_role(console: Console, role: str, terminal: dict[str, Any]) -> str:
 
 
 def _fork(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
-    from node.cli.commands.session.move import fork
 
     if arguments.there or arguments.tail or any(getattr(arguments, name) for name in (*_TEXTS[3:], "agent", "prompt")):
         raise Usage(

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
+from typing import Literal
 
 from node.base import replies
 from node.cli.console import age, counted, shown, size
-from node.cli.shared.sessions.git_text import git_branch, git_marks, git_words
 from node.cli.table import Column, cut, machine, painted, table_lines
 from node.cli.text_width import width_of, wrapped
 
@@ -66,6 +66,15 @@ _PIPE = (
 _PAUSES = ("paused", "stopped")
 _INDENT = "    "
 _DIM, _BOLD, _RED = "2", "1", "31"
+
+COUNTS: tuple[tuple[Literal["ahead", "behind", "changed", "untracked", "conflicts"], str, str], ...] = (
+    ("ahead", "↑", "ahead"),
+    ("behind", "↓", "behind"),
+    ("changed", "~", "changed"),
+    ("untracked", "?", "untracked"),
+    ("conflicts", "!", "in conflict"),
+)
+"""Field, mark and words of each number."""
 
 
 def pipe_lines(rows: Sequence[replies.Session], now_s: float) -> list[str]:
@@ -251,9 +260,14 @@ def context_text(pct: float | None) -> str:
     return "-" if pct is None else f"{pct}%"
 
 
+def subagent_name(subagent: replies.Subagent) -> str:
+    """Return the kind and title of a sub-agent, or its id."""
+    return ": ".join(part for part in (subagent["kind"], subagent["title"]) if part) or subagent["id"]
+
+
 def subagent_line(subagent: replies.Subagent) -> str:
     """Describe a sub-agent, indented by its depth."""
-    name = ": ".join(part for part in (subagent["kind"], subagent["title"]) if part) or subagent["id"]
+    name = subagent_name(subagent)
     doing = f" ({subagent['doing']})" if subagent["doing"] else ""
     return shown(f"{'  ' * (subagent['depth'] - 1)}└ {subagent['status']}  {name}{doing}")
 
@@ -333,3 +347,29 @@ def seconds(text: str | None) -> float | None:
         return datetime.fromisoformat(text or "").timestamp()
     except ValueError:
         return None
+
+
+def git_branch(git: replies.GitState) -> str:
+    """Return the branch, or a text that no branch can be named."""
+    return str(git["branch"] or "(detached HEAD)")
+
+
+def git_marks(git: replies.GitState) -> str:
+    """Format the numbers briefly, such as ``↑2 ~3 ?1``."""
+    return " ".join(f"{mark}{git[field]}" for field, mark, _ in COUNTS if git[field]) or "clean"
+
+
+def git_words(git: replies.GitState) -> str:
+    """Format the numbers in words, such as ``2 ahead, 3 changed``."""
+    return ", ".join(f"{git[field]} {words}" for field, _, words in COUNTS if git[field]) or "clean"
+
+
+def health_fields(row: replies.Session) -> Iterator[tuple[str, str]]:
+    """Yield the heading and the text of each line: the words and the score, then each of its parts with its
+    evidence.
+    """
+    words, findings = ", ".join([*row["health"], *unfinished(row)]).replace("_", " "), row.get("findings") or ()
+    score = f"score {min(100, sum(one['score'] for one in findings))} of 100 (0 is best)" if findings else ""
+    yield "health" if words or not findings else "hint", "; ".join(part for part in (words, score) if part)
+    for one in findings:
+        yield "", f"+{one['score']} {one['check'].replace('_', ' ')}: {one['text']}"

@@ -19,7 +19,6 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import figures
 from node.cli.tui.keys import Command
 from node.cli.tui.lines import diff_style
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import Pane
@@ -287,9 +286,9 @@ class ConversationPane(Pane):
         if self._callers:
             yield Command("back", "", self._leave)
         elif self._search:
-            yield Command("back", "", partial(self.post_message, ShowPane("search", self._search)))
+            yield Command("back", "", self.opener("search", self._search))
         elif self._from_task:
-            yield Command("back", "", partial(self.post_message, ShowPane("task", self._from_task)))
+            yield Command("back", "", self.opener("task", self._from_task))
 
     def _fold(self, at: Key) -> None:
         self._unfolded ^= {at}

@@ -20,7 +20,6 @@ from node.cli.table import Column, time_ago
 from node.cli.tui.answers import Answers, identity
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, LineView, styled_rows
 from node.cli.tui.panes.pane import Act, ListPane, field_lines
 from node.cli.tui.request import action_lines, asker, mark_style, marked_lines
@@ -270,9 +269,7 @@ class InboxPane(ListPane):
             yield Command("enter", "List the results of runs", self._list_runs, "list them")
             yield Command("deny", "Dismiss the results of all runs", dismiss, "dismiss all")
         elif ready and ready["kind"] == "job":
-            yield Command(
-                "enter", "Open the job", partial(self.post_message, ShowPane("job", {"job": ready["id"]})), "review"
-            )
+            yield Command("enter", "Open the job", self.opener("job", {"job": ready["id"]}), "review")
         elif self.about:
             go = Act("diff" if ready else "open", dict(self.about))
             yield Command("enter", "", partial(self.post_message, go), "review" if ready else "open")

@@ -18,7 +18,7 @@ from textual.app import SuspendNotSupported
 from mesh.base.errors import MeshError, explained
 from node.base import replies
 from node.cli.client import NodeError
-from node.cli.commands.job.accept_text import accept_warnings
+from node.cli.commands.job.text import accept_warnings
 from node.cli.console import Console
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
@@ -144,12 +144,12 @@ class JobPane(ListPane):
             if (job["gate"] or {}).get("red_start"):
                 actions = [command for command in actions if command.name != "allow"]
             if self._items and not any(command.name == "allow" and not command.refused for command in actions):
-                answer = partial(self.post_message, ShowPane("inbox", dict(self._items[0])))
+                answer = self.opener("inbox", dict(self._items[0]))
                 yield Command("allow", "Answer its request", answer, "answer")
             yield from sorted(actions, key=lambda command: bool(command.refused))
             yield self.more_command()
             yield from self._looks(job, step)
-        yield Command("back", "", partial(self.post_message, ShowPane("jobs", {"job": self._id})))
+        yield Command("back", "", self.opener("jobs", {"job": self._id}))
 
     def _actions(self, job: replies.Job, step: replies.Step | None) -> Iterator[Command]:
         of_step = {action["do"] for action in step["actions"]} if step else set()

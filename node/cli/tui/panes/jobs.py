@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from functools import partial
 from typing import Any
 
 from node.base import replies
 from node.cli.console import counted
-from node.cli.table import Column, table_lines
+from node.cli.table import Column
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.job_lines import known_shape, progress, state_word
 from node.cli.tui.panes.line_view import DIM, Line, LineView
 from node.cli.tui.panes.pane import Pane
@@ -59,15 +57,9 @@ class JobsPane(Pane):
         if not self._jobs:
             self.view.show([Line("reading…", DIM)] if self._jobs is None else list(map(Line, _EMPTY * self._is_whole)))
             return
-        head, *rows = table_lines(_HEADS, list(self._jobs.values()), columns=self.view.columns)
-        self.view.show(
-            [
-                Line(head, DIM, one_row=True),
-                *(Line(row, item=job, one_row=True) for job, row in zip(self._jobs, rows, strict=True)),
-            ]
-        )
+        self.view.show(self.table(_HEADS, list(self._jobs.values()), self._jobs))
 
     def commands(self) -> Iterator[Command]:
         """Open the chosen job."""
         if self.view.item:
-            yield Command("enter", "", partial(self.post_message, ShowPane("job", {"job": self.view.item})), "open")
+            yield Command("enter", "", self.opener("job", {"job": self.view.item}), "open")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import partial
 
 from textual.app import ComposeResult
 
@@ -12,7 +11,6 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.graph import Node
 from node.cli.tui.graph_view import GraphView
 from node.cli.tui.keys import Command
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.lessons import LessonsPane, Row
 
 ROOT = "(root)"
@@ -72,7 +70,7 @@ class KnowledgePane(LessonsPane):
     def view_commands(self) -> Iterator[Command]:
         """Show the lesson, go back to the list, pan and zoom."""
         yield Command("enter", "Show or hide the lesson in full", self._inspect, "hide" if self._inspects else "read")
-        to_list = partial(self.post_message, ShowPane("lessons", self.origin))
+        to_list = self.opener("lessons", self.origin)
         yield Command("tab", "List them", to_list, "list")
         if not self.words:
             yield Command("back", "", to_list)

@@ -15,7 +15,6 @@ from node.cli.folder import current_folder
 from node.cli.table import cut
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
 from node.learning.lessons.wording import RULE, WAYS_TO_FILL, WHAT_FILLS_IT, in_words
@@ -144,13 +143,11 @@ class LessonsPane(ListPane):
         if self.words:
             yield Command("back", "", partial(self._filter, ""))
         elif self.origin["from_profile"]:
-            yield Command("back", "", partial(self.post_message, ShowPane("profile", {})))
+            yield Command("back", "", self.opener("profile", {}))
 
     def view_commands(self) -> Iterator[Command]:
         """Yield the commands in which the list and the graph differ."""
-        yield Command(
-            "tab", "Draw them as a graph", partial(self.post_message, ShowPane("knowledge", self.origin)), "graph"
-        )
+        yield Command("tab", "Draw them as a graph", self.opener("knowledge", self.origin), "graph")
 
     def _toggle_all(self) -> None:
         self._shows_all = not self._shows_all

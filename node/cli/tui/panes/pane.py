@@ -22,7 +22,7 @@ from node.cli.tui import keys, lines
 from node.cli.tui.client import RETRY_S, NodeClient
 from node.cli.tui.dialogs import CANCEL, Field
 from node.cli.tui.keys import Command, find_command
-from node.cli.tui.messages import ClosePane, HintsChanged, Notice
+from node.cli.tui.messages import ClosePane, HintsChanged, Notice, ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, Line, LineView
 
 TROUBLE_CHARS_MAX = 300
@@ -198,6 +198,10 @@ class Pane(Widget, can_focus=True):
         """Run a request that changes something in the background. It goes on if the pane is closed."""
         self.app.run_worker(partial(self._tell_error, work))  # type: ignore[arg-type]  # it takes functions too
 
+    def opener(self, kind: str, subject: dict[str, Any]) -> Callable[[], object]:
+        """Return what a command runs to open another pane."""
+        return partial(self.post_message, ShowPane(kind, subject))
+
     def start_reading(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run a request in the background that ends with the pane."""
         self.run_worker(partial(self._tell_error, work))  # type: ignore[arg-type]  # it takes functions too
@@ -286,6 +290,19 @@ class Pane(Widget, can_focus=True):
             self.moved()
         return is_moved
 
+    def table(
+        self,
+        heads: Sequence[Column | str],
+        cells: Sequence[Sequence[object]],
+        items: Iterable[Hashable],
+        styles: Sequence[str] = (),
+    ) -> list[Line]:
+        """Format a table as wide as the list; each row stands for one of ``items``."""
+        head, *texts = table_lines(heads, cells, columns=self.views[0].columns)
+        rows = zip(texts, styles or [""] * len(texts), items, strict=True)
+        lines = [Line(text, style, item=item, one_row=True) for text, style, item in rows]
+        return [Line(head, DIM, one_row=True), *lines]
+
     def search_commands(self) -> Iterator[Command]:
         """Yield the commands that search the first view."""
         yield Command(
@@ -340,19 +357,6 @@ class ListPane(Pane):
         self.entries, self.detail = LineView(cursor=True, blanks=False, classes="list"), LineView(classes="detail")
         super().__init__(client, self.entries, self.detail)
         self._detailed: object = None
-
-    def table(
-        self,
-        heads: Sequence[Column | str],
-        cells: Sequence[Sequence[object]],
-        items: Iterable[Hashable],
-        styles: Sequence[str] = (),
-    ) -> list[Line]:
-        """Format a table as wide as the list; each row stands for one of ``items``."""
-        head, *texts = table_lines(heads, cells, columns=self.entries.columns)
-        rows = zip(texts, styles or [""] * len(texts), items, strict=True)
-        lines = [Line(text, style, item=item, one_row=True) for text, style, item in rows]
-        return [Line(head, DIM, one_row=True), *lines]
 
     def show_detail(self, entry: object, lines: Sequence[Line]) -> None:
         """Show an entry in full, from its top if it is another one than before."""

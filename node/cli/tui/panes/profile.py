@@ -14,7 +14,6 @@ from node.cli.commands.lesson.list_add_remove import needs_review
 from node.cli.folder import current_folder
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
 from node.jobs.plan.profile_keys import value_text
@@ -148,7 +147,7 @@ class ProfilePane(ListPane):
         yield Command("", "Show or hide the output", self._toggle_output, "output" if failed else "")
         yield Command("", "Fold or unfold Advanced", self._toggle_advanced, "" if failed else "advanced")
         lessons = "lessons" + f" ({self._to_review} to review)" * bool(self._to_review)
-        show = partial(self.post_message, ShowPane("lessons", {"from_profile": True}))
+        show = self.opener("lessons", {"from_profile": True})
         yield Command("tab", "Go to the lessons", show, lessons)
 
     def _revert(self, key: str) -> None:

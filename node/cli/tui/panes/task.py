@@ -6,7 +6,6 @@ import asyncio
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
-from functools import partial
 from typing import Any, cast
 
 from rich.ansi import AnsiDecoder
@@ -19,7 +18,6 @@ from node.cli.shared.tasks.task_report import answer_text, not_sent_text, result
 from node.cli.terminal_safe import TerminalFilter
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import Pane, field_lines
@@ -201,7 +199,7 @@ class TaskPane(Pane):
         if (task := self._known) and _has_conversation(task):
             session: dict[str, object] = {name: task[name] for name in ("node", "name", "agent")}
             session |= {"session": task["task"], "title": task_name(task), "from_task": task}
-            show = partial(self.post_message, ShowPane("conversation", session))
+            show = self.opener("conversation", session)
             yield Command("show", "Show the conversation", show, "conversation")
         other = "output" if self._details else "details"
         yield Command("tab", f"Show the {other}", self._flip, other)

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
 
 from node.cli.tui.keys import Command
-from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.task import TaskPane
 
 
@@ -16,4 +14,4 @@ class WorkerPane(TaskPane):
     def commands(self) -> Iterator[Command]:
         """Go back to the job, whose page has the actions."""
         yield from super().commands()
-        yield Command("back", "", partial(self.post_message, ShowPane("job", self.subject)))
+        yield Command("back", "", self.opener("job", self.subject))

@@ -144,7 +144,7 @@ def _listed(console: Console, may_start: bool, operation: str) -> Any:
             console.note(
                 f"the node is down, so its {'roles' if operation == 'role.list' else 'lessons'} are not compared"
             )
-    return [] if not console.has_node() else console.call(operation, timeout_s=60)
+    return console.call(operation, timeout_s=60) if console.has_node() else []
 
 
 def _one_too_many(path: Path) -> list[Item]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Callable, Container
 from typing import NamedTuple
@@ -10,7 +9,7 @@ from typing import NamedTuple
 from node.base.config.file import read_keys
 from node.base.config.gate_rules import masked, parse_rule_untrusted
 from node.base.config.settings import parse_setting, set_setting
-from node.cli.commands.rule.command import add_rule
+from node.cli.commands.rule.command import add_rule, with_only_hosts
 from node.cli.console import Console
 from node.cli.shared.node.offline_change import open_change
 from node.hooks.gate.rules.claudectl_import import Part
@@ -61,8 +60,7 @@ def rule_item(console: Console, own: Container[str], origin: str, line: str, not
         return Item("rule", origin, text, note)
     command = console.advice("hivemesh rule add ") + (shlex.quote(line) if text == line else "-")
     # The question shows the host of a URL, and hides nothing that a shell would run.
-    rest = r"\S*" if rule.pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
-    question = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", line)
+    question = with_only_hosts(line)
     return Item(
         "rule",
         origin,

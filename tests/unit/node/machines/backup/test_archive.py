@@ -13,7 +13,7 @@ import pytest
 
 from mesh.base.codec import encode
 from mesh.base.errors import Refused, Usage
-from node.cli.commands.self.passphrase import first_line_untrusted
+from node.cli.commands.self.backup_restore import first_line_untrusted
 from node.machines.backup import archive
 from node.machines.backup.archive import PIECE_BYTES, ArchiveWriter, Entry, read_archive_untrusted, read_key, verify
 from node.machines.backup.contents import is_saved, part_of

@@ -28,7 +28,7 @@ from node.base.messages.sessions import (
     SESSION_MESSAGES,
     TURNS_BYTES_MAX,
 )
-from node.cli.commands.session.turns import turn_lines
+from node.cli.commands.session.command import turn_lines
 from node.hooks.event import HookEvent
 from node.sessions.conversations import Conversations
 from node.sessions.handlers import SessionHandlers

@@ -11,7 +11,7 @@ from mesh.base.codec import decode_untrusted, encode
 from mesh.base.db import Database
 from node.base.agents.pricing import PRICES
 from node.base.operations.caller import ProcessKey
-from node.cli.shared.sessions.health_text import health_fields
+from node.cli.shared.sessions.fleet_table import health_fields
 from node.sessions.history import HealthHistory
 from node.sessions.share.levels import LEVELS, reduced
 from node.sessions.status.health_checks import FRESH_MS, OFF_MS, SCORES, Finding

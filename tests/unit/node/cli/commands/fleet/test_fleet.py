@@ -10,11 +10,9 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import Usage
 from node.base.operations.terminal_names import terminal_row
-from node.cli.commands.fleet.command import ENDED_PUBLISHED_MAX, _answer_hint, _cut
+from node.cli.commands.fleet.command import ENDED_PUBLISHED_MAX, _answer_hint, _cut, tree_lines
 from node.cli.commands.fleet.format import FIELDS, formatted
-from node.cli.commands.fleet.tree import tree_lines
-from node.cli.shared.sessions.fleet_table import addresses, pipe_lines, screen_lines, short_id, totals_line
-from node.cli.shared.sessions.git_text import git_words
+from node.cli.shared.sessions.fleet_table import addresses, git_words, pipe_lines, screen_lines, short_id, totals_line
 from node.cli.text_width import width_of
 from node.sessions.handlers import no_session
 from node.sessions.status import summary
