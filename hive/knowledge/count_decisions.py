@@ -45,6 +45,7 @@ from hive.unit import (
     topic_problem,
 )
 from mesh.base.names import project_from
+from mesh.base.printable import truncate
 
 SOURCE_BYTES = 16
 CUT_MARK = "…"
@@ -297,7 +298,7 @@ def plain_line(text: str, bytes_max: int) -> str:
     for _ in range(4):
         line = " ".join(_redacted(text).split())
         line = unicodedata.normalize("NFC", line if line.isprintable() else "".join(filter(is_plain, line)))
-        line = line.encode()[:bytes_max].decode(errors="ignore").strip()
+        line = truncate(line, bytes_max).strip()
         if line == text:
             return line
         text = line

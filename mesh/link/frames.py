@@ -35,7 +35,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from mesh.base.errors import PeerFault
-from mesh.base.printable import one_line
+from mesh.base.printable import one_line, truncate
 
 PAYLOAD_BYTES_MAX = 256 * 1024
 """The largest payload; a longer or empty one ends the link."""
@@ -176,7 +176,7 @@ def empty_frame(kind: Kind, flow: int = 0) -> bytes:
 
 def end_frame(kind: Kind, reason: str, flow: int = 0) -> bytes:
     """Encode a CLOSE or BYE; the reason is cut, at a character, to REASON_BYTES_MAX."""
-    body = reason.encode(errors="replace")[:REASON_BYTES_MAX].decode(errors="ignore").encode()
+    body = truncate(reason, REASON_BYTES_MAX).encode()
     return _HEADER.pack(kind, 0, len(body), flow) + body
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Size, added_later
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 
 LACKING_BYTES_MAX = 2_048
@@ -48,7 +48,7 @@ class AgentSpec:
     effort: Annotated[str, Size(0, 32)] = ""
     budget_cents: Annotated[int, Range(0, BUDGET_CENTS_MAX)] = 0
     rules: Annotated[tuple[Annotated[str, Size(1, 300)], ...], Count(RULES_MAX)] = ()
-    continues: Annotated[bytes, Size(16, 16)] | None = None
+    continues: Id16 | None = None
     caller: Annotated[str, Size(0, 128)] = added_later("")
     login: LoginName = added_later("")
     lacking: Annotated[str, Size(0, LACKING_BYTES_MAX)] = added_later("")

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Size, added_later
 from mesh.base.printable import escaped_exactly, first_few
 
 EXTRA_PATHS_MAX = 32
@@ -57,7 +57,7 @@ class ExtraFiles:
     """
 
     paths: Annotated[tuple[Annotated[bytes, Size(1, EXTRA_PATH_BYTES_MAX)], ...], Count(EXTRA_PATHS_MAX)]
-    source: Annotated[bytes, Size(16, 16)]
+    source: Id16
     commit: Annotated[str, Size(0, 40)] = ""
     is_plain_folder: bool = False
     lasting: Annotated[tuple[Annotated[int, Range(0, EXTRA_PATHS_MAX - 1)], ...], Count(EXTRA_PATHS_MAX)] = added_later(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Id32, Range, Registry, Size, added_later
 
 WHOLE_BYTES_MAX = 128 * 1024
 """Bytes of an item's text that other machines can fetch; a longer item can be allowed only on its own machine."""
@@ -217,7 +217,7 @@ class AskWhole:
     withheld.
     """
 
-    request: Annotated[bytes, Size(16, 16)]
+    request: Id16
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,7 +226,7 @@ class Whole:
 
     what: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
     command: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
-    digest: Annotated[bytes, Size(32, 32)]
+    digest: Id32
     asked: QuestionSpans = added_later(())
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import Count, Id16, Range, Registry, Size
 from mesh.base.names import ID_BYTES, NodeId
 
 TOKENS_PER_EPOCH = 1_000_000
@@ -23,7 +23,7 @@ GRANTED, TAKEN, FULL, CLOSED, GONE = range(5)
 """Verdicts of the keeper; it is closed while claims of an earlier keeper may still be believed."""
 
 Node = Annotated[NodeId, Size(ID_BYTES, ID_BYTES)]
-RepositoryId = Annotated[bytes, Size(16, 16)]
+RepositoryId = Id16
 Nonce = Annotated[bytes, Size(8, 8)]
 ClaimId = Annotated[str, Size(1, 32)]
 Number = Annotated[int, Range(0, (1 << 53) - 1)]

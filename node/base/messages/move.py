@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Registry, Size, added_later
 from node.base.messages.agent_config import CarriedRules
 from node.base.messages.agents import LoginName
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
@@ -21,8 +21,8 @@ SNAPSHOTS_MAX = 16
 """Snapshots of a moved session's tree that a machine keeps as bases for a merge; older ones are deleted."""
 
 Agent = Annotated[str, Size(1, 16)]
-MoveId = Annotated[bytes, Size(16, 16)]
-Machine = Annotated[bytes, Size(16, 16)]
+MoveId = Id16
+Machine = Id16
 Commits = Annotated[tuple[CommitId, ...], Count(SNAPSHOTS_MAX)]
 
 

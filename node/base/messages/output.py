@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Registry, Size, added_later
 from node.base.messages.transfer import ARTIFACTS_MAX
 
 NAMED_MAX = 8
@@ -22,7 +22,6 @@ IDS_MAX = 2_000
 """Ids of pieces in one message."""
 PIECES_MAX = 100_000
 """Pieces of its own file that a requester names; the others are sent again."""
-_PieceId = Annotated[bytes, Size(16, 16)]
 
 _Number = Annotated[int, Range(0, (1 << 63) - 1)]
 _Time = Annotated[int, Range(0, 1 << 47)]
@@ -111,7 +110,7 @@ class WantFiles:
     files are the copies of those that ``run --artifact`` asked for.
     """
 
-    task: Annotated[bytes, Size(16, 16)]
+    task: Id16
     attempt: Annotated[int, Range(1, 100)]
     patterns: Annotated[tuple[Annotated[bytes, Size(1, PATH_BYTES_MAX)], ...], Count(ARTIFACTS_MAX)]
     while_running: bool = added_later(False)
@@ -145,14 +144,14 @@ class FileChunk:
 class HavePieces:
     """Reply to the start of a large file: ids of pieces that need not be sent. An empty one ends the list."""
 
-    ids: Annotated[tuple[_PieceId, ...], Count(IDS_MAX)] = ()
+    ids: Annotated[tuple[Id16, ...], Count(IDS_MAX)] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class KnownPiece:
     """Stands for the next bytes of a file, which the requester has."""
 
-    id: _PieceId
+    id: Id16
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size
+from mesh.base.codec import Id16, Range, Registry, Size
 
 LIST_BYTES_MAX = 56 << 10
 """Bytes of a task's compressed list of packages, about 5,000 of them; with more, a note says that none is compared."""
@@ -15,7 +15,7 @@ LIST_BYTES_MAX = 56 << 10
 class WantPackages:
     """Request for the packages of a task that has ended."""
 
-    task: Annotated[bytes, Size(16, 16)]
+    task: Id16
     attempt: Annotated[int, Range(1, 100)]
 
 

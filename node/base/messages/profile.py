@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Registry, Size
+from mesh.base.codec import Id16, Registry, Size
 
 PROFILE_BYTES_MAX = 48 << 10
 """Bytes of a profile that is copied; a larger one stays on its machine."""
@@ -15,7 +15,7 @@ PROFILE_BYTES_MAX = 48 << 10
 class ProfileRequest:
     """Request for the profile that a machine uses for a repository."""
 
-    repository: Annotated[bytes, Size(16, 16)]
+    repository: Id16
 
 
 @dataclass(frozen=True, slots=True)

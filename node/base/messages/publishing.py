@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass
 from typing import Annotated, cast
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Registry, Signature, Size, added_later
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 from node.base import replies
 from query.access.messages import EXPIRES_S_MAX, GRANTS_MAX
@@ -35,7 +35,7 @@ class PublishRequest:
 class HostReady:
     """The host's go-ahead. Grants are signed with its nonce, so that no older list can follow a newer one."""
 
-    nonce: Annotated[bytes, Size(16, 16)]
+    nonce: Id16
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class SignedGrants:
     """An encoded ``GrantCopies``, and the version of the source's index unless that is stale."""
 
     content: Annotated[bytes, Size(1, GRANTS_BYTES_MAX)]
-    signature: Annotated[bytes, Size(64, 64)]
+    signature: Signature
     current: Annotated[str, Size(0, 80)]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Registry, Size, added_later
 
 CHOSEN_MAX = 64
 """Kinds and ids of one ``self disk --free``; more are refused."""
@@ -118,7 +118,7 @@ class SpaceEnd:
 class SessionEnded:
     """Tells a worker that the agent's session of a workspace has ended; the worker confirms it by repeating it."""
 
-    caller: Annotated[bytes, Size(16, 16)]
+    caller: Id16
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ class DropSent:
     The worker repeats it, with ``is_needed`` if an unfinished task keeps some of them there.
     """
 
-    source: Annotated[bytes, Size(16, 16)]
+    source: Id16
     project: _Text
     is_needed: bool = False
 

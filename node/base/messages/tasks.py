@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Id32, Range, Registry, Signature, Size, added_later
 from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agent_config import ConfigOffer
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
@@ -115,7 +115,7 @@ STATES = (
 )
 """States of a task; messages contain a state's index in this list."""
 
-Id = Annotated[bytes, Size(16, 16)]
+Id = Id16
 WallMs = Annotated[int, Range(0, (1 << 47) - 1)]
 Attempt = Annotated[int, Range(1, ATTEMPT_MAX)]
 Offset = Annotated[int, Range(0, OFFSET_MAX)]
@@ -245,7 +245,7 @@ class Offer:
     """Signed offer: the encoded body, and the requester's signature over these bytes."""
 
     body: Annotated[bytes, Size(1, 56 * 1024)]
-    signature: Annotated[bytes, Size(64, 64)]
+    signature: Signature
 
 
 @dataclass(frozen=True, slots=True)
@@ -318,7 +318,7 @@ class AnswerBody:
 
     worker: Id
     request: Id
-    digest: Annotated[bytes, Size(32, 32)]
+    digest: Id32
     decision: Annotated[int, Range(1, 2)]
     expires_ms: WallMs
     always: bool = False
@@ -336,7 +336,7 @@ class Answer:
     """Signed answer: the encoded body, and the answering machine's signature over these bytes."""
 
     body: Annotated[bytes, Size(1, 4_608)]
-    signature: Annotated[bytes, Size(64, 64)]
+    signature: Signature
 
 
 @dataclass(frozen=True, slots=True)
@@ -497,7 +497,7 @@ class WaitingBody:
     what: Annotated[str, Size(0, WHAT_BYTES_MAX)]
     command: Annotated[str, Size(0, SHOWN_BYTES_MAX)]
     complete: bool
-    digest: Annotated[bytes, Size(32, 32)]
+    digest: Id32
     since_ms: WallMs
     of_session: SessionRequest | None = added_later(None)
     advice: ItemAdvice | None = added_later(None)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Registry, Size, added_later
 from node.base.messages.agents import LoginName
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.transfer import ResultChunk, ResultTaken
@@ -37,7 +37,6 @@ GitName = Annotated[str, Size(0, 256)]
 CommitId = Annotated[str, Size(0, 64)]
 Cells = Annotated[int, Range(1, CELLS_MAX)]
 Text = Annotated[str, Size(0, 1_024)]
-_Id = Annotated[bytes, Size(16, 16)]
 _Time = Annotated[int, Range(0, (1 << 47) - 1)]
 
 
@@ -91,7 +90,7 @@ class TerminalOrder:
         force: Remove it although it has work that is stored nowhere else.
     """
 
-    terminal: _Id
+    terminal: Id16
     act: Annotated[str, Size(1, 16)]
     name: Name = ""
     worktree: bool = False
@@ -130,11 +129,11 @@ class OrderFailed:
 class TerminalBody:
     """Body of the record of a terminal; the fields are those of :class:`node.terminals.terminal.Terminal`."""
 
-    id: _Id
+    id: Id16
     name: Name
     agent: Annotated[str, Size(1, 32)]
     state: Annotated[str, Size(1, 16)]
-    opener: _Id
+    opener: Id16
     project: Name
     cwd: Annotated[str, Size(0, 256)]
     branch: Annotated[str, Size(0, 128)]
@@ -161,7 +160,7 @@ class AccessBody:
     """
 
     allow: Annotated[str, Size(1, 16)]
-    answer_from: Annotated[tuple[_Id, ...], Count(ANSWERERS_MAX)]
+    answer_from: Annotated[tuple[Id16, ...], Count(ANSWERERS_MAX)]
     more: bool
 
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import Count, Id16, Range, Registry, Size
 
 LISTED_MAX = 200
 
@@ -12,14 +12,14 @@ LISTED_MAX = 200
 class WantUnclaimed:
     """Asks for that work. The machines in ``going`` count as gone, although the news may not have arrived."""
 
-    going: Annotated[tuple[Annotated[bytes, Size(16, 16)], ...], Count(1024)]
+    going: Annotated[tuple[Id16, ...], Count(1024)]
 
 
 @dataclass(frozen=True, slots=True)
 class UnclaimedList:
     """The newest of ``total`` tasks and terminals: their ids, and for each a line that describes it."""
 
-    tasks: Annotated[tuple[Annotated[bytes, Size(16, 16)], ...], Count(LISTED_MAX)]
+    tasks: Annotated[tuple[Id16, ...], Count(LISTED_MAX)]
     lines: Annotated[tuple[Annotated[str, Size(0, 160)], ...], Count(LISTED_MAX)]
     total: Annotated[int, Range(0, 1 << 31)]
 

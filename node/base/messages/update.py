@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size
+from mesh.base.codec import Id16, Range, Registry, Size
 
 WHEEL_BYTES_MAX = 16 << 20
 """Bytes of an offered wheel; a larger one is neither sent nor taken."""
@@ -22,7 +22,7 @@ class UpdateOffer:
         older: The person asked for this version even if the receiver has a newer one.
     """
 
-    offer: Annotated[bytes, Size(16, 16)]
+    offer: Id16
     version: Annotated[str, Size(1, 14)]
     build: Annotated[str, Size(16, 16)]
     size: Annotated[int, Range(1, WHEEL_BYTES_MAX)]
@@ -55,7 +55,7 @@ class UpdateReport:
     ``declined``.
     """
 
-    offer: Annotated[bytes, Size(16, 16)]
+    offer: Id16
     version: Annotated[str, Size(1, 32)]
     state: Annotated[str, Size(1, 16)]
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""

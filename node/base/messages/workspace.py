@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Size
+from mesh.base.codec import Id16, Size
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +18,6 @@ class WorkspaceSpec:
         caller: Hash of the agent's session that submitted the task; empty for a person.
     """
 
-    name: Annotated[bytes, Size(16, 16)]
+    name: Id16
     is_fresh: bool = False
     caller: Annotated[bytes, Size(0, 16)] = b""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from mesh.base.recent import put_newest
 from node.base import replies
 from node.cli.shared.sessions.fleet_table import on_screen
 from node.cli.tui.options import Options
@@ -50,10 +51,8 @@ class Alerts:
         return (options.bell_attention and "attention" in due) or (options.bell_done and "done" in due)
 
     def _note(self, key: str, status: str) -> str | None:
-        before = self._last.pop(key, None)
-        self._last[key] = status
-        if len(self._last) > REMEMBERED_MAX:
-            del self._last[next(iter(self._last))]
+        before = self._last.get(key)
+        put_newest(self._last, key, status, REMEMBERED_MAX)
         return before
 
 

@@ -215,7 +215,7 @@ def _merge_index(ours: Notes, theirs: Notes) -> dict[bytes, Entry]:
     new = replace(max(entries.values(), key=_age), salt=hash_of(*sorted(entries))[:8], place=0, repeat=0)
     lines, left_over = index.merge([(one.entries.values(), one.removed) for one in (ours, theirs)], new)
     while left_over:  # Earlier merges can have made it larger than one note may be.
-        text = left_over.encode()[:NOTE_BYTES_MAX].decode(errors="ignore")
+        text = truncate(left_over, NOTE_BYTES_MAX)
         lines += (replace(new, name=f"MEMORY.conflict-{hash_of(text.encode()).hex()[:6]}.md", text=text),)
         left_over = left_over[len(text) :]
     return by_id(lines)

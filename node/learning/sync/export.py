@@ -16,7 +16,7 @@ from hive.redaction.redact import contains_secret
 from hive.shell.command_pattern import segments
 from hive.shell.pattern import WIDE_END, matches
 from hive.unit import APPROVE, GLOBAL, PERMISSION, PERSONAL, Topic, scope_of, short_id_of
-from mesh.base.codec import Count, Size, added_later
+from mesh.base.codec import Count, Id16, Size, added_later
 from mesh.base.errors import MeshError, Refused
 from node.base.agents.extras import LIBRARY
 from node.base.projects.languages import languages_of
@@ -57,7 +57,7 @@ class Copy:
         author: The machine that the content came from.
     """
 
-    key: Annotated[bytes, Size(16, 16)]
+    key: Id16
     form: Annotated[str, Size(1, 8)]
     text: Annotated[str, Size(1, 32768)]
     accepted: Annotated[bytes, Size(0, 32)]

@@ -22,7 +22,7 @@ import trio
 
 from hive.sharing.selection import Coverage
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Malformed, Range, Size, added_later, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Malformed, Range, Size, added_later, decode_untrusted, encode
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, MeshError, Refused
 from mesh.base.names import OwnerId
@@ -77,7 +77,7 @@ class Share:
 
     key: ShareKey
     project: Annotated[str, Size(1, 72)]
-    person: Annotated[bytes, Size(16, 16)]
+    person: Id16
     name: Annotated[str, Size(0, 128)]
     see: Annotated[str, Size(1, 16)]
     since_ms: Annotated[int, Range(0, (1 << 47) - 1)]

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Annotated, TypedDict, cast
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import Count, Range, Size, added_later, decode_untrusted, encode
+from mesh.base.codec import Count, Id16, Range, Size, added_later, decode_untrusted, encode
 from node.base import replies
 from node.base.agents.plain_words import plain_last_words
 from node.base.agents.pricing import Cost, ModelTotal, PriceTable, cost_of
@@ -103,7 +103,7 @@ class ClaimedBody:
         more: There was no room for further ones.
     """
 
-    repository: Annotated[bytes, Size(16, 16)]
+    repository: Id16
     branch: Annotated[str, Size(0, 64)]
     paths: Annotated[tuple[Annotated[str, Size(1, 512)], ...], Count(CLAIMED_PATHS_MAX)]
     more: bool

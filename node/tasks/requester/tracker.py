@@ -23,6 +23,7 @@ from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachabl
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channel
 from mesh.base.printable import truncate
+from mesh.base.recent import put_newest
 from mesh.records.kinds import LEAVING
 from node.base.git.tree_refs import stored_tree_refs
 from node.base.messages.steps import StepFileChunk, WantStepFiles
@@ -675,9 +676,8 @@ class TaskTracker:
 
     def _note_install_output(self, key: Key, output: Output) -> None:
         """Remember it beyond the task's end, since a caller may read the output only then."""
-        self._install_ends[key] = output.offset + min(output.install_bytes, len(output.data))
-        if len(self._install_ends) > INSTALL_ENDS_MAX:
-            del self._install_ends[next(iter(self._install_ends))]
+        end = output.offset + min(output.install_bytes, len(output.data))
+        put_newest(self._install_ends, key, end, INSTALL_ENDS_MAX)
 
     async def _watch(self, task: Task) -> None:
         """Follow output, state and result until the task is final, its turn is over or the link is lost."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.printable import truncate
 from node.base.messages.git import BRANCH_BYTES_MAX, COUNT_MAX, GitState
 from node.base.projects.work_tree import WorkTree
 from node.base.system.files import open_plain
@@ -77,7 +78,7 @@ async def read_state(git: CheckoutGit, tree: WorkTree, now_ms: int) -> GitState:
     async with git.open_private(tree) as private:
         found = await read_status(private)
         lines = await _changed_lines(private, found)
-    branch = (await git.branch(tree) or "").encode(errors="replace")[:BRANCH_BYTES_MAX].decode(errors="ignore")
+    branch = truncate(await git.branch(tree) or "", BRANCH_BYTES_MAX)
     return GitState(
         branch or None, found.ahead, found.behind, found.changed, found.untracked, found.conflicts, now_ms, *lines
     )

@@ -19,6 +19,7 @@ from mesh.base.db import sync
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.names import NodeId, project_name, typed_project
 from mesh.base.ports import Incoming, Member
+from mesh.base.printable import truncate
 from mesh.base.readonly_db import WholeFile
 from mesh.records.kinds import EXPULSION
 from node.base.features import Node
@@ -174,7 +175,7 @@ class Host:
                 case _:
                     raise Refused("nobody there has agreed to serve it", reason="not_accepted")
         except Refused as error:
-            message = error.message.encode(errors="replace")[:600].decode(errors="ignore")
+            message = truncate(error.message, 600)
             await talk.send(wire.HostRefusal(error.reason, message))
         except Usage as error:
             await talk.send(wire.HostRefusal("invalid", error.message[:200]))

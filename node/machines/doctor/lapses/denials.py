@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Literal
 
+from mesh.base.recent import put_newest
 from node.base.storage.checksummed import digest
 from node.hooks.event import HookEvent
 from node.hooks.protocol import AFTER_CALL, PRE_TOOL_USE
@@ -33,9 +34,7 @@ class Denials:
             calls = self.pending if is_denied else self._allowed
             if not is_denied:
                 self.pending.pop(_key(event), None)  # The agent repeats the call, and now it may.
-            calls[_key(event)] = replace(event, tool_input={}, decision=None)
-            if len(calls) > CALLS_MAX:
-                del calls[next(iter(calls))]
+            put_newest(calls, _key(event), replace(event, tool_input={}, decision=None), CALLS_MAX)
         elif event.name in AFTER_CALL and not quotes_denial(event.text):
             key = _key(event)
             # Without ids, the end may be that of an equal call which was allowed before.
