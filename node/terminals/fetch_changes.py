@@ -16,7 +16,7 @@ from node.base.messages.transfer import RESULT_BYTES_MAX, ResultChunk, ResultTak
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
 from node.tasks.apply.apply import NOTE, Results
-from node.tasks.apply.originals import FOLDER
+from node.tasks.apply.change import FOLDER
 from node.tasks.requester.import_result import import_result
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store

@@ -13,7 +13,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from node.tasks.worker.admission import WAITING_MAX
+from node.tasks.worker.capacity import WAITING_MAX
 from tests.process.coordination import operate
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import Session, name_answerers, reply

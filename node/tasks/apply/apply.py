@@ -32,14 +32,12 @@ from node.base.system.open_at import read_file
 from node.base.system.remove import remove_parts
 from node.tasks.apply.applied_files import APPLIED_FILES
 from node.tasks.apply.chain import Chain, join, name_tasks, with_changes
-from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
+from node.tasks.apply.change import FOLDER, TreeChange, Written, plan_change, write_change
 from node.tasks.apply.ignored_at_home import save_endangered
 from node.tasks.apply.merge import TreeMerge, list_changes
 from node.tasks.apply.new_branch import build_commits, check_branch_name, create_branch, held_back, own_branch
-from node.tasks.apply.originals import FOLDER
 from node.tasks.apply.plan import NAMED_MAX, MergePlan, runs_later
-from node.tasks.requester.import_result import WAITS, import_result
-from node.tasks.requester.renamed import find_renamed
+from node.tasks.requester.import_result import WAITS, find_renamed, import_result
 from node.tasks.requester.resume import newest_task
 from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.left_output import pattern_of

@@ -3,11 +3,16 @@ were seen.
 
 ``apply``, ``job accept``, ``job apply`` and ``move`` share its rules for uncommitted files: one that the change makes
 git ignore stays, and one that it deletes or replaces is set aside first. Every deletion is reported.
+
+Git does not record all of a file: line ends and permissions can differ between a work tree and a commit, and a sparse
+checkout lacks files that are in the index.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
+import shutil
 import stat
 import tempfile
 import time
@@ -17,11 +22,11 @@ from pathlib import Path
 
 import trio
 
+from mesh.base.disk import sync_to_disk
 from mesh.base.errors import Refused
 from node.base.git.empty_folders import folders_above
 from node.base.git.repository import Repository
 from node.tasks.apply.merge import TreeMerge
-from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case, open_for_writing
 from node.tasks.state.set_aside import copy_json, keep_only_copies
@@ -29,10 +34,85 @@ from node.undo.loss import Loss
 from node.undo.own_writes import own_writes
 from node.undo.store import Copy
 
+FOLDER = "originals"
+_ABSENT = ".absent"
+
 TRIES = 4
 """Number of attempts to plan while files in the work tree keep changing."""
 STILL_S = 0.02
 """Time for which a file must be unchanged before its content is trusted."""
+
+
+class Originals:
+    """Copies of one task.
+
+    Args:
+        folder: Directory of the copies; made with the first one.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def save(self, tree: WorkTree, path: bytes) -> None:
+        """Copy a file before it is replaced or deleted, or record that the work tree does not have it; an earlier copy
+        stays.
+        """
+        place = self._place(path)
+        if place.is_symlink() or place.exists() or self.was_absent(path):
+            return
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        found = tree.stamp(path)
+        if found is None:
+            place.with_suffix(_ABSENT).touch()
+            return
+        fresh = place.with_suffix(".new")
+        fresh.unlink(missing_ok=True)
+        if (target := tree.link_target(path)) is not None:
+            fresh.symlink_to(os.fsdecode(target))
+        else:
+            with tree.open(path) as file, fresh.open("wb") as copy:
+                shutil.copyfileobj(file, copy)
+                copy.flush()
+                os.fchmod(copy.fileno(), found.mode & 0o777)
+                sync_to_disk(copy.fileno())
+        fresh.rename(place)
+
+    def forget(self, path: bytes) -> None:
+        """Delete a copy that may not be the file which was to be replaced."""
+        self._place(path).unlink(missing_ok=True)
+
+    def find(self, path: bytes) -> Path | None:
+        """Return the copy of a file; None if there is none."""
+        place = self._place(path)
+        return place if place.is_symlink() or place.exists() else None
+
+    def was_absent(self, path: bytes) -> bool:
+        """Return whether the work tree did not have a file that is in the index."""
+        return self._place(path).with_suffix(_ABSENT).exists()
+
+    def _place(self, path: bytes) -> Path:
+        return self._folder / hashlib.sha256(path).hexdigest()
+
+
+def adopt_line_ends(local: bytes, before: Path, after: Path) -> None:
+    """Give a new version of a file the line ends of the local one, if only these differ from what git would check out.
+
+    Args:
+        local: Content of the file in the work tree.
+        before: The version it has in git, as git would check it out.
+        after: The new version, as git would check it out; it is changed.
+    """
+    stored = before.read_bytes()
+    if local == stored or b"\0" in local:
+        return
+    for ending in (b"\r\n", b"\n"):
+        if _with_line_ends(stored, ending) == local:
+            after.write_bytes(_with_line_ends(after.read_bytes(), ending))
+            return
+
+
+def _with_line_ends(text: bytes, ending: bytes) -> bytes:
+    return text.replace(b"\r\n", b"\n").replace(b"\n", ending)
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,8 +18,14 @@ from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX, AutoSetup, Install
 from node.base.messages.extra_files import some_paths
 from node.base.system.files import read_plain
-from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
-from node.tasks.environment.further_files import counted_files, unused_locks
+from node.tasks.environment.detect import (
+    READ,
+    counted_files,
+    find_projects,
+    list_folders,
+    plan_installs_untrusted,
+    unused_locks,
+)
 from node.tasks.environment.installers import INSTALLERS, PYTHON
 from node.tasks.state.context import TaskContext
 

@@ -15,7 +15,7 @@ import os
 import re
 import shlex
 from collections.abc import Iterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -33,13 +33,13 @@ from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
 from node.tasks.requester.receive_files import receive_artifacts
 from node.tasks.requester.received_objects import check_origin
-from node.tasks.requester.renamed import folder_mark
 from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
 from node.tasks.state.result import (
     COLLECTOR_EMAIL,
+    COUNT_MAX,
     HEAD_BYTES_MAX,
     NAMED_LEFT_OUT,
     BadResult,
@@ -61,6 +61,21 @@ WAITS = "its result waits in"
 not change.
 """
 _COUNTED = re.compile(r"(\d+) (file|insertion|deletion)")
+
+
+def folder_mark(folder: Path) -> int:
+    """Return a number that a folder keeps when it is renamed; 0 if it cannot be read."""
+    try:
+        return folder.stat().st_ino % COUNT_MAX
+    except OSError:
+        return 0
+
+
+def find_renamed(before: Path, mark: int) -> Path | None:
+    """Find the folder with a :func:`folder_mark` beside the place where it was."""
+    with suppress(OSError):
+        return next((path for path in before.parent.iterdir() if mark and folder_mark(path) == mark), None)
+    return None
 
 
 def _walk(folder: Path) -> Iterator[str]:

@@ -8,21 +8,24 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import cast
 
 import trio
+from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError
+from mesh.base.names import TaskId
 from mesh.base.printable import escaped_exactly
 from node.base import replies
 from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
+from node.tasks.environment.languages import only_reads
 from node.tasks.requester.clone_answer import is_first_note
 from node.tasks.requester.folder_notes import is_news_in_folder, not_sent_notes
 from node.tasks.requester.ignored_here import (
@@ -32,18 +35,28 @@ from node.tasks.requester.ignored_here import (
     looks_like_settings,
     settings_first,
 )
-from node.tasks.requester.older_builds import OlderBuild, find_missing_builds, find_older_builds, typed_command
 from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
 from node.tasks.requester.told_notes import Told, ToldNotes
-from node.tasks.requester.unsent_variables import VARIABLES_MAX, find_unsent_variables
 from node.tasks.requester.whole_folder import is_build_folder
-from node.tasks.state.builds import is_configured_build
+from node.tasks.state.builds import is_configured_build, last_writes
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
 from node.tasks.state.left_output import parents
 from node.tasks.state.task import Task
+
+VARIABLES_MAX = 1_000
+SEARCH_S_MAX = 3.0
+"""Longest search of a project's files for the names of variables; after it, none is named."""
+SEARCH_AGAIN_MS = 600_000
+"""Time after which the files are searched for the same names again."""
+_OF_SESSION = re.compile(
+    r"(_|LC|XDG|SSH|TERM|TMUX|HIVEMESH|CONDA|VIRTUAL_ENV|DBUS|VSCODE|ITERM|KITTY|WEZTERM|GNOME|KDE|GTK|QT|WSL|XPC|DIRENV)"
+    r"(_\w*)?|__\w*|PATH|HOME|USER|USERNAME|LOGNAME|SHELL|SHLVL|(OLD)?PWD|TMPDIR|TZ|LANG(UAGE)?|COLORTERM|COLUMNS|LINES|"
+    r"(WAYLAND_)?DISPLAY|XAUTHORITY|WINDOWID|MAIL|PS1|STY|HOSTNAME|DESKTOP_SESSION|PYTHONUNBUFFERED|(?i:\w+_proxy)|."
+)
+"""Variables that a terminal, a desktop or an activated environment sets, and those that every task has."""
 
 NAMED_MAX = 12
 """Paths in one note about ignored files; the others are counted, and ``-v`` lists them."""
@@ -63,6 +76,88 @@ _WORDS = {
     "other": "ignored, and also not the same on {}",
 }
 _SENTENCE_END = re.compile(r"(?<=\.) ")
+
+
+@dataclass(frozen=True, slots=True)
+class OlderBuild:
+    """A build of a workspace of which there is a newer one, which is in the work tree if ``is_here``.
+
+    It ``may_be_current`` if it was made from the run's files, or by the run's command, which then had nothing to do.
+    """
+
+    path: str
+    is_here: bool
+    may_be_current: bool
+
+
+async def find_older_builds(context: TaskContext, task: Task, skipped: Collection[str]) -> list[OlderBuild]:
+    """Compare the builds that an ended task did not write, but for the ``skipped`` paths."""
+    if task.ignored is None or task.spec.workspace is None or task.spec.agent:
+        return []
+    inherited = {os.fsdecode(build.path): build for build in task.ignored.builds if build.task != task.key.task}
+    paths = [path for path in inherited if path not in skipped]
+    if only_reads(task.spec):
+        typed = os.fsdecode(b" ".join((task.spec.folder, *task.spec.argv)))
+        paths = [path for path in paths if os.path.basename(path) in typed]
+    if not paths:
+        return []
+    fetched = list(context.builds.fetched_ns)
+    top = Path(os.fsdecode(task.origin))
+    here_ns = await run_sync(last_writes, top, paths, lambda at_ns: not any(at_ns in period for period in fetched))
+    older = []
+    for path in paths:
+        build = inherited[path]
+        maker = context.store.get(replace(task.key, task=TaskId(build.task), attempt=1)) if build.task else None
+        if _is_same_step(maker, task):  # Its build tool had nothing to do.
+            continue
+        # A build is as old as its sources, and the worker's clock may differ from this one.
+        made_ms = maker.created_ms if maker else build.written_ms
+        here_ms = here_ns.get(path, 0) // 1_000_000
+        last_ms, last = context.builds.makers.get((task.spec.workspace.name, build.path), (0, task.key))
+        may_be_current = maker is not None and (
+            maker.spec.tree == task.spec.tree or typed_command(maker) == typed_command(task)
+        )
+        if here_ms > made_ms:
+            older.append(OlderBuild(path, is_here=True, may_be_current=may_be_current))
+        elif last_ms > made_ms and last.task != build.task and not _is_same_step(maker, context.store.get(last)):
+            older.append(OlderBuild(path, is_here=False, may_be_current=may_be_current))
+    return older
+
+
+async def find_missing_builds(task: Task) -> list[Difference]:
+    """List the builds that an ended task inherited from earlier runs, and that the work tree lacks."""
+    builds = task.ignored.builds if task.ignored else ()
+    inherited = [os.fsdecode(build.path) for build in builds if build.task != task.key.task]
+    top = os.fsdecode(task.origin)
+    missing = await run_sync(lambda: [path for path in inherited if not os.path.lexists(f"{top}/{path}")])
+    return [Difference("only_there", path, 1) for path in missing]
+
+
+def _is_same_step(first: Task | None, second: Task | None) -> bool:
+    """Check for one command on the same files, as on several machines or in several parts."""
+    if first is None or second is None:
+        return False
+    return first.spec.tree == second.spec.tree and typed_command(first) == typed_command(second)
+
+
+def typed_command(task: Task) -> tuple[bytes, ...]:
+    """Return a task's command without the number of its part."""
+    return tuple(word for word in task.spec.argv if not word.startswith(b"HIVEMESH_SHARD"))
+
+
+async def find_unsent_variables(context: TaskContext, task: Task, names: Sequence[str], told: Told) -> list[str]:
+    """Choose those of some names that a fresh login shell lacks, and that the files of a task's tree mention."""
+    given = {*task.spec.env, *re.findall(r"\b(\w+)=", os.fsdecode(b" ".join(task.spec.argv)))}
+    wanted = [name for name in names if name.isidentifier() and name not in given and not _OF_SESSION.fullmatch(name)]
+    period = context.now_ms() // SEARCH_AGAIN_MS
+    wanted = [name for name in wanted if told.is_new(("searched", name, period))]
+    with trio.move_on_after(SEARCH_S_MAX), suppress(MeshError):  # Git fails if it finds none.
+        fresh = await trio.to_thread.run_sync(context.shell.fresh_names, abandon_on_cancel=True) if wanted else set()
+        if own := set(wanted) - fresh:
+            args = ["grep", "-IohwE", "--no-color", "--no-line-number", "--no-column", "--untracked", "|".join(own)]
+            found = await context.own_git_of(task).run(args, cwd=Path(os.fsdecode(task.origin)))
+            return sorted(own.intersection(os.fsdecode(found).split()))
+    return []
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,7 @@
-"""Finds the local files whose very content a worker has from earlier tasks, so that nobody is asked about it again."""
+"""Finds the history and the very files that a worker has from earlier tasks.
+
+A snapshot is taken before the worker can be asked, and nobody is asked about a file again.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ import trio
 from mesh.base.names import NodeId
 from node.base.git.bare import object_id
 from node.base.git.command import GitFailed
+from node.base.git.edits import parent_of
 from node.base.git.stored_files import list_stored
 from node.base.messages.extra_files import stored_path
 from node.tasks.state.context import TaskContext
@@ -23,6 +27,22 @@ TREES_MAX = 8
 """Latest trees of a work tree's tasks on one worker that are compared; a file that only older ones had asks again."""
 _PATHS_MAX = 200
 """Paths that git is asked for by name; with more it lists the whole tree."""
+
+
+def last_sent_history(context: TaskContext, worker: NodeId, top: Path) -> str:
+    """Return the last commit of a work tree that reached a worker with its whole history; empty if none is known."""
+    for task in context.store.recent(0):
+        tree = task.spec.tree
+        if task.worker != worker or task.origin != os.fsencode(top) or tree is None or task.spec.boundary:
+            continue
+        parent = parent_of(context.folder_of(task.key) / "sent", tree)
+        if parent == b"":  # It was sent without its history.
+            continue
+        if task.started_ms is not None:
+            return parent.hex() if parent else tree
+        if (task.state, task.reason) == ("refused", "limit"):  # The worker may have deleted its copy.
+            break
+    return ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,14 +57,12 @@ from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for
 from node.tasks.requester.folder_notes import first_sent
 from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.place import own_place, start_rule, zoned_place
-from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
 from node.tasks.requester.send_pack import keep_snapshot
-from node.tasks.requester.sent_files import SentFiles
-from node.tasks.requester.sent_history import last_sent_history
+from node.tasks.requester.sent_files import SentFiles, last_sent_history
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.tree_consent import agreed_snapshot, check_setup
-from node.tasks.requester.tree_layout import with_tree_layout
+from node.tasks.requester.tree_layout import with_private_paths, with_tree_layout
 from node.tasks.requester.validate import (
     check_variables,
     checked_command,

@@ -1,23 +1,99 @@
-"""The inbox's source for tasks that wait for approval on this machine, with the rights to answer them."""
+"""The inbox's source for tasks that wait for approval here, the rights to answer them, and the lapse of those."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from mesh.base.errors import Refused
 from mesh.base.ports import Member
+from node.base.config.policy_rules import NO_CAPS
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
 from node.base.peers.rights import must_ask_command, must_ask_text
 from node.inbox.check_answer import ALLOW, may_answer
 from node.inbox.history import ANSWERED_MS, ago
 from node.inbox.inbox import Inbox
-from node.tasks.policy import Allow, decide, deciding_line
-from node.tasks.state.approval_request import ask_digest, check_answer, journal_fields, waiting_body
+from node.tasks.policy import Allow, Deny, decide, deciding_line
+from node.tasks.state.approval_request import ask_digest, check_answer, journal_fields, policy_line, waiting_body
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import WORKED, Task
+from node.tasks.state.events import PersonDecided, WorkerEvent
+from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.state.who_may_approve import task_refusal
-from node.tasks.worker.carry_out_answer import Advance, carry_out
+from node.tasks.step.approval import with_approval
+
+Advance = Callable[[Key, WorkerEvent], Awaitable[object]]
+"""Records an event of a task, and carries out the actions that follow."""
+
+
+def lapsed_right(context: TaskContext, task: Task) -> str:
+    """Say why an accepted task must not start any more; empty if it may."""
+    place, directory, key = context.in_cluster(task.spec.cluster), context.directory, task.key
+    verdict = decide(
+        place.settings,
+        directory.me,
+        directory.member(key.requester),
+        task.spec,
+        sandbox=place.sandbox != "none",
+        by_agent=task.agent_depth > 0,
+    )
+    if isinstance(verdict, Deny):
+        return verdict.detail
+    approver = next((record.machine for record in task.answers if record.request == task.request), "")
+    if approver:
+        for machine in (directory.me, *directory.members()):
+            if machine.name != approver or may_answer(
+                directory.me, machine, key.requester, context.settings.answer_from
+            ):
+                continue
+            if task_refusal(context, task, machine, gives=True, always=False) is None:
+                return ""
+    else:
+        verdict = with_approval(place, key.requester, task.spec, verdict)
+    if isinstance(verdict, Allow) and verdict.caps in (NO_CAPS, task.caps):
+        return ""
+    return f"{approver or 'its machine'} has lost a right on {directory.me.name} while the task waited; send it again"
+
+
+async def carry_out(context: TaskContext, advance: Advance, key: Key, answer: AnswerBody, machine: str) -> str:
+    """Apply a person's answer.
+
+    An answer for the future too is first written as a line of this machine's policy, before the line that caused the
+    question, so that it changes nothing that another line decides.
+
+    Args:
+        context: Shared dependencies of the task code.
+        advance: Advances the task.
+        key: The task, which waits for approval on this machine.
+        answer: The checked answer.
+        machine: Name of the machine on which the person answered.
+
+    Returns:
+        The policy line that was written, or an empty string.
+
+    Raises:
+        Usage, OurFault: The line could not be written; then the answer is not applied.
+    """
+    line = ""
+    allowed = answer.decision == ALLOW
+    task = context.store.get(key)
+    requester = context.directory.member(key.requester)
+    if answer.always and task is not None and requester is not None:
+        policy = context.settings.policy
+        deciding = deciding_line(context.settings, requester, task.spec)
+        place = policy.index(deciding) if deciding else len(policy)
+        if place == len(policy) or policy[place].decision == "ask":
+            network = task.caps.network_of(context.settings.network)
+            line = policy_line(
+                task,
+                requester,
+                allowed,
+                sandboxed=context.in_cluster(task.spec.cluster).sandbox_of(task.caps) != "none",
+                network=network,
+            )
+            await context.add_line(line, place)
+    await advance(key, PersonDecided(allowed, answer.reason, machine))
+    return line
 
 
 class Approvals:

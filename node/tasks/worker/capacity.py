@@ -1,4 +1,4 @@
-"""Answers other machines of the same owner that ask what could run here, so that they can pick a machine for a task."""
+"""The limits at which a worker refuses tasks, and its answer to machines that ask what could run here."""
 
 from __future__ import annotations
 
@@ -9,24 +9,70 @@ from dataclasses import replace
 
 import trio
 
+from mesh.base.names import NodeId
 from mesh.base.ports import Incoming, Member
 from mesh.base.printable import truncate
 from node.base.git.mirror import Mirror
 from node.base.messages.agents import AgentSpec
 from node.base.messages.tasks import ONLY_LOOK, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
 from node.base.peers.serving import request_of
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.load import available_bytes, idle_processors, processors
 from node.tasks.agent.setup import agents_of, lack_of
 from node.tasks.launcher.gpu import has_gpu
-from node.tasks.policy import Allow, Deny, check_requester, decide
+from node.tasks.policy import Allow, Ask, Deny, Verdict, check_requester, decide
+from node.tasks.state.approval_request import OPEN_ASKS_MAX
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
 from node.tasks.step.approval import with_approval
-from node.tasks.worker.admission import reached_limit
 from node.tasks.worker.queue import busy_slots
+
+WAITING_MAX = 100
+"""Unfinished tasks of one requester on this machine; a further offer is refused."""
+KEPT_MAX = 10_000
+"""Tasks of one requester on record here, finished ones included; a further offer is refused until old records are
+deleted.
+"""
+LEFT_BYTES_MAX = 10 << 30
+"""Output and results stored here for one machine of another user; above this size its next offer is refused."""
 
 FREEING_PAUSE_S = 30.0
 """Pause between two attempts to free a full disk for a question, since requesters with waiting tasks ask often."""
+
+
+def reached_limit(context: TaskContext, requester: NodeId, verdict: Verdict) -> tuple[str, str] | None:
+    """Return the reason and text if a limit of this machine refuses a task of this requester; None otherwise."""
+    here = context.directory.me.name
+    waiting, asking = context.store.count_unfinished(requester)
+    if waiting >= WAITING_MAX:
+        return (
+            "queue_full",
+            f"{WAITING_MAX} of your tasks already wait or run on {here}; try again when one has ended",
+        )
+    if isinstance(verdict, Ask) and asking >= OPEN_ASKS_MAX:
+        return (
+            "asks_full",
+            f"{OPEN_ASKS_MAX} of your tasks already wait for approval on {here}; try again when one was answered",
+        )
+    may_be_full = context.store.count(WORKED, requester) >= KEPT_MAX
+    if may_be_full and context.store.count(WORKED, requester, with_expired=False) >= KEPT_MAX:
+        return (
+            "ledger_full",
+            f"{KEPT_MAX} of your tasks are already on record on {here}; the oldest are deleted after some days",
+        )
+    if not context.is_mine(requester) and context.store.stored_bytes(requester) >= LEFT_BYTES_MAX:
+        return (
+            "ledger_full",
+            f"{here} already stores over {LEFT_BYTES_MAX >> 30} GiB from your tasks; "
+            "the oldest are deleted after some days",
+        )
+    if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
+        return (
+            "disk_full",
+            f"the disk of {here} has less than {DISK_FREE_BYTES_MIN // 1_000_000} MB free; to free some, "
+            f"there: hivemesh self disk{context.space.ways_to_free() if context.is_mine(requester) else ''}",
+        )
+    return None
 
 
 class CapacityServer:

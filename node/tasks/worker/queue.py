@@ -33,8 +33,7 @@ from node.tasks.state.events import (
 from node.tasks.state.start_conditions import UNREADABLE, Wait, unreadable
 from node.tasks.state.state_machine import Transition, apply_worker_event
 from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of
-from node.tasks.worker.approvals import Approvals
-from node.tasks.worker.lapsed_rights import lapsed_right
+from node.tasks.worker.approvals import Approvals, lapsed_right
 from node.tasks.worker.runner import TaskRunner
 
 POSITIONS_SENT_MAX = 8

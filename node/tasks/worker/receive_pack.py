@@ -1,10 +1,14 @@
 """Receives a task's tree as a git pack: this machine lists the commits that it has, and the requester sends
 the rest.
+
+``git index-pack`` copies its input to a file. That file is held open while the task's folder is deleted, so an unbroken
+transfer costs nothing more, and nothing is left after a crash. Its bytes pass all checks again when they are used.
 """
 
 from __future__ import annotations
 
 import logging
+import math
 import os
 from collections.abc import AsyncIterator
 from contextlib import nullcontext, suppress
@@ -14,6 +18,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import PeerFault, Refused, Unreachable
+from mesh.base.names import NodeId
 from mesh.base.ports import Channel
 from node.base.git.mirror import Mirror
 from node.base.git.unpack import take_tree_untrusted
@@ -22,19 +27,81 @@ from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, Want
 from node.base.peers.channels import receive_message
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
+from node.base.wakeup import Wakeup
 from node.tasks.state.context import TaskContext
 from node.tasks.state.pack_prefix import hash_prefix
 from node.tasks.state.task import Task
 from node.tasks.worker.git_state import store_git_state
-from node.tasks.worker.partial_packs import PartialPack, PartialPacks, open_partial
 from node.tasks.worker.siblings import EXTRA, check_siblings
 from node.tasks.worker.tree_refs import create_tree_refs
+
+PARTS_MAX = 4
+"""Broken transfers that are kept; beyond that the oldest starts again."""
+KEEP_S = 3600.0
+"""Time for which a broken transfer is kept."""
+
+Source = tuple[NodeId, str]
+"""The requester, and the commit of its tree."""
 
 CHUNK_WAIT_S = 60.0
 """Longest wait for the next part of a pack; after it the transfer is given up and the task does not start."""
 _READ_BYTES = 1 << 20
 
 _log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class PartialPack:
+    """The start of a pack in an open file, which its holder closes."""
+
+    file: int
+    size_bytes: int
+    until_s: float
+
+
+def open_partial(repo: Path) -> PartialPack | None:
+    """Open the pack that git was receiving into a repository; None if there is none."""
+    with suppress(OSError):
+        for path in (repo / "objects" / "pack").iterdir():
+            # Without the last byte, the requester always has a chunk to send.
+            size_bytes = min(path.stat().st_size - 1, PACK_BYTES_MAX)
+            if size_bytes > 0 and (path.name.startswith("tmp_pack_") or path.suffix == ".pack"):
+                return PartialPack(os.open(path, os.O_RDONLY), size_bytes, trio.current_time() + KEEP_S)
+    return None
+
+
+class PartialPacks:
+    """The partial packs of this worker."""
+
+    def __init__(self) -> None:
+        self._parts: dict[Source, PartialPack] = {}
+        self._added = Wakeup()
+
+    def take(self, source: Source) -> PartialPack | None:
+        """Hand over a part."""
+        return self._parts.pop(source, None)
+
+    def put(self, source: Source, part: PartialPack) -> None:
+        """Keep a part, in place of an earlier one."""
+        self._drop(source)
+        self._parts[source] = part
+        if len(self._parts) > PARTS_MAX:
+            self._drop(next(iter(self._parts)))
+        self._added.set()
+
+    async def run(self) -> None:
+        """Drop parts when their time is over, and all when cancelled."""
+        try:
+            while True:
+                with trio.move_on_at(min((part.until_s for part in self._parts.values()), default=math.inf)):
+                    await self._added.wait()
+                self._drop(*(source for source, part in self._parts.items() if part.until_s <= trio.current_time()))
+        finally:
+            self._drop(*self._parts)
+
+    def _drop(self, *sources: Source) -> None:
+        for part in filter(None, map(self.take, sources)):
+            os.close(part.file)
 
 
 @dataclass(frozen=True, slots=True)

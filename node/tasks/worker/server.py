@@ -65,10 +65,9 @@ from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spe
 from node.tasks.state.terminal_spec import is_valid_terminal
 from node.tasks.step import step_files
 from node.tasks.step.approval import with_approval
-from node.tasks.worker.admission import reached_limit
-from node.tasks.worker.partial_packs import PartialPacks
+from node.tasks.worker.capacity import reached_limit
 from node.tasks.worker.queue import TaskQueue
-from node.tasks.worker.receive_pack import receive_tree
+from node.tasks.worker.receive_pack import PartialPacks, receive_tree
 from node.tasks.worker.send_result import send_result
 
 TREES_OF_OTHERS_MAX = 4

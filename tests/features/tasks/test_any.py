@@ -22,8 +22,7 @@ from node.base.operations.task_command import PARTS_MAX
 from node.tasks.requester import given_up, mover
 from node.tasks.several.plan import MACHINES_MAX
 from node.tasks.state.events import CancelAsked
-from node.tasks.worker.admission import WAITING_MAX
-from node.tasks.worker.capacity import CapacityServer
+from node.tasks.worker.capacity import WAITING_MAX, CapacityServer
 from node.tasks.worker.runner import TaskRunner
 from node.tasks.worker.server import TaskServer
 from tests.fakes.overlays import until as until_true

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 
-from node.tasks.cluster.probe import read_probed_untrusted
 from node.tasks.cluster.slurm import (
     read_ids_untrusted,
     read_jobs_untrusted,
     read_outcome_untrusted,
     read_time_limit_untrusted,
 )
+from node.tasks.cluster_handlers import read_probed_untrusted
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.state.clusters import sandbox_fields
 from tests.fuzz.target import Target
@@ -39,5 +39,5 @@ CLUSTER_TARGETS: dict[str, Target] = {
     "node.tasks.cluster.slurm.read_time_limit_untrusted": Target(
         lambda data: read_time_limit_untrusted(data, ""), (b"main*|1-00:00:00\nlong|infinite\n",)
     ),
-    "node.tasks.cluster.probe.read_probed_untrusted": Target(read_probed_untrusted, (_PROBED.encode(),)),
+    "node.tasks.cluster_handlers.read_probed_untrusted": Target(read_probed_untrusted, (_PROBED.encode(),)),
 }

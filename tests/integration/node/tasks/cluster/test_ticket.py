@@ -15,8 +15,8 @@ from node.base.home.paths import find_home
 from node.base.messages.tasks import KIND_INPUT, KIND_TTY, TaskSpec, TtySpec
 from node.base.system.files import opened_folder
 from node.machines.upkeep.purge import purge_home
-from node.tasks.cluster.probe import make_private
 from node.tasks.cluster.ticket import UNSUBMITTED, Ticket, find_ticket, job_command, reissue, revoke, write_ticket
+from node.tasks.cluster_handlers import make_private
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.policy import Allow, Ask, Deny, decide
 from node.tasks.state.clusters import Cluster, ClusterTable

@@ -9,7 +9,7 @@ from mesh.base.clock import read_clock
 from node.base.operations.call import Call
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.request import RunRequest
-from node.tasks.several.superseded import SupersededRuns
+from node.tasks.several.watch import SupersededRuns
 from node.tasks.state.task import Task
 from tests.fakes.ref_stores import stored_refs
 from tests.fakes.trees import git, write

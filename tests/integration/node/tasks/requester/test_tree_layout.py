@@ -1,6 +1,6 @@
 """A task's tree has the modes and the empty folders of the work tree, and links that cannot work there are named.
 
-Also tests ``node.tasks.requester.private_paths`` and ``node.base.messages.private_paths``.
+Also tests ``node.tasks.requester.tree_layout`` and ``node.base.messages.private_paths``.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.tasks.environment.detect import list_folders, plan_installs_untrusted
-from node.tasks.environment.further_files import counted_files, unused_locks
+from node.tasks.environment.detect import counted_files, list_folders, plan_installs_untrusted, unused_locks
 from node.tasks.environment.installers import INSTALLERS
 from tests.unit.node.tasks.environment.test_detect import planned
 

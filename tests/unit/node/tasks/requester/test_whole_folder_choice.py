@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from node.base.pieces import PieceSearch
-from node.tasks.requester import archive_members, secret_values, tracked_files, whole_folder, withheld_copies
+from node.tasks.requester import archive_members, tracked_files, whole_folder, withheld_copies
 from node.tasks.requester.archive_members import unpack_untrusted
 from node.tasks.requester.sent_list import fold_paths
 from node.tasks.requester.tracked_files import TrackedFiles
@@ -93,7 +93,7 @@ def test_a_file_is_judged_again_when_a_withheld_one_changes_and_else_is_not_read
     (tmp_path / "secrets/a").unlink()
     put(tmp_path, {"secrets/b": b"two"})
     assert choose(tmp_path).left_out["notes"] == COPY
-    for module in (whole_folder, withheld_copies, tracked_files, secret_values):
+    for module in (whole_folder, withheld_copies, tracked_files):
         monkeypatch.delattr(module, "read_plain")
     assert set(choose(tmp_path).files) == {"dist/a.zip"}
 
@@ -224,7 +224,7 @@ def test_the_index_finds_what_a_plain_search_finds():
         content = bytes(chance.choices(b"ab", k=chance.randrange(60)))
         values = {content[at : at + chance.randrange(6, 20)] for at in range(0, len(content), 3)}
         values |= {bytes(chance.choices(b"ab", k=12)) for _ in range(20)}
-        assert secret_values.ValueIndex(values).find(content) == {value for value in values if value in content}
+        assert withheld_copies.ValueIndex(values).find(content) == {value for value in values if value in content}
 
 
 @pytest.mark.parametrize(

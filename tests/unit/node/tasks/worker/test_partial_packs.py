@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.tasks.worker.partial_packs import KEEP_S, PARTS_MAX, PartialPacks, open_partial
+from node.tasks.worker.receive_pack import KEEP_S, PARTS_MAX, PartialPacks, open_partial
 
 
 async def test_few_parts_are_kept_for_their_own_requester_and_not_for_long(tmp_path: Path, autojump_clock, nursery):
