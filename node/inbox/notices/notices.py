@@ -27,9 +27,8 @@ from node.base.system.files import read_plain
 from node.base.wakeup import Wakeup
 from node.inbox.notices import content
 from node.inbox.notices.desktop import show_notification
-from node.inbox.notices.inbox_items import ItemSchedule
 from node.inbox.notices.post import post
-from node.inbox.notices.triggers import Notice, Schedule, Sent, Trigger
+from node.inbox.notices.triggers import ItemSchedule, Notice, Schedule, Sent, Trigger
 
 COMMAND_S = 30.0
 """Seconds that a command may run; then it is killed."""

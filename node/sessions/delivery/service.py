@@ -3,10 +3,15 @@
 A busy session gets a text from its Stop hook, which continues the turn. An idle session is woken by the hook that
 waits in its background, or in its agent's own way, such as through a server. The senders keep
 their own queues, because ``say`` speaks as the user and mail is quoted data.
+
+The model takes such a text for another session's, and the socket never replies. So it carries only the fixed sentence
+of mail.
 """
 
 from __future__ import annotations
 
+import os
+import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -21,6 +26,7 @@ from node.base.agents.formats import AgentFolders, folder_of, sessions_of
 from node.base.agents.parts.sessions import IdleSession
 from node.base.config.live import LiveSettings
 from node.base.home.paths import Home
+from node.base.operations.protocol import peer_of
 from node.base.ranked_callbacks import Ranked
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
@@ -28,8 +34,13 @@ from node.hooks.gate.pauses import PAUSES, read_brakes
 from node.hooks.plugins.receipts import installed_agents
 from node.hooks.protocol import IDLE, MAIL_SENTENCE, STOP, USER_PROMPT
 from node.hooks.server import Hooks
-from node.sessions.delivery.inbox_sockets import InboxSockets
+from node.sessions.processes.process_scan import AgentProcess
 from node.sessions.watcher import Watcher
+
+POST_S = 1.0
+"""Seconds that Claude Code's inbox socket has to take a line."""
+REPEAT_S = 35.0
+"""Seconds in which Claude Code drops a message that equals the last one, with a margin."""
 
 CONTINUED_MAX = 8
 """Times in a row that Claude Code lets a Stop hook continue a turn; then the turn ends, and the session is woken."""
@@ -48,6 +59,37 @@ Key = tuple[str, str]
 """Agent and id of a session."""
 Outcome = Literal["delivered", "handed", "queued"]
 """End of a wake-up: the turn has begun, the agent has the text but may hold it back, or the agent did not get it."""
+
+
+async def post_to_inbox(path: str, pid: int | None, line: bytes) -> bool:
+    """Write a line to a socket on which that very process listens; returns whether it was written."""
+    try:
+        with trio.move_on_after(POST_S), trio.socket.socket(socket.AF_UNIX) as connection:
+            await connection.connect(path)
+            if peer_of(connection) == (os.getuid(), pid):  # type: ignore[arg-type]
+                return await connection.send(line) == len(line)
+    except (OSError, ValueError):
+        return False
+    return False
+
+
+@dataclass(slots=True)
+class InboxSockets:
+    """The inbox sockets of this machine's sessions."""
+
+    process_of: Callable[[str, str], AgentProcess | None]
+    _posted_s: dict[int | None, float] = field(default_factory=dict)
+
+    async def post(self, agent: str, session: str, line: bytes) -> bool:
+        """Write a line for a session, unless it would be dropped as a repetition; True if it was written."""
+        process, now_s = self.process_of(agent, session), trio.current_time()
+        self._posted_s = {pid: at_s for pid, at_s in self._posted_s.items() if now_s - at_s < REPEAT_S}
+        if process is None or process.note is None or not process.note.inbox or process.pid in self._posted_s:
+            return False
+        with trio.CancelScope(shield=True):
+            if is_posted := await post_to_inbox(process.note.inbox, process.pid, line):
+                self._posted_s[process.pid] = now_s
+        return is_posted
 
 
 class SenderRank(IntEnum):

@@ -6,8 +6,7 @@ from mesh.base.names import NodeId
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.messages.tasks import WaitingBody
 from node.inbox.inbox import InboxItem
-from node.inbox.notices.inbox_items import ItemSchedule
-from node.inbox.notices.triggers import Trigger
+from node.inbox.notices.triggers import ItemSchedule, Trigger
 from node.inbox.shared_cause import SharedCauses
 
 

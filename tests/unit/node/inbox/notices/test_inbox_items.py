@@ -9,8 +9,7 @@ import pytest
 from mesh.base.errors import Usage
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.inbox.notices import content
-from node.inbox.notices.inbox_items import GAP_S, ItemSchedule
-from node.inbox.notices.triggers import Notice, Trigger
+from node.inbox.notices.triggers import GAP_S, ItemSchedule, Notice, Trigger
 
 TOKEN = "ghp_" + "a1B2c3" * 6
 

@@ -26,7 +26,7 @@ from node.coordination.roles.proven_caller import Party
 from node.hooks.marks import Marks, is_marked
 from node.hooks.protocol import MAIL_SENTENCE
 from node.limits.checkpoints.checkpoint import persons_words
-from node.sessions.delivery.inbox_sockets import post_to_inbox
+from node.sessions.delivery.service import post_to_inbox
 from node.sessions.delivery.transcript_search import find_ids
 from node.sessions.transcripts.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import Codex
