@@ -4,7 +4,7 @@ A line fires once in each period in which a session meets its conditions. A noti
 typing or has just had one, is sent later if the period still lasts.
 
 Each item is told once for each line. Items that are due together share one notice, so that an agent which opens many
-cannot flood a phone. The times in a row come from another machine's clock, and are not used.
+cannot flood a phone. An item's times come from another machine's clock, and are not used.
 """
 
 from __future__ import annotations

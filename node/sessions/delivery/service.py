@@ -4,8 +4,8 @@ A busy session gets a text from its Stop hook, which continues the turn. An idle
 waits in its background, or in its agent's own way, such as through a server. The senders keep
 their own queues, because ``say`` speaks as the user and mail is quoted data.
 
-The model takes such a text for another session's, and the socket never replies. So it carries only the fixed sentence
-of mail.
+The model takes a text from Claude Code's inbox socket for another session's, and the socket never replies. So it
+carries only the fixed sentence of mail.
 """
 
 from __future__ import annotations
