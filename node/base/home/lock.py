@@ -10,8 +10,7 @@ import os
 import stat
 import time
 from collections.abc import Mapping
-from contextlib import suppress
-from types import TracebackType
+from contextlib import ExitStack, suppress
 
 from mesh.base.errors import OurFault, Refused, write_fault
 from node import VERSION
@@ -127,29 +126,7 @@ def write_note(path: str, text: str) -> None:
         raise write_fault(path, error) from None
 
 
-class HomeLock:
-    """Exclusive lock on a home, held until it is closed or this process ends in any way."""
-
-    def __init__(self, handle: int) -> None:
-        self._handle = handle
-
-    def close(self) -> None:
-        """Release the lock; a second call does nothing."""
-        if self._handle >= 0:
-            os.ftruncate(self._handle, 0)
-            os.close(self._handle)
-            self._handle = -1
-
-    def __enter__(self) -> HomeLock:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-
-def lock_home(home: Home) -> HomeLock:
+def lock_home(home: Home) -> ExitStack:
     """Lock the home for this process.
 
     It is a kernel lock on the file itself. So it works with any spelling of the path, and is released if the process is
@@ -159,7 +136,7 @@ def lock_home(home: Home) -> HomeLock:
         home: The node's folders, which must exist.
 
     Returns:
-        The lock.
+        The lock, held until it is closed or this process ends in any way.
 
     Raises:
         Refused: Another node uses this home; the message contains its process id. Raised after LOCK_PATIENCE_S.
@@ -196,7 +173,10 @@ def lock_home(home: Home) -> HomeLock:
         raise write_fault(path, error, hint="free some space on that disk, then start again") from None
     with suppress(OurFault):  # Without the note, commands ask for the version.
         write_note(os.path.join(home.data_dir, "run", "version"), f"{os.getpid()} {VERSION}")
-    return HomeLock(handle)
+    lock = ExitStack()
+    lock.callback(os.close, handle)
+    lock.callback(os.ftruncate, handle, 0)  # Callbacks run last to first.
+    return lock
 
 
 def lock_holder(home: Home) -> int | None:
