@@ -97,7 +97,7 @@ def _print_copied(console: Console, found: replies.CopiedWork) -> None:
 
 
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
-    if getattr(arguments, "into", None) is not None:
+    if arguments.into is not None:
         if arguments.artifact or arguments.undo or arguments.branch is not None:
             raise Usage("--into goes with none of --artifact, --branch and --undo")
         wanted = {"task": task_id(arguments, console), "folder": os.path.realpath(arguments.into)}

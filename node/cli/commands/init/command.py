@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import time
+from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.agents.abilities import abilities_of
@@ -14,9 +15,10 @@ from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import REPLY_AS_USER, Settings, default_settings, set_setting
 from node.base.home.lock import make_home
 from node.base.operations.caller import refuse_agents_here
-from node.cli.commands.init.folder_role import ask_role, bind_folder
+from node.cli.client import NodeError
 from node.cli.commands.init.trusted_plugins import settle_trusted
 from node.cli.commands.init.weekly_cap import cap_line, set_cap
+from node.cli.commands.mail.role import address_of
 from node.cli.commands.rule.everywhere import print_local
 from node.cli.commands.self.service import install_service, offer_service, start_first_node
 from node.cli.console import Console, shown
@@ -439,3 +441,38 @@ def _changes(plan: Plan) -> dict[str, object]:
         ],
         "kept_trusted": [{"agent": plugin.agent, "folder": str(plugin.folder)} for plugin in plan if plugin.is_kept],
     }
+
+
+def bind_folder(console: Console, role: str) -> str:
+    """Bind a role to the current folder; returns a sentence about it."""
+    folder = _folder()
+    if not folder:
+        raise Usage("the current directory no longer exists", hint="change to another directory")
+    found: Any = console.call("role.bind", {"role": role, "folder": folder})
+    return f"sessions in {shown(folder)} have the role {address_of(found)}"
+
+
+def ask_role(console: Console) -> str:
+    """Ask for a role if the current folder is the top of a repository and has none; returns a sentence, or an empty
+    text.
+    """
+    folder = _folder()
+    if not folder or not os.path.lexists(f"{folder}/.git"):
+        return ""
+    found: Any = console.call("role.show", {"cwd": folder})
+    while not found["role"]:
+        line = console.read_answer("Optional: a role for the agents here, such as impl, to get mail? [none]")
+        if (answer := line.strip()).lower() in ("", "n", "no", "none"):
+            break
+        try:
+            return bind_folder(console, answer)
+        except NodeError as error:
+            console.warn(shown(error.message))
+    return ""
+
+
+def _folder() -> str:
+    try:
+        return os.getcwd()
+    except OSError:
+        return ""

@@ -43,11 +43,8 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
         _write(arguments.file, content)
         result = {"file": arguments.file, "exported": count, "withheld": found["withheld"]}
         text = shown(f"wrote {counted(count, 'lesson')} to {arguments.file}")
-    if console.as_json:
-        console.json(result)
-    else:
-        console.line(text)
-        console.flush()
+    console.show_line(result, text)
+    console.flush()
     if arguments.file is None and not console.as_json:
         console.note("this is for `lesson import`; to write lessons into CLAUDE.md: hivemesh lesson export --claude")
     for reason, number in found["withheld"].items():

@@ -50,7 +50,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _tasks(arguments: argparse.Namespace, console: Console) -> int:
-    if getattr(arguments, "unclaimed", False):
+    if arguments.unclaimed:
         if arguments.watch or filters_of(arguments):
             raise Usage("--unclaimed takes no filter, and no --watch")
         found = console.call(replies.TASKS_UNCLAIMED, timeout_s=None)

@@ -42,13 +42,9 @@ def _order(console: Console, act: str, terminal: str, **more: object) -> Any:
     return with_any_name(console, f"terminal {'remove' if act == 'rm' else act}", terminal, send)
 
 
-def _report(console: Console, found: Any, text: str) -> int:
-    return console.show_line(found, shown(text))
-
-
 def _rename(arguments: argparse.Namespace, console: Console) -> int:
     found = _order(console, "rename", arguments.id, name=arguments.name)
-    return _report(console, found, f"renamed to {arguments.name} on {found['name']}")
+    return console.show_line(found, shown(f"renamed to {arguments.name} on {found['name']}"))
 
 
 def _restart(arguments: argparse.Namespace, console: Console) -> int:
@@ -62,14 +58,14 @@ def _restart(arguments: argparse.Namespace, console: Console) -> int:
         ):
             raise
         found = _order(console, "restart", arguments.id, yes=True)
-    return _report(console, found, f"restarted {found['title']} on {found['name']}")
+    return console.show_line(found, shown(f"restarted {found['title']} on {found['name']}"))
 
 
 def _kill(arguments: argparse.Namespace, console: Console) -> int:
     found = _order(console, "kill", arguments.id)
     if "terminal" in found:
-        return _report(console, found, f"ended {found['title']} on {found['name']}")
-    return _report(console, found, f"{found['task']} {cancel_text(found)}")
+        return console.show_line(found, shown(f"ended {found['title']} on {found['name']}"))
+    return console.show_line(found, shown(f"{found['task']} {cancel_text(found)}"))
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:

@@ -6,7 +6,6 @@ was.
 
 from __future__ import annotations
 
-import asyncio
 import os
 import signal
 from collections.abc import Iterator, Mapping, Sequence
@@ -41,8 +40,6 @@ from node.cli.tui.panes.job_lines import (
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane
 
-READ_S = 2.0
-"""Time between two readings of the job."""
 ORDER_S = 180.0
 """Time in which the node must answer an action."""
 _NAMES = {
@@ -68,6 +65,9 @@ class JobPane(ListPane):
 
     DEFAULT_CSS = "JobPane > .list { max-height: 40%; }"
 
+    READ_S = 2.0
+    """Time between two readings of the job."""
+
     def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
         super().__init__(client)
         self._id: str = subject["job"]
@@ -79,23 +79,21 @@ class JobPane(ListPane):
         """Title and lines of a text that fills the pane."""
 
     async def follow(self) -> None:
-        """Read the job and its inbox items again and again."""
-        while True:
-            job = await self.client.call(replies.JOB_SHOW, {"job": self._id})
-            with known_shape():
-                check_job(job)
-            known = {item["id"]: item for item in self._items if item["complete"]}
-            self._job, self._items = (
-                job,
-                [item for id_ in job["inbox"] if (item := known.get(id_) or await self._read_item(id_))],
-            )
-            self.set_trouble("")
+        """Read the job and its inbox items."""
+        job = await self.client.call(replies.JOB_SHOW, {"job": self._id})
+        with known_shape():
+            check_job(job)
+        known = {item["id"]: item for item in self._items if item["complete"]}
+        self._job, self._items = (
+            job,
+            [item for id_ in job["inbox"] if (item := known.get(id_) or await self._read_item(id_))],
+        )
+        self.set_trouble("")
+        self.draw()
+        if self._wanted:
+            self.entries.go_to(self._wanted)
+            self._wanted = None
             self.draw()
-            if self._wanted:
-                self.entries.go_to(self._wanted)
-                self._wanted = None
-                self.draw()
-            await asyncio.sleep(READ_S)
 
     async def _read_item(self, id_: str) -> replies.InboxItem | None:
         try:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from typing import Any
 
@@ -15,8 +14,6 @@ from node.cli.tui.panes.job_lines import known_shape, progress, state_word
 from node.cli.tui.panes.line_view import DIM, Line, LineView
 from node.cli.tui.panes.pane import Pane
 
-READ_S = 3.0
-"""Time between two readings of the list."""
 _HEADS = (Column("STATE"), Column("DONE", 1), Column("PROJECT", 3, 8), Column("HOME", 2, 8), Column("JOB", 0, 16))
 _EMPTY = ("No jobs yet. g starts one from a goal.", "", "From a task file: hivemesh job start --file FILE")
 
@@ -26,6 +23,9 @@ class JobsPane(Pane):
 
     HINTED = ("goal",)
 
+    READ_S = 3.0
+    """Time between two readings of the list."""
+
     def __init__(self, client: NodeClient, subject: dict[str, Any] | None = None) -> None:
         self.view = LineView(cursor=True, blanks=False)
         super().__init__(client, self.view)
@@ -34,22 +34,20 @@ class JobsPane(Pane):
         self._is_whole = True
 
     async def follow(self) -> None:
-        """Read the list again and again."""
-        while True:
-            found = await self.client.call(replies.JOB_LIST)
-            with known_shape():
-                jobs: list[replies.Job] = [self.with_usual_project(job) for job in found["jobs"]]
-                self._jobs = {
-                    job["job"]: (state_word(job), progress(job), job["project"], self.machine_name(job), job["title"])
-                    for job in jobs
-                }
-            self._is_whole = not found["unreachable"]
-            self.set_trouble(self.unheard_note(found["unreachable"], "jobs"))
-            self.draw()
-            if self._wanted:
-                self.view.go_to(self._wanted)
-                self._wanted = None
-            await asyncio.sleep(READ_S)
+        """Read the list."""
+        found = await self.client.call(replies.JOB_LIST)
+        with known_shape():
+            jobs: list[replies.Job] = [self.with_usual_project(job) for job in found["jobs"]]
+            self._jobs = {
+                job["job"]: (state_word(job), progress(job), job["project"], self.machine_name(job), job["title"])
+                for job in jobs
+            }
+        self._is_whole = not found["unreachable"]
+        self.set_trouble(self.unheard_note(found["unreachable"], "jobs"))
+        self.draw()
+        if self._wanted:
+            self.view.go_to(self._wanted)
+            self._wanted = None
 
     def draw(self) -> None:
         """Show the list."""

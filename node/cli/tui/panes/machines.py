@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from typing import Any
 
@@ -14,8 +13,6 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
 
-READ_S = 2.0
-"""Time between two readings of the machines."""
 BAR_CELLS = 10
 _WINDOWS = {"5h": "5 hours", "7d": "week"}
 
@@ -45,6 +42,9 @@ class MachinesPane(ListPane):
 
     HINTED = ("pair",)
 
+    READ_S = 2.0
+    """Time between two readings of the machines."""
+
     def __init__(self, client: NodeClient) -> None:
         super().__init__(client)
         self._status: dict[str, Any] = {}
@@ -52,23 +52,21 @@ class MachinesPane(ListPane):
         self._quota: dict[str, Any] = {"logins": [], "notes": []}
 
     async def follow(self) -> None:
-        """Read the machines again and again."""
-        while True:
-            status = await self.client.call(replies.STATUS)
-            peers = await self.client.call(replies.PEERS, {"members": True, "load": True})
-            self._quota = await self.client.call("quota")
-            own: Any = {
-                **status["node"],
-                "node": status["node"]["id"],
-                "mine": True,
-                "roles": status["mesh"]["roles"],
-                "addresses": status["advertise"] or status["listen"],
-            }
-            own |= {"state": "here", "link": None, "rtt_ms": None, "last_seen_s": None}
-            self._status, self._rows = dict(status), [own, *peers]
-            self.set_trouble("")
-            self.draw()
-            await asyncio.sleep(READ_S)
+        """Read the machines."""
+        status = await self.client.call(replies.STATUS)
+        peers = await self.client.call(replies.PEERS, {"members": True, "load": True})
+        self._quota = await self.client.call("quota")
+        own: Any = {
+            **status["node"],
+            "node": status["node"]["id"],
+            "mine": True,
+            "roles": status["mesh"]["roles"],
+            "addresses": status["advertise"] or status["listen"],
+        }
+        own |= {"state": "here", "link": None, "rtt_ms": None, "last_seen_s": None}
+        self._status, self._rows = dict(status), [own, *peers]
+        self.set_trouble("")
+        self.draw()
 
     def draw(self) -> None:
         """Show the table and the chosen machine."""

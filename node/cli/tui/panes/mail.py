@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any
@@ -21,8 +20,6 @@ from node.cli.tui.panes.line_view import BOLD, DIM, Line
 from node.cli.tui.panes.pane import Act, ListPane, field_lines
 from node.cli.tui.tree import in_words
 
-READ_S = 2.0
-"""Time between two readings of the tab's list."""
 MESSAGES_MAX = 100
 """Open messages that are listed, and as many that were sent from here; ``mail --all`` has more."""
 TABS = ("messages", "roles", "claims")
@@ -120,6 +117,9 @@ class MailPane(ListPane):
 
     DEFAULT_CSS = "MailPane > .list { max-height: 45%; }"
 
+    READ_S = 2.0
+    """Time between two readings of the tab's list."""
+
     def __init__(self, client: NodeClient) -> None:
         super().__init__(client)
         self._tab = TABS[0]
@@ -127,12 +127,10 @@ class MailPane(ListPane):
         self._unheard: list[str] = []
 
     async def follow(self) -> None:
-        """Read the tab's list again and again."""
-        while True:
-            self._rows, self._unheard = await self._read()
-            self.set_trouble(self.unheard_note(self._unheard, self._tab))
-            self.draw()
-            await asyncio.sleep(READ_S)
+        """Read the tab's list."""
+        self._rows, self._unheard = await self._read()
+        self.set_trouble(self.unheard_note(self._unheard, self._tab))
+        self.draw()
 
     async def _read(self) -> tuple[dict[str, Row], list[str]]:
         call = self.client.call

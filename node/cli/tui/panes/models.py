@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
@@ -29,8 +28,6 @@ _ABOUT = {
     "helper": "Looks for a repository's profile.",
     "brainstorm": "Drafts a design.",
 }
-READ_S = 5.0
-"""Time between two readings."""
 
 Row = dict[str, Any]
 
@@ -39,6 +36,9 @@ class ModelsPane(ListPane):
     """The rows by role; changes are collected, and saved together."""
 
     DEFAULT_CSS = "ModelsPane > .list { height: 1fr; max-height: 100%; } ModelsPane > .detail { height: 4; }"
+
+    READ_S = 5.0
+    """Time between two readings."""
 
     def __init__(self, client: NodeClient) -> None:
         super().__init__(client)
@@ -50,10 +50,8 @@ class ModelsPane(ListPane):
 
     async def follow(self) -> None:
         """Keep the rows of the scope current."""
-        while True:
-            await self._read(refresh=False)
-            self.set_trouble("")
-            await asyncio.sleep(READ_S)
+        await self._read(refresh=False)
+        self.set_trouble("")
 
     async def _read(self, *, refresh: bool) -> None:
         scope = self._scope

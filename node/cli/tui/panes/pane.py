@@ -64,6 +64,8 @@ class Pane(Widget, can_focus=True):
         with_usual_project: Gives a row the one name that stands for all clones of its repository.
     """
 
+    READ_S: ClassVar[float] = 0
+    """Time after which :meth:`follow` is called again; 0 for never."""
     HINTED: ClassVar[tuple[str, ...]] = ()
     """Commands of the screen, and of the session or task that the pane is about, which the hints name too."""
     DEFAULT_CSS = """
@@ -120,7 +122,9 @@ class Pane(Widget, can_focus=True):
                 await asyncio.sleep(self._retry_s)
                 self._retry_s = min(RETRY_S_MAX, 1.5 * self._retry_s)
             else:
-                return
+                if not self.READ_S:
+                    return
+                await asyncio.sleep(self.READ_S)
 
     async def follow(self) -> None:
         """Load the content and keep it current; ``set_trouble("")`` ends the display of an earlier error."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -18,8 +17,6 @@ from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
 from node.jobs.plan.profile_keys import value_text
 
-READ_S = 2.0
-"""Time between two readings of the profile."""
 _ADVANCED = "Advanced"
 _GROUPS = {
     "How work is checked": {"check": "Full check", "test_one": "One test", "setup": "Setup"},
@@ -44,6 +41,9 @@ class ProfilePane(ListPane):
 
     DEFAULT_CSS = "ProfilePane > .list { max-height: 65%; }"
 
+    READ_S = 2.0
+    """Time between two readings of the profile."""
+
     def __init__(self, client: NodeClient) -> None:
         super().__init__(client)
         self._found: Row | None = None
@@ -54,14 +54,12 @@ class ProfilePane(ListPane):
 
     async def follow(self) -> None:
         """Keep the profile current."""
-        while True:
-            await self._call("show")
-            with suppress(NodeError):
-                lessons = await self.client.call("hive.lessons", {"project": (self._found or {})["project"]})
-                self._to_review = sum(row["category"] in ("lesson", "failure") and needs_review(row) for row in lessons)
-                self.draw()
-            self.set_trouble("")
-            await asyncio.sleep(READ_S)
+        await self._call("show")
+        with suppress(NodeError):
+            lessons = await self.client.call("hive.lessons", {"project": (self._found or {})["project"]})
+            self._to_review = sum(row["category"] in ("lesson", "failure") and needs_review(row) for row in lessons)
+            self.draw()
+        self.set_trouble("")
 
     async def _call(self, word: str, **args: object) -> None:
         self._found = await self.client.call(f"profile.{word}", {"cwd": current_folder(), **args})

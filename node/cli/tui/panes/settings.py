@@ -20,8 +20,6 @@ from node.cli.tui.keys import Command
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
 
-READ_S = 2.0
-"""Time between two readings of the file while nothing is being changed."""
 _EDITS = {"switch": "switch", "choice": "next choice"}
 
 Row = dict[str, Any]
@@ -36,6 +34,9 @@ class SettingsPane(ListPane):
 
     DEFAULT_CSS = "SettingsPane > .list { height: 1fr; max-height: 100%; } SettingsPane > .detail { height: 8; }"
 
+    READ_S = 2.0
+    """Time between two readings of the file while nothing is being changed."""
+
     def __init__(self, client: NodeClient) -> None:
         super().__init__(client)
         self._form = Form([], [], "")
@@ -44,14 +45,12 @@ class SettingsPane(ListPane):
 
     async def follow(self) -> None:
         """Show edits of the file, until the user begins a change here."""
-        while True:
-            if not (self._changes or self._question):
-                form = await asyncio.to_thread(read_form, self.client.home, os.environ)
-                self.set_trouble("; ".join(form.warnings))
-                if not (self._changes or self._question or self._saving) and form != self._form:
-                    self._form = form
-                    self.draw()
-            await asyncio.sleep(READ_S)
+        if not (self._changes or self._question):
+            form = await asyncio.to_thread(read_form, self.client.home, os.environ)
+            self.set_trouble("; ".join(form.warnings))
+            if not (self._changes or self._question or self._saving) and form != self._form:
+                self._form = form
+                self.draw()
 
     def _value(self, row: Row) -> Any:
         return self._changes.get(row["key"], row["value"])

@@ -4,7 +4,6 @@ files to be read.
 
 from __future__ import annotations
 
-import asyncio
 import shlex
 from typing import Any
 
@@ -13,24 +12,19 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import DIM, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
 
-READ_S = 10.0
-"""Time between two readings; each asks all own machines."""
-
 
 class SkillsPane(ListPane):
-    """The result of ``skills list``, read once."""
+    """The result of ``skills list``."""
+
+    READ_S = 10.0
+    """Time between two readings; each asks all own machines."""
 
     def __init__(self, client: NodeClient) -> None:
         super().__init__(client)
         self._rows: list[dict[str, Any]] | None = None
 
     async def follow(self) -> None:
-        """Ask the machines again and again."""
-        while True:
-            await self._read()
-            await asyncio.sleep(READ_S)
-
-    async def _read(self) -> None:
+        """Ask the machines."""
         found = await self.client.call("skills.list", timeout_s=None)
         self._rows = found["skills"]
         self.set_trouble("; ".join(f"no answer from {one['name']}: {one['reason']}" for one in found["unheard"]))
