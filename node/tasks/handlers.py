@@ -103,18 +103,15 @@ class TaskHandlers:
 
     async def run(self, call: Call) -> replies.Task:
         """Run a command on another machine; returns the finished task, or with ``detach`` the new one."""
-        return await self._begin(call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None)
+        return await self._begin(call, words_of(call, "argv"), None)
 
     async def run_with_input(self, call: Call) -> replies.Task:
         """Run a command whose input the caller sends with ``input``; otherwise like ``run``."""
-        return await self._begin(
-            call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None, takes_input=True
-        )
+        return await self._begin(call, words_of(call, "argv"), None, takes_input=True)
 
     async def run_with_tty(self, call: Call) -> replies.Task:
         """Run a command on a pseudo-terminal; otherwise like ``run_with_input``."""
-        argv = call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
-        return await self._begin(call, argv, None, takes_input=True, tty=tty_of(call))
+        return await self._begin(call, words_of(call, "argv"), None, takes_input=True, tty=tty_of(call))
 
     async def machines(self, call: Call) -> object:
         """List the names of the owner's other machines that can run tasks."""
@@ -137,7 +134,7 @@ class TaskHandlers:
         async def on_tty(state: TtyState) -> None:
             await call.event({"kind": "tty", "at_ms": state.at_ms, "drops": state.drops, "reason": state.reason})
 
-        return await self.tasks.send_input(task.key, offset, call.data, report, call.agent, on_tty)
+        return await self.tasks.input_sender.send(task.key, offset, call.data, report, call.agent, on_tty)
 
     async def delegate(self, call: Call) -> replies.Task:
         """Run a coding agent on another machine; returns the finished task, or with ``detach`` the new one."""
@@ -158,7 +155,7 @@ class TaskHandlers:
             call.optional_text("model") or "",
             call.optional_text("effort") or "",
             call.optional_text("budget_usd") or "",
-            call.texts("allow", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX),
+            words_of(call, "allow"),
             call.optional_text("login") or "",
         )
         return await self._begin(call, [], checked_agent_request(agent_request))
@@ -168,7 +165,7 @@ class TaskHandlers:
         ``detach`` at once.
         """
         self._check_member()
-        rules = call.texts("allow", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+        rules = words_of(call, "allow")
         # Not "yes", which is refused to agents: their `say --yes` has no effect.
         has_agreed = call.flag("send_anyway") and call.agent is None
         notes: list[str] = []
@@ -204,7 +201,7 @@ class TaskHandlers:
             check_owners(call, [member], agent)
             wanted = request_of(call, argv, member, cluster, agent)
             if id(call) in self.tasks.placement.chosen and not takes_input:
-                wanted = replace(wanted, where=tuple(call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256)))
+                wanted = replace(wanted, where=tuple(_where(call)))
             begun = await self.tasks.start(replace(wanted, takes_input=takes_input, tty=tty))
         await self.tell_sent(call, begun)
         await self._tell_task(call, begun.task)
@@ -270,16 +267,16 @@ class TaskHandlers:
     ) -> Choice:
         """Ask the owner's machines whether they would run the task of a call; raises Refused if none would."""
         self._check_member()
-        return await self.tasks.pick(
+        return await self.tasks.placement.pick(
             folder_of_call(call) if call.flag("tree") else None,
             _timeout_s(call),
-            call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256),
+            _where(call),
             agent.agent if agent else "",
             takes_input=takes_input,
             by_agent=call.agent is not None,
             login=agent.login if agent else "",
             access=_access(call),
-            argv=[os.fsencode(word) for word in call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)],
+            argv=[os.fsencode(word) for word in words_of(call, "argv")],
             asks_all=asks_all,
         )
 
@@ -378,7 +375,7 @@ class TaskHandlers:
     async def _tell_terms(self, call: Call, task: Task) -> None:
         """Send notes about what a task gets less than it asked for, by its worker's first reply."""
         name, access = self.tasks.machine_name(task.worker), task.spec.access
-        where = read_requirements(call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256))
+        where = read_requirements(_where(call))
         if task.caps.sandbox and not access.gpu and Requirement("gpu") in where:
             text, hint = f"the sandbox on {name} hides the GPU", "--gpu shows it"
             if self.notes(call).is_due(task, f"{text}; {hint}"):
@@ -519,7 +516,7 @@ class TaskHandlers:
             task = await self._wait_for_run(task)
         await self._tell_task(call, task)
         # The command waits for these next.
-        later = call.texts("later", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX) if call.agent is None else []
+        later = words_of(call, "later") if call.agent is None else []
         with self.given_up.awaiting(later):
             return await self.follow(call, task.key, 0, output=False)
 
@@ -658,7 +655,7 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         detach=call.flag("detach"),
         env=_lent(call),
         agent=agent,
-        artifacts=tuple(call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
+        artifacts=tuple(words_of(call, "artifacts")),
         calling_agent=call.agent,
         cluster=cluster,
         auto_setup=call.flag("auto_setup"),
@@ -668,7 +665,7 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         workspace=_workspace(call),
         history=checked_history(call.optional_text("history")),
         access=_access(call),
-        with_paths=_with_paths(call),
+        with_paths=tuple(words_of(call, "with")),
         keep_dirty=call.flag("keep_dirty"),
         umask=call.optional_integer("umask", low=0, high=0o777) or USUAL_UMASK,
         shard=(1, 1) if call.flag("split") else None,
@@ -682,8 +679,13 @@ def _without_folder(call: Call) -> int:
     return IN_EMPTY if call.flag("empty_folder") else NOT_AT_ALL
 
 
-def _with_paths(call: Call) -> tuple[str, ...]:
-    return tuple(call.texts("with", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX))
+def words_of(call: Call, name: str) -> list[str]:
+    """Read a list that may be as long as a command."""
+    return call.texts(name, count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+
+
+def _where(call: Call) -> list[str]:
+    return call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256)
 
 
 def _timeout_s(call: Call) -> int | None:

@@ -92,7 +92,7 @@ from node.tasks.step.directions import serve_directions
 from node.tasks.worker.capacity import CapacityServer
 from node.tasks.worker.liveness import end_expelled, end_unreachable
 from node.tasks.worker.queue import TaskQueue
-from node.tasks.worker.receive_env import EnvReceiver, end_without_variables
+from node.tasks.worker.receive_env import end_without_variables, receive_env
 from node.tasks.worker.receive_input import InputReceiver
 from node.tasks.worker.runner import LessonSource
 from node.tasks.worker.server import TaskServer
@@ -113,42 +113,33 @@ class Tasks:
 
     Args:
         context: Shared dependencies of the task code.
-        submitter: Creates tasks from users' requests.
+        journal: Gets the gate's decisions about delegated agents.
+        inbox: Lists the requests of tasks on all machines.
+        ended: Called for each requested task that has ended.
+
+    Attributes:
+        prompts: Open prompts of the agents that run here.
         tracker: Tracks the tasks that this machine requested.
         queue: Queue of the tasks that this machine runs.
-        inbox: Lists the requests of tasks on all machines.
-        prompts: Open prompts of the agents that run here.
+        submitter: Creates tasks from users' requests.
         input_sender: Sends the input of the commands that this machine requested.
         capacity: Tells what this machine would run.
         space: Keeps the disk budget.
         placement: Chooses the machines of tasks for ``any``.
     """
 
-    def __init__(
-        self,
-        context: TaskContext,
-        submitter: TaskSubmitter,
-        tracker: TaskTracker,
-        queue: TaskQueue,
-        inbox: Inbox,
-        prompts: AgentPrompts,
-        input_sender: InputSender,
-        capacity: CapacityServer,
-        space: SpaceKeeper,
-        placement: Placement,
-    ) -> None:
-        self.space = space
-        self.capacity = capacity
-        self.start = submitter.start
-        self.placement = placement
-        self.pick = placement.pick
-        self.send_input = input_sender.send
+    def __init__(self, context: TaskContext, journal: Journal, inbox: Inbox, ended: Callable[[Task], None]) -> None:
         self.context = context
-        self.submitter = submitter
-        self.tracker = tracker
-        self.queue = queue
         self.inbox = inbox
-        self._prompts = prompts
+        self.prompts = AgentPrompts(context, journal, inbox)
+        self.tracker = TaskTracker(context, ended)
+        self.queue = TaskQueue(context, inbox, self.prompts)
+        self.submitter = TaskSubmitter(context, self.tracker)
+        self.start = self.submitter.start
+        self.input_sender = InputSender(context, self.tracker)
+        self.capacity = CapacityServer(context)
+        self.space = SpaceKeeper(context)
+        self.placement = Placement(context)
         self.results = Results(context)
         self.present_results = PresentResults(self.results)
         self.session_extensions: list[Callable[[SessionState], SessionState]] = []
@@ -294,8 +285,7 @@ class Tasks:
 
     def progress(self, key: Key) -> dict[str, object]:
         """Return the progress of a task as JSON values; unknown ones are None."""
-        task = self.context.store.get(key)
-        assert task is not None, "only recorded tasks are followed"
+        task = self.context.store.require(key)
         shown, ours = self.json(task), key.side == REQUESTED
         since_ms = task.started_ms or task.created_ms
         sent_bytes, pack_bytes = self.tracker.sent_bytes(key)
@@ -352,8 +342,7 @@ class Tasks:
         last: tuple[str, int, str] = ("", 0, "")
         while last[0] not in FINAL:
             news = self.context.signals.next(key)
-            task = self.context.store.get(key)
-            assert task is not None, "only recorded tasks are followed"
+            task = self.context.store.require(key)
             task = self.with_wait(task)
             now = (task.state, self.tracker.ahead(key) if task.state == "accepted" else 0, task.detail)
             if now != last:
@@ -392,8 +381,7 @@ class Tasks:
         """
         while True:
             news = self.context.signals.next(key)
-            task = self.context.store.get(key)
-            assert task is not None, "only recorded tasks are waited for"
+            task = self.context.store.require(key)
             if task.final:
                 return task
             await news.wait()
@@ -432,7 +420,7 @@ class Tasks:
         """List the agents that run tasks here as sessions."""
         if self.queue.runner.is_idle:  # This saves a query of the database.
             return []
-        asked = {body.task: body for body in reversed(self._prompts.waiting(full=False))}
+        asked = {body.task: body for body in reversed(self.prompts.waiting(full=False))}
         running = [
             task for task in self.context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None
         ]
@@ -445,7 +433,7 @@ class Tasks:
 
     def add_gate(self, gate: TaskGate) -> None:
         """Let the gate advise on the prompts of delegated agents."""
-        self._prompts.gate = gate
+        self.prompts.gate = gate
 
     def add_lessons(self, lessons: LessonSource, to_send: Callable[[TaskSpec, Path], Awaitable[str]]) -> None:
         """Give lessons to the delegated agents that start here, and to those that start on a worker which
@@ -613,24 +601,18 @@ async def open_tasks(
     )
     follow_repositories(context)
     await context.probe.look()
-    async with _run_services(context, journal, inbox, loopback, ended) as tasks:
+    tasks = Tasks(context, journal, inbox, ended)
+    async with _run_services(tasks, loopback):
         yield tasks
 
 
 @asynccontextmanager
-async def _run_services(
-    context: TaskContext, journal: Journal, inbox: Inbox, loopback: Loopback, ended: Callable[[Task], None]
-) -> AsyncIterator[Tasks]:
-    prompts, tracker = AgentPrompts(context, journal, inbox), TaskTracker(context, ended)
-    queue = TaskQueue(context, inbox, prompts)
-    input_sender, server, capacity = (
-        InputSender(context, tracker),
-        TaskServer(context, queue, partial(delete_early, context)),
-        CapacityServer(context),
-    )
+async def _run_services(tasks: Tasks, loopback: Loopback) -> AsyncIterator[None]:
+    context, queue, space = tasks.context, tasks.queue, tasks.space
+    server = TaskServer(context, queue, partial(delete_early, context))
     handlers = dict.fromkeys((PURPOSE_OFFER, PURPOSE_FOLLOW, PURPOSE_STATES, PURPOSE_CANCEL), server.serve) | {
-        PURPOSE_CAPACITY: capacity.serve,
-        PURPOSE_LEND: EnvReceiver(context).serve,
+        PURPOSE_CAPACITY: tasks.capacity.serve,
+        PURPOSE_LEND: partial(receive_env, context),
         PURPOSE_INPUT: InputReceiver(context).serve,
         PURPOSE_DIRECTIONS: partial(serve_directions, context),
         PURPOSE_OUTPUT: FileSender(context, queue.runner.workspaces).serve,
@@ -639,17 +621,15 @@ async def _run_services(
     for purpose in handlers:
         listen(loopback, purpose)
     find_renamed(context)
-    space = SpaceKeeper(context)
     context.space.make_room = space.check
     context.space.forecast = space.forecast
-    placement = Placement(context)
-    mover = TaskMover(context, placement, tracker)
+    mover = TaskMover(context, tasks.placement, tasks.tracker)
     context.ends.with_successor = mover.with_successor
     context.store.on_state.append(mover.observe)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
         await nursery.start(remove_orphans, context)
-        for service in (queue, context.sleep_inhibitor, tracker, input_sender, server.partial_packs):
+        for service in (queue, context.sleep_inhibitor, tasks.tracker, tasks.input_sender, server.partial_packs):
             nursery.start_soon(service.run)
         for purpose, handler in handlers.items():
             for channels in (loopback, loopback.own):
@@ -660,6 +640,5 @@ async def _run_services(
         nursery.start_soon(run_supervised, "moving tasks", mover.run)
         nursery.start_soon(end_expelled, context, queue)
         nursery.start_soon(end_unreachable, context, queue)
-        submitter = TaskSubmitter(context, tracker)
-        yield Tasks(context, submitter, tracker, queue, inbox, prompts, input_sender, capacity, space, placement)
+        yield
         nursery.cancel_scope.cancel()

@@ -210,8 +210,7 @@ class Results:
 
     async def _read_task(self, key: Key, cwd: Path | None) -> Task:
         """Read a task. If its repository was moved and the user is in it now, or it was renamed, store the new path."""
-        task = self._context.store.get(key)
-        assert task is not None, "only recorded tasks have results"
+        task = self._context.store.require(key)
         origin = Path(os.fsdecode(task.origin))
         mark = task.result.origin_mark if task.result else 0
         if not (cwd or mark) or not task.origin or await self._repository_at(task, origin):

@@ -84,8 +84,7 @@ async def retry_task(
         raise Usage("that task was requested on another machine", hint="retry it there")
     fresh_key = key.next_attempt
     async with context.locks.hold(key):
-        task = context.store.get(key)
-        assert task is not None, "only recorded tasks are retried"
+        task = context.store.require(key)
         _check(context, tracker, task, env)
         worker = await _worker_of_retry(context, placement, task)
         submitter.check_can_submit(worker, task.spec.cluster)

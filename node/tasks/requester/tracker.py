@@ -357,8 +357,7 @@ class TaskTracker:
     async def _track_until_final(self, key: Key) -> None:
         """Perform the next step of a task until it is final."""
         context = self._context
-        task = context.store.get(key)
-        assert task is not None
+        task = context.store.require(key)
         async with self._open_log(task):
             pause_s = PAUSE_S_MIN
             while (task := context.store.get(key)) is not None and not task.final:
@@ -431,8 +430,7 @@ class TaskTracker:
 
     async def _after_fault(self, key: Key, fault: Unreachable | PeerFault) -> None:
         """Give up a task that has waited too long or whose end can no longer be learned."""
-        task = self._context.store.get(key)
-        assert task is not None
+        task = self._context.store.require(key)
         if isinstance(fault, PeerFault):
             _log.warning("task %s: %s", task.text_id, fault)
         if fault.reason == "limit":  # The link is there, but full.

@@ -12,7 +12,7 @@ from mesh.base.errors import Usage
 from mesh.base.ports import Member
 from node.base.operations.call import Call
 from node.base.peers.machine_names import NoSuchMachine, find_machine
-from node.tasks.handlers import ANY, ARGV_BYTES_MAX, ARGV_MAX, TaskHandlers, check_owners, request_of
+from node.tasks.handlers import ANY, TaskHandlers, check_owners, request_of, words_of
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.parts import Part, PartsFollower
 
@@ -44,7 +44,7 @@ def split_names(text: str, members: Sequence[Member]) -> list[str]:
 
 async def make_plan(commands: TaskHandlers, call: Call) -> Plan:
     """Find the machines of a call and make their requests; raises Usage or Refused."""
-    argv, splits = call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), call.flag("split")
+    argv, splits = words_of(call, "argv"), call.flag("split")
     missing: list[Part] = []
     if call.flag("all"):
         workers, missing = await _all_workers(commands, call)

@@ -450,8 +450,7 @@ class TaskContext:
 
     async def _advance(self, key: Key, apply: Callable[[Task], Transition]) -> Transition:
         async with self.locks.hold(key):
-            task = self.store.get(key)
-            assert task is not None, "only recorded tasks advance"
+            task = self.store.require(key)
             step = apply(task)
             if step.task != task:
                 changed = await self._to_store(step.task)

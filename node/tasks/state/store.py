@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from mesh.base.codec import added_later, decode_untrusted, encode
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged
-from mesh.base.names import NodeId, TaskId
+from mesh.base.names import NodeId
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.config.project_names import names_of
 from node.base.messages.agents import AgentReport
@@ -24,7 +24,6 @@ from node.base.messages.hold import Hold, HoldEnd
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
-from node.tasks.state.counts import count_by_state, count_stored_bytes, count_tasks, count_unfinished
 from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import STOP_SCHEMA, StoredHolds, hold_on, put_holds, read_holds
@@ -158,7 +157,22 @@ _COLUMNS = (
     " started_ms, ended_ms, output_bytes, until_ms, offer, request, inode, caps, agent,"
     " result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers, terminal"
 )
-_TASK_COLUMNS = ", ".join(f"task.{column.strip()}" for column in _COLUMNS.split(","))
+_COLUMN_NAMES = _COLUMNS.split(", ")
+"""Beside the key and ``answers``, each is the field of a task with that name."""
+_TASK_COLUMNS = ", ".join(f"task.{column}" for column in _COLUMN_NAMES)
+_ENCODED: dict[str, tuple[type, int]] = {
+    "spec": (TaskSpec, SPEC_BYTES_MAX),
+    "caps": (TaskCaps, CAPS_BYTES_MAX),
+    "agent": (AgentReport, AGENT_BYTES_MAX),
+    "result": (TaskResult, RESULT_BYTES_MAX),
+    "answers": (_Answers, ANSWERS_BYTES_MAX),
+    "terminal": (TerminalState, TERMINAL_BYTES_MAX),
+}
+"""Type and largest size of the encoded columns. An empty one stands for the field's default."""
+
+
+def _key_columns(key: Key) -> tuple[str, bytes, bytes, int]:
+    return key.side, key.requester, key.task, key.attempt
 
 
 def put_task(connection: Connection, task: Task) -> list[str]:
@@ -190,7 +204,7 @@ def put_task(connection: Connection, task: Task) -> list[str]:
         # Another agent can take over a terminal.
         " terminal = excluded.terminal, spec = iif(excluded.terminal = x'', spec, excluded.spec)",
         (
-            *(key.side, key.requester, key.task, key.attempt, task.worker, encode(task.spec), task.state),
+            *(*_key_columns(key), task.worker, encode(task.spec), task.state),
             *(task.created_ms, int(task.cancel_asked), task.exit_code, task.reason, task.detail, task.started_ms),
             *(task.ended_ms, task.output_bytes, task.until_ms, task.offer, task.request, _signed(task.inode)),
             b"" if task.caps == NO_CAPS else encode(task.caps),
@@ -212,15 +226,12 @@ def put_task(connection: Connection, task: Task) -> list[str]:
         # A restart begins the transitions anew.
         connection.execute(
             "DELETE FROM hop WHERE side = ? AND requester = ? AND task = ? AND attempt = ? AND place >= ?",
-            (key.side, key.requester, key.task, key.attempt, 0 if task.state == "starting" else len(task.hops)),
+            (*_key_columns(key), 0 if task.state == "starting" else len(task.hops)),
         )
     added = connection.executemany(
         "INSERT INTO hop (side, requester, task, attempt, state, at_ms, place) VALUES (?, ?, ?, ?, ?, ?, "
         "?) ON CONFLICT DO NOTHING RETURNING state",
-        [
-            (key.side, key.requester, key.task, key.attempt, STATES[hop.state], hop.at_ms, place)
-            for place, hop in enumerate(task.hops)
-        ],
+        [(*_key_columns(key), STATES[hop.state], hop.at_ms, place) for place, hop in enumerate(task.hops)],
     )
     return [str(state) for (state,) in added]
 
@@ -243,7 +254,7 @@ def forget_tasks(connection: Connection, keys: list[Key]) -> None:
     """Delete tasks with their transitions."""
     connection.executemany(
         "DELETE FROM task WHERE side = ? AND requester = ? AND task = ? AND attempt = ? AND final = 1",
-        [(key.side, key.requester, key.task, key.attempt) for key in keys],
+        map(_key_columns, keys),
     )
 
 
@@ -255,7 +266,7 @@ def _select(connection: Connection, clauses: str, *values: bytes | int | str) ->
 def read_task(connection: Connection, key: Key) -> Task | None:
     """Read a task."""
     clauses = "WHERE side = ? AND requester = ? AND task = ? AND attempt = ?"
-    return next(iter(_select(connection, clauses, key.side, key.requester, key.task, key.attempt)), None)
+    return next(iter(_select(connection, clauses, *_key_columns(key))), None)
 
 
 def find_tasks(connection: Connection, prefix: str) -> list[Task]:
@@ -324,27 +335,12 @@ def recent_tasks(connection: Connection, since_ms: int) -> list[Task]:
     return [_task(connection, row) for row in rows]
 
 
-def tasks_with_kept_result(connection: Connection) -> list[Task]:
-    """Read the tasks whose changes are only in their directory, oldest first."""
-    rows = connection.execute(
-        "SELECT requester, task, attempt, result FROM task WHERE side = ? AND result <> x'' AND answers <> x''"
-        " ORDER BY created_ms",
-        (REQUESTED,),
-    )
-    keys = [
-        Key(REQUESTED, requester, task, attempt)
-        for requester, task, attempt, result in rows
-        if decode_untrusted(TaskResult, result, bytes_max=RESULT_BYTES_MAX).is_kept
-    ]
-    return [task for key in keys if (task := read_task(connection, key))]
-
-
 def mark_fetched(connection: Connection, key: Key, now_ms: int) -> None:
     """Record when the requester had stored a result; later calls change nothing."""
     connection.execute(
         "UPDATE task SET fetched_ms = ? WHERE side = ? AND requester = ? AND task = ? AND attempt = ? AND fetched_ms "
         "= 0",
-        (now_ms, key.side, key.requester, key.task, key.attempt),
+        (now_ms, *_key_columns(key)),
     )
 
 
@@ -378,37 +374,17 @@ def _signed(inode: int) -> int:
 
 
 def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | None = None) -> Task:
-    (side, requester, task, attempt, worker, spec, state, created_ms, cancel_asked, exit_code, *rest) = row
-    reason, detail, started_ms, ended_ms, output_bytes, until_ms, offer, request, inode, caps, agent, *rest = rest
-    result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers, terminal = rest
-    decoded = decode_untrusted(_Answers, answers, bytes_max=ANSWERS_BYTES_MAX) if answers else _Answers()
-    key = Key(side, NodeId(requester), TaskId(task), attempt)
+    columns = dict(zip(_COLUMN_NAMES, row, strict=True))
+    key = Key(*map(columns.pop, ("side", "requester", "task", "attempt")))
+    for name, (kind, bytes_max) in _ENCODED.items():
+        if encoded := columns.pop(name):
+            columns[name] = decode_untrusted(kind, encoded, bytes_max=bytes_max)
+    columns["cancel_asked"] = bool(columns["cancel_asked"])
+    columns["inode"] %= 1 << 64
+    decoded = columns.pop("answers", _Answers())
     return Task(
         key=key,
-        worker=NodeId(worker),
-        spec=decode_untrusted(TaskSpec, spec, bytes_max=SPEC_BYTES_MAX),
-        state=state,
-        created_ms=created_ms,
-        cancel_asked=bool(cancel_asked),
-        exit_code=exit_code,
-        reason=reason,
-        detail=detail,
-        started_ms=started_ms,
-        ended_ms=ended_ms,
-        output_bytes=output_bytes,
-        until_ms=until_ms,
-        offer=offer,
-        request=request,
-        inode=inode % (1 << 64),
         hops=_hops(connection, key) if hops is None else hops,
-        caps=decode_untrusted(TaskCaps, caps, bytes_max=CAPS_BYTES_MAX) if caps else NO_CAPS,
-        agent=decode_untrusted(AgentReport, agent, bytes_max=AGENT_BYTES_MAX) if agent else None,
-        result_bytes=result_bytes,
-        fetched_ms=fetched_ms,
-        result=decode_untrusted(TaskResult, result, bytes_max=RESULT_BYTES_MAX) if result else None,
-        origin=origin,
-        agent_depth=agent_depth,
-        agent_caller=agent_caller,
         answers=decoded.records,
         is_warm=decoded.is_warm,
         left=decoded.left,
@@ -419,14 +395,14 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         any_machine=decoded.any_machine,
         tells_end=decoded.tells_end,
         not_sent=decoded.not_sent,
-        terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
+        **columns,
     )
 
 
 def _hops(connection: Connection, key: Key) -> tuple[Hop, ...]:
     rows = connection.execute(
         "SELECT state, at_ms FROM hop WHERE side = ? AND requester = ? AND task = ? AND attempt = ? ORDER BY place",
-        (key.side, key.requester, key.task, key.attempt),
+        _key_columns(key),
     )
     return tuple(Hop(STATES.index(state), at_ms) for state, at_ms in rows)
 
@@ -538,29 +514,39 @@ class TaskStore:
 
     def has_agreed_setup(self, setup: bytes) -> bool:
         """Return whether the user agreed to exactly this content of a setup script."""
-        query = "SELECT 1 FROM agreed_setup WHERE id = ?"
-        return self._database.read(lambda connection: connection.execute(query, (setup,)).fetchone() is not None)
+        return bool(self._rows("SELECT 1 FROM agreed_setup WHERE id = ?", setup))
 
     def agreed_setups(self, start: bytes) -> list[bytes]:
         """List the user's answers about setups that begin with some bytes."""
         query = "SELECT id FROM agreed_setup WHERE id >= ? AND id < ?"
-        bounds = start, start + b"\xff"
-        return self._database.read(lambda connection: [id_ for (id_,) in connection.execute(query, bounds)])
+        return [id_ for (id_,) in self._rows(query, start, start + b"\xff")]
 
     async def forget(self, keys: list[Key]) -> None:
         """Delete tasks that have ended."""
         async with self._database.upkeep:
             await self._database.write(forget_tasks, keys)
 
+    def _rows(self, query: str, *values: bytes | int | str) -> list[Any]:
+        return self._database.read(lambda connection: connection.execute(query, values).fetchall())
+
+    def _number(self, query: str, *values: bytes | int | str) -> int:
+        return int(self._rows(query, *values)[0][0])
+
     def _select(self, clauses: str, *values: bytes | int | str) -> list[Task]:
         return self._database.read(_select, clauses, *values)
 
     def get(self, key: Key) -> Task | None:
         """Read a task. Its followers ask for each piece of output, so the last answer is reused until a commit."""
-        asked = key, self._database.read(lambda connection: connection.execute("PRAGMA data_version").get)
+        asked = key, self._number("PRAGMA data_version")
         if self._last_read is None or self._last_read[0] != asked:
             self._last_read = asked, self._database.read(read_task, key)
         return self._last_read[1]
+
+    def require(self, key: Key) -> Task:
+        """Read a task that is known to be recorded."""
+        task = self.get(key)
+        assert task is not None, "the task is recorded"
+        return task
 
     def attempts(self, key: Key) -> list[Task]:
         """Read every attempt at a task on its side, first one first; at most a hundred."""
@@ -602,7 +588,16 @@ class TaskStore:
 
     def with_kept_result(self) -> list[Task]:
         """Read the tasks whose changes are only in their directory, oldest first."""
-        return self._database.read(tasks_with_kept_result)
+        query = (
+            "SELECT side, requester, task, attempt, result FROM task WHERE side = ? AND result <> x''"
+            " AND answers <> x'' ORDER BY created_ms"
+        )
+        keys = [
+            Key(*key)
+            for *key, result in self._rows(query, REQUESTED)
+            if decode_untrusted(TaskResult, result, bytes_max=RESULT_BYTES_MAX).is_kept
+        ]
+        return list(filter(None, map(self.get, keys)))
 
     def detached_failures(self) -> list[Task]:
         """Read the newest requested tasks that may be detached and have not succeeded, at most a thousand."""
@@ -643,24 +638,40 @@ class TaskStore:
 
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
-        return self._database.read(count_unfinished, requester)
+        query = (
+            "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task INDEXED BY task_live"
+            " WHERE side = ? AND final = 0 AND terminal = x'' AND requester = ?"
+        )
+        [(unfinished, asking)] = self._rows(query, WORKED, requester)
+        return unfinished, asking
 
     def count(self, side: str, requester: NodeId, *, with_expired: bool = True) -> int:
-        """Count every recorded task of one side and one requester."""
-        return self._database.read(count_tasks, side, requester, with_expired)
+        """Count every recorded task of one side and one requester. Leaving out the expired ones is slow."""
+        query = "SELECT count(*) FROM task WHERE side = ? AND requester = ?"
+        if not with_expired:
+            query += f" AND reason <> '{OUTPUT_ONLY}'"
+        return self._number(query, side, requester)
 
     def count_jobs(self, before_ms: int = -1) -> int:
         """Count the jobs that are unfinished or watched, and those that finished before a time."""
         query = f"SELECT count(*) FROM job WHERE ended_ms IS NULL OR ended_ms < ? OR ({IS_WATCHED})"
-        return int(self._database.read(lambda connection: connection.execute(query, (before_ms,)).get))
+        return self._number(query, before_ms)
 
     def count_by_state(self) -> Counter[tuple[str, str]]:
         """Count the stored attempts at tasks by side and state, without terminals."""
-        return self._database.read(count_by_state)
+        counts = Counter[tuple[str, str]]()
+        query = (
+            "SELECT side, is_terminal, state, count(*) FROM task INDEXED BY task_totals"
+            " GROUP BY side, requester, is_terminal, state"
+        )
+        for side, is_terminal, state, count in self._rows(query):
+            counts[side, state] += 0 if is_terminal else count
+        return counts
 
     def stored_bytes(self, requester: NodeId) -> int:
         """Return the size of all output and results that this worker stores for a requester."""
-        return self._database.read(count_stored_bytes, requester)
+        query = "SELECT total(output_bytes + result_bytes) FROM task WHERE side = ? AND requester = ?"
+        return self._number(query, WORKED, requester)
 
 
 _BASE32 = frozenset("abcdefghijklmnopqrstuvwxyz234567")

@@ -31,75 +31,67 @@ HELD_BYTES_MAX = 64 << 20
 """Total size of waiting values from all requesters; further values are refused."""
 
 
-class EnvReceiver:
-    """Receives environment variables for tasks that other machines are about to offer.
+async def receive_env(context: TaskContext, incoming: Incoming) -> None:
+    """Receive the values for a task that is about to be offered, and keep them while it may still arrive."""
+    channel, wanted = incoming.channel, request_of(incoming, TASK_MESSAGES, Lend)
+    key = Key(WORKED, channel.peer, TaskId(wanted.task), wanted.attempt)
+    refused = _refused(context, key, wanted)
+    await channel.send(TASK_MESSAGES.encode(refused or Lent()))
+    if refused is not None:
+        return
+    message = await receive_message(channel)
+    if not isinstance(message, Values) or len(message.values) != len(wanted.names):
+        raise PeerFault("the number of values differs from the number of names")
+    if sum(map(len, message.values)) > VALUES_BYTES_MAX or any(b"\0" in value for value in message.values):
+        raise PeerFault("the values are too large for an environment, or contain a NUL byte")
+    if context.store.get(key) is not None:
+        await channel.send(TASK_MESSAGES.encode(Lent()))
+        return
+    context.env_values.put(key, dict(zip(wanted.names, message.values, strict=True)))
+    try:
+        await channel.send(TASK_MESSAGES.encode(Lent()))
+        await _wait_for_task(context, channel, key)
+    finally:
+        if context.store.get(key) is None:
+            context.env_values.forget(key)
 
-    Args:
-        context: Shared dependencies of the task code.
-    """
 
-    def __init__(self, context: TaskContext) -> None:
-        self._context = context
+def _refused(context: TaskContext, key: Key, wanted: Lend) -> Lent | None:
+    denied = check_requester(context.settings, context.directory.me, context.directory.member(key.requester))
+    if denied is not None:
+        return Lent(denied.reason, truncate(denied.detail, 400))
+    as_me = wanted.as_me and context.is_mine(key.requester)
+    if why := denied_variable(context.directory.me.name, wanted.names, context.settings.env, as_me=as_me):
+        return Lent("env", truncate(why, 400))
+    if len(set(wanted.names)) != len(wanted.names):
+        raise PeerFault("a variable is named twice")
+    if context.env_values.size_bytes >= HELD_BYTES_MAX:
+        return Lent("limit", "too many variables are waiting on that machine; try again later")
+    if context.env_values.count(key) >= HELD_MAX:
+        return Lent(
+            "limit",
+            f"variables of {HELD_MAX} of your tasks are already waiting on that machine; "
+            "try again when one of them has started",
+        )
+    return None
 
-    async def serve(self, incoming: Incoming) -> None:
-        """Receive the values and keep them as long as their task may still arrive."""
-        context, channel, wanted = self._context, incoming.channel, request_of(incoming, TASK_MESSAGES, Lend)
-        key = Key(WORKED, channel.peer, TaskId(wanted.task), wanted.attempt)
-        refused = self._refused(key, wanted)
-        await channel.send(TASK_MESSAGES.encode(refused or Lent()))
-        if refused is not None:
-            return
-        message = await receive_message(channel)
-        if not isinstance(message, Values) or len(message.values) != len(wanted.names):
-            raise PeerFault("the number of values differs from the number of names")
-        if sum(map(len, message.values)) > VALUES_BYTES_MAX or any(b"\0" in value for value in message.values):
-            raise PeerFault("the values are too large for an environment, or contain a NUL byte")
-        if context.store.get(key) is not None:
-            await channel.send(TASK_MESSAGES.encode(Lent()))
-            return
-        context.env_values.put(key, dict(zip(wanted.names, message.values, strict=True)))
-        try:
-            await channel.send(TASK_MESSAGES.encode(Lent()))
-            await self._wait_for_task(channel, key)
-        finally:
-            if context.store.get(key) is None:
-                context.env_values.forget(key)
 
-    def _refused(self, key: Key, wanted: Lend) -> Lent | None:
-        context = self._context
-        denied = check_requester(context.settings, context.directory.me, context.directory.member(key.requester))
-        if denied is not None:
-            return Lent(denied.reason, truncate(denied.detail, 400))
-        as_me = wanted.as_me and context.is_mine(key.requester)
-        if why := denied_variable(context.directory.me.name, wanted.names, context.settings.env, as_me=as_me):
-            return Lent("env", truncate(why, 400))
-        if len(set(wanted.names)) != len(wanted.names):
-            raise PeerFault("a variable is named twice")
-        if context.env_values.size_bytes >= HELD_BYTES_MAX:
-            return Lent("limit", "too many variables are waiting on that machine; try again later")
-        if context.env_values.count(key) >= HELD_MAX:
-            return Lent(
-                "limit",
-                f"variables of {HELD_MAX} of your tasks are already waiting on that machine; "
-                "try again when one of them has started",
-            )
-        return None
+async def _wait_for_task(context: TaskContext, channel: Channel, key: Key) -> None:
+    """Return when the task is recorded, or when the requester closed the channel before that."""
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_wait_end, channel, nursery.cancel_scope)
+        while True:
+            changed = context.signals.next(key)
+            if context.store.get(key) is not None:
+                break
+            await changed.wait()
+        nursery.cancel_scope.cancel()
 
-    async def _wait_for_task(self, channel: Channel, key: Key) -> None:
-        """Return when the task is recorded, or when the requester closed the channel before that."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._wait_end, channel, nursery.cancel_scope)
-            while True:
-                changed = self._context.signals.next(key)
-                if self._context.store.get(key) is not None:
-                    break
-                await changed.wait()
-            nursery.cancel_scope.cancel()
 
-    async def _wait_end(self, channel: Channel, scope: trio.CancelScope) -> None:
-        with suppress(MeshError):
-            await receive_message(channel)
-        scope.cancel()
+async def _wait_end(channel: Channel, scope: trio.CancelScope) -> None:
+    with suppress(MeshError):
+        await receive_message(channel)
+    scope.cancel()
 
 
 async def end_without_variables(context: TaskContext, queue: TaskQueue) -> None:

@@ -208,8 +208,7 @@ class TaskRunner:
 
     async def _run_task(self, key: Key) -> None:
         """Start one task and follow it until its end."""
-        task = self._context.store.get(key)
-        assert task is not None
+        task = self._context.store.require(key)
         context = self._context.for_task(task.spec)
         try:
             granted = await grant_access(context, task)
@@ -281,8 +280,7 @@ class TaskRunner:
         self._executors[key] = executor
         self._cancels[key] = trio.Event()
         overdue = ""
-        task = self._context.store.get(key)
-        assert task is not None
+        task = self._context.store.require(key)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._listen, key, executor, nursery)
@@ -296,8 +294,7 @@ class TaskRunner:
         finally:
             del self._executors[key], self._cancels[key]
             await executor.aclose()
-        task = self._context.store.get(key)
-        assert task is not None
+        task = self._context.store.require(key)
         if overdue and self._is_alive(task, executor.pid):
             await self._kill(task, overdue, executor.pid)
         else:
@@ -451,8 +448,7 @@ class TaskRunner:
         Returns:
             ``timed_out`` or ``cancelled``.
         """
-        task = self._context.store.get(key)
-        assert task is not None
+        task = self._context.store.require(key)
         times = self._context.times
         ending_s = times.term_s + times.grace_s + times.slack_s
         outcome = "timed_out"
@@ -611,8 +607,7 @@ class TaskRunner:
 
     async def _resume(self, key: Key) -> None:
         """Find the executor of a task that an earlier run of the node started, or record how the task ended."""
-        task = self._context.store.get(key)
-        assert task is not None
+        task = self._context.store.require(key)
         if task.spec.cluster:
             await self._follow_in_cluster(task)
             return

@@ -18,7 +18,6 @@ from mesh.base.db import StorageFull
 from mesh.base.errors import Damaged, OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from mesh.base.printable import truncate
 from node import VERSION
 from node.base.git.tree_check import check_path, is_commit_id
 from node.base.messages.empty_folders import unpack_folders
@@ -192,7 +191,7 @@ class TaskServer:
         message = TASK_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         channel = incoming.channel
         if isinstance(message, Withdraw) and incoming.purpose == PURPOSE_CANCEL.number:
-            await self._handle_withdraw(channel, message)
+            await channel.send(TASK_MESSAGES.encode(await self._withdraw(channel.peer, message)))
         elif type(message) is not TASK_TAGS[incoming.purpose]:
             raise Malformed("the first message does not fit the channel's purpose")
         elif isinstance(message, Offer):
@@ -202,7 +201,7 @@ class TaskServer:
         elif isinstance(message, FollowStates):
             await self._send_states(channel)
         elif isinstance(message, Cancel):
-            await self._handle_cancel(channel, message)
+            await channel.send(TASK_MESSAGES.encode(await self._cancel(channel.peer, message)))
 
     async def _handle_offer(self, channel: Channel, offer: Offer) -> None:
         context = self._context
@@ -242,11 +241,9 @@ class TaskServer:
                 f"{context.directory.me.unique_name} runs another version, hivemesh {VERSION}; "
                 f"there: hivemesh machine update {requester.unique_name}"
             )
-            return _refusal(fresh, context.now_ms(), "refused", "version", detail)
+            return self._refuse(fresh, "version", detail)
         if any(attempt.key.attempt > key.attempt for attempt in context.store.attempts(key)):
-            return _refusal(
-                fresh, context.now_ms(), "refused", "superseded", "a newer attempt at this task arrived first"
-            )
+            return self._refuse(fresh, "superseded", "a newer attempt at this task arrived first")
         stale = _why_stale(body, context.now_ms(), context.started_ms)
         if stale is not None:
             return _refusal(fresh, context.now_ms(), *stale)
@@ -260,24 +257,26 @@ class TaskServer:
         if refused is None and context.env_values.get(key, body.spec.env) is None:
             refused = ENV_LOST, ENV_LOST_THERE
         if refused is not None:
-            return _refusal(fresh, context.now_ms(), "refused", *refused)
+            return self._refuse(fresh, *refused)
         with context.mirrors.arriving(context.mirror_of(fresh), context.extra_mirror_of(fresh)):
             return await self._receive_and_record(channel, fresh)
 
     async def _receive_and_record(self, channel: Channel, fresh: Task) -> TaskReport:
-        context, key = self._context, fresh.key
+        key = fresh.key
         try:
             await self._receive_tree(channel, fresh)
         except (Refused, PeerFault, OurFault) as fault:
             await self._queue.discard(key)
-            reason = fault.cause
-            return _refusal(fresh, context.now_ms(), "refused", reason, fault.message)
+            return self._refuse(fresh, fault.cause, fault.message)
         except BaseException:
             with trio.CancelScope(shield=True):
                 await self._queue.discard(key)
             raise
         async with self._recording:
             return await self._record(fresh)
+
+    def _refuse(self, task: Task, reason: str, detail: str) -> TaskReport:
+        return _refusal(task, self._context.now_ms(), "refused", reason, detail)
 
     def _apply_policy(self, fresh: Task) -> tuple[Verdict, tuple[str, str] | None]:
         """Check a task against the current settings and limits; return the policy's verdict, and the reason and text of
@@ -327,7 +326,7 @@ class TaskServer:
                 wait = unreadable(damaged)
                 refused = wait.reason, wait.detail
         await self._queue.discard(fresh.key)
-        return _refusal(fresh, context.now_ms(), "refused", *refused)
+        return self._refuse(fresh, *refused)
 
     def _reached_limit(self, fresh: Task, verdict: Verdict) -> tuple[str, str] | None:
         """Return the reason and text if a limit of this machine refuses a task of this requester; None otherwise."""
@@ -374,37 +373,25 @@ class TaskServer:
             if task.spec.tree is not None:
                 await receive_tree(self._context, channel, task, self.partial_packs)
 
-    async def _handle_cancel(self, channel: Channel, cancel: Cancel) -> None:
+    async def _cancel(self, peer: NodeId, cancel: Cancel) -> TaskReport:
         """Cancel a task permanently; if its offer has not arrived yet, it is refused when it does."""
         context = self._context
-        key = Key(WORKED, channel.peer, TaskId(cancel.task), cancel.attempt)
+        key = Key(WORKED, peer, TaskId(cancel.task), cancel.attempt)
         known = context.store.get(key)
         if known is not None and known.terminal is not None and context.settings.terminals == "off":
-            closed = _refusal(
-                _cancelled_early(key, context.me, 0),
-                context.now_ms(),
-                "refused",
-                "policy",
-                "terminals.allow is off there",
-            )
-            await channel.send(TASK_MESSAGES.encode(closed))
-            return
+            return self._refuse(_cancelled_early(key, context.me, 0), "policy", "terminals.allow is off there")
         if cancel.forget and known is not None and known.final and known.spec.kind == KIND_RUN:
             report = self._queue.report(known)
             # What another person ran here stays on record.
             if context.is_mine(key.requester):
                 await self._delete(known)
-            await channel.send(TASK_MESSAGES.encode(report))
-            return
+            return report
         if known is None:
             never = _cancelled_early(key, context.me, context.now_ms())
             denied = check_requester(context.settings, context.directory.me, context.directory.member(key.requester))
             if denied is not None:
                 # No task of that machine could start here, so the cancel need not be remembered.
-                await channel.send(
-                    TASK_MESSAGES.encode(_refusal(never, context.now_ms(), "refused", denied.reason, denied.detail))
-                )
-                return
+                return self._refuse(never, denied.reason, denied.detail)
             before_ms = context.now_ms() - NEVER_MS
             cancelled = apply_worker_event(never, CancelAsked(), context.now_ms()).task
             # The offer may be recorded at this moment; then the task is cancelled like any other, and its record is not
@@ -417,16 +404,15 @@ class TaskServer:
                         "too many tasks of this requester were cancelled before their offer arrived; try again later"
                     )
         step = await self._queue.advance(key, CancelAsked())
-        await channel.send(TASK_MESSAGES.encode(report_of(step.task)))
+        return report_of(step.task)
 
-    async def _handle_withdraw(self, channel: Channel, withdraw: Withdraw) -> None:
+    async def _withdraw(self, peer: NodeId, withdraw: Withdraw) -> TaskReport | TaskUnknown:
         """End a task only if it still waits, and report its state as recorded on disk."""
-        key = Key(WORKED, channel.peer, TaskId(withdraw.task), withdraw.attempt)
+        key = Key(WORKED, peer, TaskId(withdraw.task), withdraw.attempt)
         if self._context.store.get(key) is None:
-            await channel.send(TASK_MESSAGES.encode(TaskUnknown(withdraw.task, withdraw.attempt)))
-            return
+            return TaskUnknown(withdraw.task, withdraw.attempt)
         step = await self._queue.advance(key, WithdrawAsked())
-        await channel.send(TASK_MESSAGES.encode(self._queue.report(step.task)))
+        return self._queue.report(step.task)
 
     async def _send_states(self, channel: Channel) -> None:
         """Report the states of the tasks that a requester names. Its new channel of this kind ends the one before."""
@@ -560,4 +546,4 @@ def _why_stale(body: OfferBody, now_ms: int, started_ms: int) -> tuple[str, str,
 
 def _refusal(task: Task, now_ms: int, state: str, reason: str, detail: str) -> TaskReport:
     """Return the report for an offer that is not recorded."""
-    return report_of(with_end(task, state, now_ms, reason=reason, detail=truncate(detail, 400)))
+    return report_of(with_end(task, state, now_ms, reason=reason, detail=detail))

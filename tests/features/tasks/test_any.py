@@ -153,17 +153,18 @@ def test_a_waiting_task_moves_with_its_stored_files_and_variables_and_is_followe
 
 def test_a_task_that_has_started_is_not_withdrawn(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
     """The worker starts the task while the request to withdraw it is on its way."""
-    answered, handle = threading.Event(), TaskServer._handle_withdraw
+    answered, handle = threading.Event(), TaskServer._withdraw
     task, blocker = pool.waiting_task("--", "sleep", "300")
 
-    async def late(server, channel, withdraw):
+    async def late(server, peer, withdraw):
         live = partial(server._context.store.live, "worked")
         await server._queue.advance(live()[0].key, CancelAsked())
         await until_true(lambda: [one.text_id for one in live() if one.state in ("starting", "running")] == [task])
-        await handle(server, channel, withdraw)
+        report = await handle(server, peer, withdraw)
         answered.set()
+        return report
 
-    monkeypatch.setattr(TaskServer, "_handle_withdraw", late)
+    monkeypatch.setattr(TaskServer, "_withdraw", late)
     monkeypatch.setattr(mover, "ANSWER_S", 30)
     pool.laptop.ask("task", "cancel", blocker)
     assert answered.wait(30)

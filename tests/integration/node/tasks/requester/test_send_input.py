@@ -43,9 +43,9 @@ async def test_only_a_command_with_incomplete_input_is_cancelled_without_its_sen
             async def report(offset: int, over: bool) -> None:
                 reported.append((offset, over))
 
-            sender = asks.send_input.__self__  # type: ignore[attr-defined]
+            sender = asks.input_sender
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(asks.send_input, task.key, 0, receive, report)
+                nursery.start_soon(asks.input_sender.send, task.key, 0, receive, report)
                 await until(lambda: (11, complete) in reported and (tmp_path / "read").exists())
                 for later_s in (0, 2 * FAST.abandoned_s):
                     await sender.cancel_abandoned(trio.current_time() + later_s)
@@ -68,4 +68,4 @@ async def test_other_tasks_take_no_input(tmp_path: Path):
         async with laptop.up() as asks, mini.up():
             task = (await asks.start(RunRequest(mini.node, ["true"]))).task
             with pytest.raises(Usage):
-                await asks.send_input(task.key, 0, trio.sleep_forever, trio.sleep)  # type: ignore[arg-type]
+                await asks.input_sender.send(task.key, 0, trio.sleep_forever, trio.sleep)  # type: ignore[arg-type]

@@ -42,7 +42,7 @@ async def test_any_picks_the_least_busy_allowed_machine_and_explains_why_not_the
             busy = (await asks.start(RunRequest(tower.node, ["sleep", "300"]))).task
             await until(lambda: asks.task(busy.text_id).state == "running")
             phone.state = "gone"
-            choice = await asks.pick(None, None, [])
+            choice = await asks.placement.pick(None, None, [])
             assert choice.node == mini.node
             assert re.fullmatch(
                 r"mini: 0 of 2 slots taken, [0-9.]+ of [0-9]+ processors idle(, [0-9.]+ GB of memory free)?", choice.why
@@ -52,14 +52,14 @@ async def test_any_picks_the_least_busy_allowed_machine_and_explains_why_not_the
             )
             assert choice.others[0].startswith("tower (1 of 2 slots taken, ")
             assert "phone (not a worker)" in choice.others
-            approved = await asks.pick(None, None, [], by_agent=True)
+            approved = await asks.placement.pick(None, None, [], by_agent=True)
             assert "asks a person" in approved.why, "these machines have no sandbox"
             assert bens.node not in {b for a, b, purpose in fleet.network.opened if purpose == PURPOSE_CAPACITY.number}
             mini.state = "gone"
             fleet.network.cut(laptop.node, mini.node)
-            assert (await asks.pick(None, None, [])).node == tower.node
+            assert (await asks.placement.pick(None, None, [])).node == tower.node
             with pytest.raises(Refused) as refused:
-                await asks.pick(None, None, ["os=macos"])
+                await asks.placement.pick(None, None, ["os=macos"])
             assert refused.value.reason == "no_machine"
             assert "tower (runs linux)" in refused.value.message
             assert "mini (unreachable" in refused.value.message
@@ -94,7 +94,7 @@ async def test_invalid_requests_end_their_channel_and_excess_channels_are_closed
         monkeypatch.setattr(service, "PURPOSE_CAPACITY", replace(PURPOSE_CAPACITY, at_once=0))
         async with laptop.up() as asks, mini.up():
             with pytest.raises(Refused, match="busy"):
-                await asks.pick(None, None, [])
+                await asks.placement.pick(None, None, [])
 
 
 async def test_a_machine_that_does_not_answer_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -105,5 +105,5 @@ async def test_a_machine_that_does_not_answer_is_skipped(tmp_path: Path, monkeyp
         inbox = fleet.network.join(mini.node).incoming(PURPOSE_CAPACITY.numbers)
         async with laptop.up() as asks:
             with pytest.raises(Refused, match="did not answer in time"):
-                await asks.pick(None, None, [])
+                await asks.placement.pick(None, None, [])
         await inbox.aclose()
