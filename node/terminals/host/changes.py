@@ -107,7 +107,7 @@ async def check_fetched(context: TaskContext, task: Task) -> bool:
                 "then add --force"
             )
             raise Refused(
-                f"the tree of {task.terminal.name} has work that cannot be fetched: {note_of(head, ())}",
+                f"the tree of {task.terminal.name} has work that cannot be fetched: {note_of(head)}",
                 reason="uncommitted",
                 hint=hint,
             )

@@ -81,13 +81,15 @@ def state(task: replies.Task) -> str:
     return f"{word}, cancelling" if task.get("cancel_requested") and word in ("starting", "running") else word
 
 
-def cancel_text(task: replies.Task) -> str:
+def cancel_text(task: replies.Task | replies.KilledTerminal) -> str:
     """Say what a cancel has done so far; the text follows the task's id."""
     if task["state"] in FINAL:
         return f"is {task['state']}"
     if task.get("cancel_confirmed"):
         return f"is being cancelled; {task['name']} has confirmed it"
-    why = task["detail"] if task.get("reason") == "version" else "it gets the request as soon as it can be reached"
+    why = "it gets the request as soon as it can be reached"
+    if task.get("reason") == "version":
+        why = str(task.get("detail"))
     return f"is not cancelled yet: {task['name']} has not confirmed it; {why}"
 
 
