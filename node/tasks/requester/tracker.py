@@ -357,8 +357,7 @@ class TaskTracker:
     async def _track_until_final(self, key: Key) -> None:
         """Perform the next step of a task until it is final."""
         context = self._context
-        task = context.store.require(key)
-        async with self._open_log(task):
+        async with self._open_log(context.store.require(key)):
             pause_s = PAUSE_S_MIN
             while (task := context.store.get(key)) is not None and not task.final:
                 self._wake_events[key] = trio.Event()
