@@ -35,7 +35,7 @@ export function outcome(sent) {
 }
 
 /** The agent behind a row of "sessions" or "tasks". `refused` is the reason against a message, "" if there is none, null if it cannot get any. */
-export function recipient(kind, id, /** @type {Omit<Session, "asks">} */ row) {
+export function recipient(kind, id, /** @type {Session} */ row) {
   // Only a person's own words are typed: in quoted code, the agent would act on each @path.
   async function send(text, { ownWords = false, answers = null, afterTurn = false } = {}) {
     const more = kind === "tasks" ? { answers } : { as_text: !ownWords, after_turn: afterTurn, ...(isPaused(row) && { resume: true }) };

@@ -69,7 +69,7 @@ export function backgroundLine(/** @type {Session} */ row) {
 }
 
 /** The buttons of a session or task. */
-export function stopButtons(/** @type {Omit<Session, "asks">} */ row) {
+export function stopButtons(/** @type {Session} */ row) {
   const subject = row.task ? ["tasks", row.task] : ["sessions", row.session];
   // A machine that is away cannot report the pause, but its hold is known here.
   const isHeld = !row.task && row.stale && row.session && state.hold?.holds.some((hold) => hold.session === row.session);
