@@ -28,7 +28,7 @@ def cut(file: IO[bytes]) -> Iterator[bytes]:
         yield bytes(chunk.data)
 
 
-def piece_id(piece: bytes) -> bytes:
+def piece_id(piece: bytes | memoryview) -> bytes:
     """Return the id by which two machines compare a piece."""
     return hashlib.sha256(piece).digest()[:16]
 

@@ -22,6 +22,7 @@ import time
 import zipfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -199,7 +200,7 @@ def measure_disk(terminal: int, machines: Machines) -> None:
         print(f"  the {name} keeps {at_rest:.1f} times the file, and at most {most:.1f} at a run's end", flush=True)
 
 
-def measure_line() -> None:
+def measure_line(kinds: tuple[str, ...] = ("ignored", "tracked")) -> None:
     if reason := missing():
         print(f"line: not measured, {reason}")
         return
@@ -216,26 +217,34 @@ def measure_line() -> None:
             ratio = run.wall_s / rsync.wall_s
             print(f"  {what}: {run.wall_s:.2f} s, rsync with ssh {rsync.wall_s:.2f} s, ratio {ratio:.2f}", flush=True)
 
+        def track() -> None:
+            """Let git know the new files, or Enter would leave the large ones out."""
+            subprocess.run(["git", "add", "--intent-to-add", "."], cwd=tree, check=True)
+
         print("20 Mb/s and 100 ms, with 5,000 ignored files and a test of one second; wall time")
         show("an edit", *in_turn(terminal, tree, [ours, theirs], 3))
         (tree / "new").write_bytes(os.urandom(NEW_BYTES))
-        subprocess.run(["git", "add", "new"], cwd=tree, check=True)  # Or Enter would leave it out.
+        track()
         show("a new file of 24 MB", typed(terminal, tree, ours), typed(terminal, tree, theirs))
-        large = tree / "data/rows.csv"
-        # Both get each version once without a limit, since only what follows is measured.
-        ends.lab.change_line(bits_per_s=1e9, delay_s=0.0005)
-        for seed in (1, 2):
-            large.write_bytes(table(seed))
-            typed(terminal, tree, ours)
-        typed(terminal, tree, theirs)
-        ends.lab.change_line(bits_per_s=20e6, delay_s=0.050)
-        for what, change in (
-            ("a switch back to another 50 MB", lambda: large.write_bytes(table(1))),
-            ("a copy of them", lambda: shutil.copy(large, tree / "data/copy.csv")),
-            ("a new name for them", lambda: large.rename(tree / "data/renamed.csv")),
-        ):
-            change()
-            show(what, typed(terminal, tree, ours), typed(terminal, tree, theirs))
+        for kind in kinds:
+            folder, seeds = (tree / "data", (1, 2)) if kind == "ignored" else (tree, (3, 4))
+            large = folder / "rows.csv"
+            # Both get each version once without a limit, since only what follows is measured.
+            ends.lab.change_line(bits_per_s=1e9, delay_s=0.0005)
+            for seed in seeds:
+                large.write_bytes(table(seed))
+                track()
+                typed(terminal, tree, ours)
+            typed(terminal, tree, theirs)
+            ends.lab.change_line(bits_per_s=20e6, delay_s=0.050)
+            for what, change in (
+                ("a switch back to another 50 MB", partial(large.write_bytes, table(seeds[0]))),
+                ("a copy of them", partial(shutil.copy, large, folder / "copy.csv")),
+                ("a new name for them", partial(large.rename, folder / "renamed.csv")),
+            ):
+                change()
+                track()
+                show(f"{kind}, {what}", typed(terminal, tree, ours), typed(terminal, tree, theirs))
 
 
 def program(checkout: Path) -> list[str]:

@@ -1,5 +1,5 @@
 """The cost of reading and watching transcripts, in real nodes: ``python -m tests.bench.bench_scan [--files N] [--many
-N] [--learning [COMMIT]]``.
+N]``.
 
 The transcripts have 100 kB on average and are spread over 30 days. Their lines are those recorded from Claude Code
 2.1.357, with new ids and texts. ccusage is looked for in the folder that HIVEMESH_AGENTS names, else on PATH. Linux
@@ -15,12 +15,9 @@ import random
 import shutil
 import sqlite3
 import statistics
-import subprocess
-import sys
 import tempfile
 import time
 import uuid
-from collections import Counter
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -30,10 +27,7 @@ from tests.bench.bench_fleet import asked, cpu_s, pid_of
 from tests.fakes.transcripts import Claude, claude_usage, compact, stamp, write
 from tests.homes import CCUSAGE, RECORDED, ccusage_tokens
 from tests.process.nodes import ROOT, Network, Node, until
-from tests.released.installation import Installation, build
 
-ONLY_SCANS = "20d11b2"
-"""The last commit whose scan learned nothing but decisions."""
 DAY_MS = 86_400_000
 PROSE, CODE = (ROOT / "README.md").read_text(), Path(argparse.__file__).read_text()
 RECORDS = [json.loads(line) for line in max(RECORDED.glob("claude/projects/*/*.jsonl")).read_text().splitlines()]
@@ -45,26 +39,10 @@ OPENING = [
 """Kinds and sizes of the bookkeeping after the first prompt of the recorded session, without its two lines of over 30
 kB.
 """
-COMMANDS = (
-    "make test",
-    "make lint",
-    "pytest tests/test_{}.py",
-    "git status",
-    "git diff f{}.py",
-    "grep -rn 'name {}' . | head",
-    "git commit -am 'Fix {}'",
-)
-ERRORS = ("FAILED tests/test_a.py::test_{} - assert 1 == 2", "f.py:7: error: a type is missing [E{:03}]")
-APPROVED = {"entrypoint": "cli", "permissionDecision": {"decision": "accept", "source": "user_temporary"}}
 
 
-def transcript(
-    chance: random.Random, session: str, cwd: str, at_ms: int, *, bookkeeping: bool, eventful: bool = False
-) -> str:
-    """Make one transcript of 50 to 150 kB: a prompt, rounds of prose, a call and its result, and last words.
-
-    In an eventful one, commands differ, 8 % of them fail, and a person has approved 2 % of the calls.
-    """
+def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, bookkeeping: bool) -> str:
+    """Make one transcript of 50 to 150 kB: a prompt, rounds of prose, a call and its result, and last words."""
     lines: list[str] = []
 
     def text(source: str, size: int) -> str:
@@ -104,23 +82,13 @@ def transcript(
             if chance.random() < 0.25
             else ("Bash", {"command": "make test", "description": "Run the tests"})
         )
-        failed = eventful and tool == "Bash" and chance.random() < 0.08
-        if eventful and tool == "Bash":
-            given["command"] = chance.choice(COMMANDS[:3] if failed else COMMANDS).format(chance.randrange(1_000))
-            output += f"\n{chance.choice(ERRORS).format(chance.randrange(200))}" if failed else ""
-        answer = APPROVED if eventful and chance.random() < 0.02 else {}
         reply(
             "tool_use",
             {"type": "text", "text": text(PROSE, 150)},
             {"type": "tool_use", "id": call, "name": tool, "input": given},
         )
-        block = {"tool_use_id": call, "type": "tool_result", "content": output} | ({"is_error": True} if failed else {})
-        add(
-            "result",
-            message={"role": "user", "content": [block]},
-            toolUseResult={"stdout": output, "stderr": ""},
-            **answer,
-        )
+        block = {"tool_use_id": call, "type": "tool_result", "content": output}
+        add("result", message={"role": "user", "content": [block]}, toolUseResult={"stdout": output, "stderr": ""})
     reply("end_turn", {"type": "text", "text": text(PROSE, 800)})
     return "".join(lines)
 
@@ -197,41 +165,6 @@ def compare(node: Node, files: int, *, bookkeeping: bool) -> list[Path]:
     return paths
 
 
-def compare_learning(network: Network, folder: Path, files: int, commit: str) -> None:
-    """Compare learning with the scan of an earlier commit, on the same transcripts."""
-    old, new = network.node("earlier"), network.node("learns")
-    archive = subprocess.run(
-        ["git", "archive", "--prefix=source/", commit], cwd=ROOT, check=True, capture_output=True
-    ).stdout
-    subprocess.run(["tar", "x"], cwd=folder, input=archive, check=True)
-    subprocess.run(
-        [sys.executable, "-m", "hatchling", "build", "-t", "wheel"],
-        cwd=folder / "source",
-        check=True,
-        capture_output=True,
-    )
-    installation = Installation(folder / "installed", next(folder.glob("source/dist/*.whl")))
-    for node in (old, new):
-        installation.given_to(node)
-    paths = write_home(old.user / ".claude", files, bookkeeping=True, eventful=True)
-    (new.user / ".claude").symlink_to(old.user / ".claude")
-    print(f"{files} eventful transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB")
-    warm(paths)
-    scan_s, _ = first_scan(old, files)
-    old.end()
-    installation.install(build(folder))
-    for node, what in ((new, "first start"), (old, "upgrade")):
-        warm(paths)
-        begun_s = time.monotonic()
-        node.up().run("lesson", "add", timeout_s=600)
-        took_s = time.monotonic() - begun_s
-        lessons = dict(Counter(one["category"] for one in node.ask("lesson", "list")))
-        print(
-            f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {lessons}"
-        )
-        node.end()
-
-
 def watch(node: Node, empty: Node, seconds: float) -> None:
     """Measure the idle node, once it has stored and published what its scan taught."""
     scanned_s = cpu_s(pid_of(node))
@@ -284,18 +217,8 @@ def main(words: list[str] | None = None) -> None:
     parser.add_argument("--files", type=int, default=10_000)
     parser.add_argument("--many", type=int, default=0, help="instead, a home of so many small files, such as 300000")
     parser.add_argument("--seconds", type=float, default=120, help="time for which the idle node is measured")
-    parser.add_argument(
-        "--learning",
-        nargs="?",
-        const=ONLY_SCANS,
-        metavar="COMMIT",
-        help="instead, compare learning with that commit's scan",
-    )
     options = parser.parse_args(words)
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as folder, closing(Network(Path(folder))) as network:
-        if options.learning:
-            compare_learning(network, Path(folder), options.files, options.learning)
-            return
         node, dense, other = network.node("scans"), network.node("dense"), network.node("other").up()
         if options.many:
             write_many(node.user / ".claude", options.many)

@@ -61,6 +61,11 @@ def object_id(kind: str, content: bytes, *, sha256: bool) -> str:
     return hashlib.new("sha256" if sha256 else "sha1", data, usedforsecurity=False).hexdigest()
 
 
+def with_checksum(data: bytes, id_bytes: int) -> bytes:
+    """Append the hash with which an index or a pack ends."""
+    return data + hashlib.new("sha256" if id_bytes == 32 else "sha1", data, usedforsecurity=False).digest()
+
+
 def write_object(repository: Path, kind: str, content: bytes, *, sha256: bool) -> str:
     """Store a loose object in a repository that nothing else writes to, and return its id."""
     made = object_id(kind, content, sha256=sha256)
@@ -114,28 +119,28 @@ def update_alternates(repository: Path, before: Path, now: Path) -> None:
         )
 
 
-def copy_alternates(repository: Path, into: Path) -> None:
-    """Let a repository read from all alternates of another one."""
-    alternates = repository / "objects" / "info" / "alternates"
-    if alternates.exists():
-        with (into / "objects" / "info" / "alternates").open("ab") as file:
-            file.write(alternates.read_bytes())
-
-
 def copy_objects(repository: Path, into: Path) -> None:
-    """Hard-link the objects of one repository into another one, without those from alternates; objects never change.
+    """Hard-link the objects of one repository into another one, which also gets its alternates; objects never change.
 
     Raises:
         OSError: The disk failed, or the repository has no objects.
     """
     ignored = shutil.ignore_patterns("info")
     shutil.copytree(repository / "objects", into / "objects", copy_function=_link, dirs_exist_ok=True, ignore=ignored)
+    with suppress(FileNotFoundError):
+        for objects in read_alternates(repository / "objects"):
+            add_alternate(into, objects)
 
 
 def _link(source: str, target: str) -> None:
     """Hard-link an object; an existing file has the same content."""
     with suppress(FileExistsError):
         os.link(source, target)
+
+
+def list_loose(repository: Path) -> dict[str, Path]:
+    """Return the files of a repository's loose objects by their ids."""
+    return {file.parent.name + file.name: file for file in repository.glob("objects/??/[0-9a-f]*")}
 
 
 def link_large_objects(repository: Path, into: Path) -> dict[str, Path]:
@@ -149,13 +154,13 @@ def link_large_objects(repository: Path, into: Path) -> dict[str, Path]:
         The linked files by object id.
     """
     shared: dict[str, Path] = {}
-    for file in (repository / "objects").glob("[0-9a-f][0-9a-f]/*"):
+    for name, file in list_loose(repository).items():
         with suppress(OSError):
             if file.stat().st_size >= SHARED_BYTES_MIN:
-                target = into / "objects" / file.parent.name / file.name
+                target = into / file.relative_to(repository)
                 target.parent.mkdir(exist_ok=True)
                 os.link(file, target)
-                shared[file.parent.name + file.name] = target
+                shared[name] = target
     return shared
 
 

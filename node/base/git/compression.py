@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from node.base.git.bare import list_loose
 from node.base.pieces import LARGE_FILE_BYTES
 from node.base.system.files import open_plain
 
@@ -56,7 +57,7 @@ def find_uncompressed(top: Path, paths: Iterable[bytes]) -> set[bytes]:
 def has_mostly_incompressible(repository: Path) -> bool:
     """Check whether nearly all bytes of a snapshot's new objects are of files that do not shrink. It blocks."""
     all_bytes = stored_bytes = 0
-    for file in (repository / "objects").glob("[0-9a-f][0-9a-f]/*"):
+    for file in list_loose(repository).values():
         with suppress(OSError):
             found = file.stat()
             if found.st_nlink > 1:  # An earlier snapshot has it too.

@@ -5,7 +5,6 @@ Git records change times in nanoseconds, but usually compares only the seconds.
 
 from __future__ import annotations
 
-import hashlib
 import os
 import re
 import struct
@@ -15,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from node.base.git.bare import with_checksum
 from node.base.git.tree_check import BadTree, check_path
 
 SUBMODULE_MODE = 0o160000
@@ -65,7 +65,7 @@ def update_times(index: Path, states: Mapping[bytes, os.stat_result], *, id_byte
             times = (*divmod(state.st_ctime_ns, 1_000_000_000), *divmod(state.st_mtime_ns, 1_000_000_000))
             struct.pack_into(">IIII", data, at - start, *(field & _FIELD_MAX for field in times))
     index.unlink()  # Ext4 writes an overwritten file to disk at once.
-    index.write_bytes(data + hashlib.new("sha256" if id_bytes == 32 else "sha1", data, usedforsecurity=False).digest())
+    index.write_bytes(with_checksum(bytes(data), id_bytes))
 
 
 def mode_of(entry: bytes) -> int:
@@ -166,7 +166,7 @@ def changed_index(files: Sequence[bytes], changes: IndexChanges, *, id_bytes: in
             entries.append(_encode_entry(raw, path, one.stage, _EXTENDED_FLAGS[one.tag]))
     entries += files[done:]
     data = _HEADER.pack(b"DIRC", version, len(entries)) + b"".join(entries)
-    return data + hashlib.new("sha256" if id_bytes == 32 else "sha1", data, usedforsecurity=False).digest()
+    return with_checksum(data, id_bytes)
 
 
 def _encode_entry(raw: bytes, path: bytes, stage: int = 0, extended: bytes = b"") -> bytes:

@@ -24,7 +24,7 @@ import trio
 from mesh.base.crypto import content_id
 from mesh.base.errors import Refused
 from mesh.base.names import OwnerId, base32
-from node.base.git.bare import cut_history, make_bare
+from node.base.git.bare import cut_history, list_loose, make_bare
 from node.base.git.command import Git, GitFailed
 from node.base.git.compression import NO_COMPRESSION
 from node.base.git.tree_check import is_commit_id
@@ -124,7 +124,7 @@ class Mirror:
         return sorted(self.marks.iterdir(), key=lambda mark: mark.stat().st_mtime, reverse=True)
 
     def is_intact(self) -> bool:
-        """Check that no pack was lost, cut or added since the mirror had every object that its packs refer to."""
+        """Check that no file was lost, cut or added since the mirror had every object that its packs refer to."""
         try:
             return self._pack_states() == (self.folder / _PACKS).read_bytes()
         except OSError:
@@ -135,9 +135,9 @@ class Mirror:
         (self.folder / _PACKS).write_bytes(self._pack_states())
 
     def _pack_states(self) -> bytes:
-        with os.scandir(self.objects / "pack") as entries:
-            # Without their times, which git sets whenever a task stores an object that a pack has.
-            states = sorted((entry.name, entry.inode(), entry.stat().st_size) for entry in entries)
+        files = [*(self.objects / "pack").iterdir(), *list_loose(self.folder).values()]
+        # Without their times, which git sets whenever a task stores an object that is here.
+        states = sorted((file.name, file.stat().st_ino, file.stat().st_size) for file in files)
         return content_id(ascii(states).encode(), size=16)
 
     def store_pack(self, repo: Path, commit: str) -> None:
@@ -153,6 +153,8 @@ class Mirror:
             OSError: The disk failed; objects that were already moved do no harm.
         """
         packs, was_intact = repo / "objects" / "pack", self.is_intact()
+        for path in list_loose(repo).values():
+            os.renames(path, self.folder / path.relative_to(repo))
         # Move the index last: git ignores a pack without one.
         for path in sorted(packs.iterdir(), key=lambda path: path.suffix == ".idx"):
             if path.stat().st_size > SMALL_PACK_BYTES:
@@ -397,6 +399,8 @@ class Mirrors:
                     async with git.open(args, git_dir=folder, config={"pack.threads": "1"}, wrap=("nice",)):
                         pass
                 self._unswept.discard(folder)
+                for unreachable in list_loose(folder).values():
+                    unreachable.unlink()
                 Mirror(folder).mark_intact()
             except (GitFailed, Refused, OSError) as fault:
                 self._unswept.discard(folder)

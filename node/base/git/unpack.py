@@ -21,7 +21,7 @@ import trio
 
 from mesh.base.errors import Refused
 from node.base.git.bare import cut_history, make_bare, set_work_tree
-from node.base.git.command import Git, GitFailed, last_line, split_paths
+from node.base.git.command import Git, GitFailed, feed_all, last_line, split_paths
 from node.base.git.compression import NO_COMPRESSION
 from node.base.git.mirror import Mirror
 from node.base.git.parallel import run_both
@@ -36,7 +36,7 @@ from node.base.git.tree_check import (
     parse_tree_untrusted,
     refuse_clashes,
 )
-from node.base.messages.transfer import PACK_BYTES_MAX
+from node.base.messages.transfer import EDIT_HEADER, EDITED_BYTES_MAX, PACK_BYTES_MAX
 
 UNPACK_MEMORY_KIB_MAX = 2 << 20
 """Memory that git may use to check a received pack (Linux); with more, git fails and the tree is refused."""
@@ -199,6 +199,19 @@ async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes], config:
             async for chunk in chunks:
                 await process.stdin.send_all(chunk)
     return True
+
+
+async def unpack_edit(git: Git, repo: Path, pack: bytes) -> None:
+    """Store the one object of a thin pack from another machine, with strict checks and limits.
+
+    ``git index-pack`` would also copy the delta's base, and hash that four times. If this fails, the tree is
+    incomplete, and is refused for that.
+    """
+    if pack.startswith(EDIT_HEADER):
+        args, config = ["unpack-objects", "-q", "--strict"], TAKE_CONFIG | NO_COMPRESSION
+        with suppress(GitFailed):
+            async with git.open(args, git_dir=repo, config=config, wrap=_limits(EDITED_BYTES_MAX)) as process:
+                await feed_all(process, pack)
 
 
 async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit") -> TreeTotals:

@@ -11,6 +11,12 @@ PACK_CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a git pack sent in one message."""
 PACK_BYTES_MAX = 1 << 30
 """Bytes of a packed source tree; a larger one is refused before it is sent, and again by the worker."""
+EDITS_MAX = 8
+"""Edits of large files that come ahead of one pack; further ones are part of it."""
+EDITED_BYTES_MAX = PACK_BYTES_MAX // EDITS_MAX
+"""Size of such a file."""
+EDIT_HEADER = b"PACK\0\0\0\2\0\0\0\1"
+"""Start of a pack with one object."""
 KNOWN_COMMITS_MAX = 256
 """Commits that a worker lists as known, newest first; changes since older ones may be transferred again."""
 BOUNDARY_MAX = 100
@@ -25,14 +31,12 @@ class WantPack:
 
     Attributes:
         known: Commits that the worker has, with all their ancestors, newest first; only newer objects are needed.
-        understood: Unused.
         kept_bytes: Size of the start of a pack that the worker has kept from a broken transfer of this tree.
         kept_hash: SHA-256 of these bytes.
         of_extra_files: The request is for the commit of ``--with``; that for the tree follows.
     """
 
     known: Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(KNOWN_COMMITS_MAX)] = ()
-    understood: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(16)] = added_later(())
     kept_bytes: Annotated[int, Range(0, PACK_BYTES_MAX)] = added_later(0)
     kept_hash: Annotated[bytes, Size(0, 32)] = added_later(b"")
     of_extra_files: bool = added_later(False)
@@ -44,10 +48,12 @@ class PackChunk:
 
     Attributes:
         resumes: True in the first chunk if it follows the bytes that the worker has kept.
+        is_edit: It is no part, but a whole thin pack with one large file, which the following pack lacks.
     """
 
     data: Annotated[bytes, Size(1, PACK_CHUNK_BYTES_MAX)]
     resumes: bool = added_later(False)
+    is_edit: bool = added_later(False)
 
 
 REFS_MAX = 20

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.base.git.bare import copy_alternates, copy_objects
+from node.base.git.bare import copy_objects
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.empty_folders import find_ignored
 from node.base.git.repository import Repository, read_config
@@ -83,7 +83,6 @@ class TreeMerge:
             self._own_git, self._repository, fresh, yes=True, is_environment=self._environments.__contains__
         )
         copy_objects(fresh, self._back)
-        copy_alternates(fresh, self._back)
         await remove_parts(fresh.parent, (fresh.name,))
         return await self.tree_of(snapshot.commit)
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
 from node.base.agents.prompt_text import Author, prompt_for
-from node.base.git.bare import copy_alternates, copy_objects, cut_history, make_bare
+from node.base.git.bare import copy_objects, cut_history, make_bare
 from node.base.git.command import GitFailed
 from node.base.git.history import History
 from node.base.git.repository import find_repository
@@ -327,7 +327,6 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
         make_bare(folder / "sent", sha256=repository.sha256, alternates=[repository.objects])
         cut_history(folder / "sent", before.spec.boundary)
         copy_objects(sent_tree(context, before), folder / "sent")
-        copy_alternates(sent_tree(context, before), folder / "sent")
         copy_tree_refs(sent_tree(context, before), folder / "sent")
         await context.isolated_git.run(["cat-file", "-e", f"{tip or sent}^{{tree}}"], git_dir=folder / "sent")
     except GitFailed as failed:

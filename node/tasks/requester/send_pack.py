@@ -5,8 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -17,10 +16,10 @@ import trio
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Channel
 from mesh.base.recent import put_newest
-from node.base.git.bare import add_alternate, quoted, read_alternates
+from node.base.git.bare import add_alternate, read_alternates
 from node.base.git.command import Git, GitFailed, feed_all
 from node.base.git.compression import NO_COMPRESSION, has_mostly_incompressible
-from node.base.git.edits import list_edits, parent_of
+from node.base.git.edits import borrowing, list_edits, pack_large_edits, parent_of
 from node.base.git.history import estimate_pack, fits
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import explain
@@ -51,6 +50,7 @@ class _Pack:
     file: IO[bytes]
     commit: str
     known: frozenset[bytes]
+    edits: dict[bytes, bytes]
     written: trio.Event = field(default_factory=trio.Event)
 
 
@@ -118,20 +118,27 @@ class PackSender:
         known = want.known
         if bytes.fromhex(commit) in known:
             return
+        git = self._context.isolated_git
         earlier = {one: path for one, path in self._earlier.items() if one in known and path.exists()}
 
         async def write(pack: _Pack) -> None:
             if not pack.written.is_set():
-                await write_pack(self._context.isolated_git, sent, commit, pack.file.fileno(), known, earlier)
+                await write_pack(git, sent, commit, pack.file.fileno(), known, earlier, pack.edits)
                 pack.written.set()
 
         pack = self._packs.get(key)
         if pack is None or pack.commit != commit or not pack.written.is_set() or not pack.known.issubset(known):
+            edits = await pack_large_edits(git, sent, commit, earlier)
             self.release(key)
             file = tempfile.TemporaryFile(dir=sent)  # noqa: SIM115 - closed by release
-            pack = self._packs[key] = _Pack(file, commit, frozenset(known))
-        with self._watched(key):
+            pack = self._packs[key] = _Pack(file, commit, frozenset(known), edits)
+        for edit in pack.edits.values():
+            await channel.send(TASK_MESSAGES.encode(PackChunk(edit, is_edit=True)))
+        self._progress[key] = 0, 0
+        try:
             await run_both(partial(write, pack), partial(self._forward, channel, key, pack, want))
+        finally:
+            del self._progress[key]
 
     async def _forward(self, channel: Channel, key: Key, source: _Pack, want: WantPack) -> None:
         """Send a pack while git writes it, so that the worker checks its start meanwhile."""
@@ -150,14 +157,6 @@ class PackSender:
                 chunk = PackChunk(piece[at : at + PACK_CHUNK_BYTES_MAX], resumes=0 < skipped_bytes == sent_bytes + at)
                 await channel.send(TASK_MESSAGES.encode(chunk))
             sent_bytes += len(piece)
-
-    @contextmanager
-    def _watched(self, key: Key) -> Iterator[None]:
-        self._progress[key] = 0, 0
-        try:
-            yield
-        finally:
-            del self._progress[key]
 
     async def detach_tree(self, task: Task) -> None:
         """Keep every object of a waiting task's tree, since the user's repository may change or disappear meanwhile."""
@@ -200,7 +199,13 @@ def sent_tree(context: TaskContext, task: Task) -> Path:
 
 
 async def write_pack(
-    git: Git, sent: Path, commit: str, pack: int, known: Iterable[bytes] = (), earlier: Mapping[bytes, Path] = {}
+    git: Git,
+    sent: Path,
+    commit: str,
+    pack: int,
+    known: Iterable[bytes] = (),
+    earlier: Mapping[bytes, Path] = {},
+    apart: Collection[bytes] = (),
 ) -> None:
     """Write a pack with everything that a commit reaches and the receiver does not have.
 
@@ -211,14 +216,14 @@ async def write_pack(
         pack: Descriptor of an empty file.
         known: Commits that the receiver has; unknown ones are ignored.
         earlier: Those of them that are earlier snapshots, each with its repository; the oldest first.
+        apart: Files that the receiver gets in another way.
 
     Raises:
         Refused: Objects are missing, or the pack is larger than PACK_BYTES_MAX.
     """
     recent = _recent_on_same_parent(sent, commit, earlier)
     repos = [earlier[one] for one in recent or earlier]
-    borrowed = b":".join(quoted(repo / "objects") for repo in repos)
-    env = {"GIT_DIR": str(sent), "GIT_ALTERNATE_OBJECT_DIRECTORIES": os.fsdecode(borrowed)}
+    env = borrowing(sent, repos)
     config = {}
     # Git has one level for the whole pack. With such a snapshot there, only this one's own objects are sent.
     if len(recent) > 0 and await trio.to_thread.run_sync(has_mostly_incompressible, sent):
@@ -226,10 +231,10 @@ async def write_pack(
     try:
         common = recent or await _find_common(git, sent, env, known)
         try:
-            if recent and (edits := await list_edits(git, sent, commit, repos, recent[0].hex(), env)):
+            if recent and not apart and (edits := await list_edits(git, sent, commit, repos, recent[0].hex(), env)):
                 await _pack_objects(git, sent, env, [], edits, pack, config)
             else:
-                await _pack(git, sent, env, commit, common, pack, config, may_be_large=not recent)
+                await _pack(git, sent, env, commit, [*common, *apart], pack, config, may_be_large=not recent)
         except GitFailed:
             # If one of those commits is incomplete here, git fails before it writes.
             if not common or os.fstat(pack).st_size:

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused
+from mesh.base.errors import MeshError, Refused
 from node.base.git.command import GitFailed
-from node.base.git.unpack import FOLDER_MODE, TAKE_CONFIG
+from node.base.git.unpack import FOLDER_MODE, TAKE_CONFIG, count_tree
 from node.base.messages.tasks import has_setup, packed_commit
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
@@ -46,9 +46,7 @@ async def take_spare_tree(context: TaskContext, task: Task) -> None:
     taken = folder / SPARE
     try:
         (mirror.folder / SPARE).rename(taken)
-        # Up to version 0.4.0, the files of a spare were private.
-        has_usual_modes = (taken / "tree").stat().st_mode & 0o777 == FOLDER_MODE
-        if has_usual_modes and await _same_attributes(context, folder, str(task.spec.tree)):
+        if await _same_attributes(context, folder, str(task.spec.tree)):
             # Without its files, the index alone does no harm: git writes every file that is missing.
             (taken / "index").rename(folder / "repo" / "index")
             (taken / "tree").rename(folder / "tree")
@@ -99,7 +97,7 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
     with context.mirrors.keeping(mirror.folder):
         try:
             bytes_max = min(TREE_BYTES_MAX, context.free_bytes(mirror.folder) - 2 * DISK_FREE_BYTES_MIN)
-            if await _tree_bytes(context, mirror.folder, commit) > bytes_max:
+            if (await count_tree(context.isolated_git, mirror.folder, commit)).file_bytes > bytes_max:
                 return
             (fresh / "tree").mkdir()
             (fresh / "tree").chmod(FOLDER_MODE)
@@ -112,15 +110,8 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
             later_s = (fresh / "index").stat().st_mtime + 2
             os.utime(fresh / "index", (later_s, later_s))
             fresh.rename(mirror.folder / SPARE)
-        except (GitFailed, Refused, OSError) as fault:
+        except (MeshError, OSError) as fault:
             _log.info("no spare work tree was made in %s: %s", mirror.folder, fault)
         finally:
             with trio.CancelScope(shield=True):
                 await remove_parts(mirror.folder, (name,))
-
-
-async def _tree_bytes(context: TaskContext, repository: Path, commit: str) -> int:
-    """Return the total size of a commit's files."""
-    listed = await context.isolated_git.run(["ls-tree", "-r", "-l", "-z", commit], git_dir=repository)
-    sizes = (entry.partition(b"\t")[0].split()[-1] for entry in listed.split(b"\0") if entry)
-    return sum(int(size) for size in sizes if size.isdigit())

@@ -235,8 +235,6 @@ class KeptTree:
         """
         shutil.copy2(self.repository / "index", self.folder / "repo" / "index")
         changes = await self._changes()
-        if self.path.stat().st_mode & 0o777 != FOLDER_MODE:
-            altered = await run_sync(self._delete_private_files)
         added, deleted = ([path for path, kind in changes.items() if kind == one] for one in "AD")
         has_new_rules = _has_name([*changes, *altered], ".gitignore")
         may_delete = added or deleted or has_new_rules
@@ -262,13 +260,6 @@ class KeptTree:
         if deleted:
             files.outdate_outputs(self.path, deleted, {*sent, *self.in_place}, partial(self._drop, output))
 
-    def _delete_private_files(self) -> list[str]:
-        """Delete and list the sent files of a tree that version 0.4.0 or an older one wrote with private modes."""
-        sent = self.sent_files()
-        delete_paths(self.path, sent)
-        missing, _ = files.delete_altered(self.path, sent)  # It also resets the modes of the folders.
-        return missing
-
     async def delete_matches(self, patterns: Sequence[str], not_output: Iterable[str] = ()) -> None:
         """Delete the unsent files that match patterns from the top of the tree; output moves to DROPPED instead."""
         matches = await run_sync(lambda: list(find_matches(self.path, patterns, {*self.sent_files(), *self.in_place})))
@@ -293,7 +284,8 @@ class KeptTree:
         if len(written) > _FEW_FILES:
             await self.check_out()
             return
-        args = ["diff-files", "--name-only", "-z"]
+        # Git would read those again that were written in the second of the last index.
+        args = ["diff-files", "--name-only", "-z", "--", *(f":(exclude,literal){path}" for path in written)]
         env = {
             "GIT_DIR": str(self.repository),
             "GIT_WORK_TREE": str(self.path),
@@ -303,7 +295,7 @@ class KeptTree:
             partial(check_out, self.git, self.folder, self.commit, written),
             partial(self.git.run, args, cwd=self.path, env=env),
         )
-        if all(path in written for path in split_paths(differing)):
+        if not differing:
             if not written:  # Or git would read the files from the second of the last checkout again and again.
                 os.utime(self.folder / "repo" / "index")
             self._keep_index()
