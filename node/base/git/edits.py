@@ -128,8 +128,8 @@ async def pack_large_edits(git: Git, sent: Path, commit: str, earlier: Mapping[b
         for line in (await run(["diff-tree", "-r", "--diff-filter=M", last.hex(), commit])).decode().splitlines():
             old, new = line.split()[2:4]
             if new in large and len(packs) < EDITS_MAX:
-                contents = [await run(["cat-file", "blob", one]) for one in (old, new)]
-                if pack := await run_sync(pack_edit, bytes.fromhex(old), *contents):
+                before, after = [await run(["cat-file", "blob", one]) for one in (old, new)]
+                if pack := await run_sync(pack_edit, bytes.fromhex(old), before, after):
                     packs[bytes.fromhex(new)] = pack
     return packs
 
