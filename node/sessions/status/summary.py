@@ -519,7 +519,7 @@ def fleet_row(
         "overdue": body.overdue,
         "background": body.background,
         "stopping": body.is_stopping,
-        "asks": body.asks,
+        "has_question": body.asks,
         "opened": body.opened,
         "turn_goes_on": body.turn_goes_on,
         "guarded_again": body.guarded_again,
