@@ -4,6 +4,9 @@
 session elsewhere, ``checkouts`` knows the git state of their folders, and ``start`` opens them for screens. Start with
 ``service``.
 
+A terminal is a task without a slot or a time limit. It can give access to the whole account, so it has a right of its
+own. Each node has a private tmux server, which survives a stop of the node.
+
 The way of ``hivemesh terminal new mini --attach``:
 
 1. It is offered like a task (``new``), decided by a setting of its own, and started without a slot (``host.host``).

@@ -1,4 +1,4 @@
-"""Messages between machines of one owner for ``hive sync``."""
+"""Messages between machines of one owner for ``lesson sync``."""
 
 from __future__ import annotations
 

@@ -1,5 +1,13 @@
 """Claims: who may change which paths of a repository.
 
+A soft claim protects files in one work tree, and an exclusive claim in all clones, which are known by their first
+commit. An automatic claim ends some minutes after the last write, or with its process. Tasks and sandboxed terminals
+work on copies, and take no claims.
+
+A command counts as an edit if its line shows which file it writes. Other changes are found afterwards by their times,
+and are not undone, since a person's editor may have made them. Claims fail open while the node is down; only an expired
+exclusive claim still stops its former holder.
+
 The way of a soft claim:
 
 1. Before a call that writes in a work tree, the hook names the paths (``node.hooks.gate.claims``) and waits for the

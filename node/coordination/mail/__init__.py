@@ -1,5 +1,10 @@
 """Durable messages between the agent sessions of one owner, on any of their machines.
 
+Secrets are removed before a message is stored. Delivery is at least once: a message comes again if a crash kept it out
+of the transcript, or if its session dies before acknowledging it, three times at most. Unread mail follows a role that
+moves; if the old machine is unreachable, both sessions may see it. The sender's machine decides whose ``take``
+succeeds, and ignores the result of a taker whose time has run out.
+
 The way of ``hivemesh mail send``:
 
 1. The first message loads the code (``open``). The node checks and routes it (``service``, ``directory``), and commits

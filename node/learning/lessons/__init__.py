@@ -1,1 +1,1 @@
-"""The ``hive`` commands that list, teach, share, import and trust lessons."""
+"""The ``lesson`` commands that list, teach, share, import and trust lessons."""

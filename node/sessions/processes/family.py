@@ -1,4 +1,8 @@
-"""Ends processes together with all that they have started, and sees that they are gone."""
+"""Ends processes together with all that they have started, and sees that they are gone.
+
+Shells are suspended, and the others get SIGINT. Then all get SIGTERM, with which the shells continue to run their
+traps, and at last SIGKILL. A process is checked by its id and start time before each signal.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Words for the running agent of a step. The worker puts them where the agent's hook finds them at the next call."""
+"""Words for the running agent of a step. The worker puts them where the agent's hook finds them at the next call.
+
+The job sends the words until the worker has taken them. The hook denies the next call with them as its reason, and the
+task's report says how many arrived. The rest get a further turn, so a lost message or a restart only delays them.
+"""
 
 from __future__ import annotations
 

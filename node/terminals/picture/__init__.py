@@ -1,1 +1,4 @@
-"""Pictures of terminals: one on request, or a live one with the keys of its viewer."""
+"""Pictures of terminals: one on request, or a live one with the keys of its viewer.
+
+A viewer of pictures does not attach to tmux, so a slow one cannot block the program.
+"""

@@ -11,7 +11,7 @@ SUBJECTS = {"notifications": "screens-and-notices", "problems": "troubleshooting
 
 
 def list_pages() -> dict[str, Path]:
-    """Return the pages by name. A name that is taken gets its folder in front, as in ``internals/jobs``."""
+    """Return the pages by name. A name that is taken gets its folder in front, as in ``reference/lessons``."""
     found = {"pages": DOCS / "README.md"}
     for folder in FOLDERS:
         for path in sorted((DOCS / folder).glob("*.md")):
