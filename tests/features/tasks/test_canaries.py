@@ -200,9 +200,10 @@ def test_a_no_reaches_waiting_and_retried_tasks_and_follow_ups(person: Person, s
     with_file = person.sh(top, "true", "-d").out.strip()
     keep(person, top, "data/away")
     mini.up("--runs", "mine")
+    # The inbox comes first, since a task that somebody has waited for leaves it.
+    listed = until("the inbox has it", lambda: with_file[:12] in (out := str(laptop.ask("inbox"))) and out)
+    assert ("to start a new task" in listed, "task retry" in listed) == (True, False)
     assert "data/copy" in refusal(person, with_copy)
     assert "data/away" in refusal(person, with_file)
-    listed = until("the inbox has it", lambda: "to start a new task" in (out := str(laptop.ask("inbox"))) and out)
-    assert "task retry" not in listed
     laptop.run("wait", clean, timeout_s=30)
     assert not has_trace(mini, away)
