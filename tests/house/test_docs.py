@@ -193,7 +193,8 @@ def families() -> Iterator[type[MeshError]]:
 
 
 def test_every_kind_of_error_has_its_row_with_its_exit_code():
-    told = {cells[0].strip("`"): cells[-1] for cells in rows(sections(read("reference/json.md"))["Errors"])}
+    table = rows(sections(read("reference/json.md"))["Errors"])
+    told = {kind.strip("`"): cells[-1] for cells in table for kind in cells[0].split(", ")}
     found = {family.kind: outside(family.__new__(family)).exit_code for family in families()}
     assert found["usage"] == outside(Usage("")).exit_code == 2
     assert not sorted(set(found) - set(told)), "kinds of errors without a row in docs/reference/json.md"

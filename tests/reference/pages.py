@@ -11,7 +11,6 @@ import re
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
 from unittest import mock
 
 from mesh.base import known_secrets
@@ -22,8 +21,6 @@ from node.base.agents.slash_commands import COMMANDS as SLASH_COMMANDS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
 from node.base.config.settings import SETTINGS, setting_of
-from node.base.replies.action import Action
-from node.base.replies.schemas import REPLIES, objects_in, reply_schemas
 from node.cli.commands.help.texts import children
 from node.cli.tui import keys
 from node.hooks.gate import danger
@@ -32,19 +29,12 @@ from node.tasks.state.run_times import RunTimes
 from node.web.metrics.series import SERIES
 from node.web.openapi import openapi_document
 from node.web.service import Service
+from tests.reference.reply_fields import command_replies, replies
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs/reference"
 _SIZES = {"TiB": 1 << 40, "GiB": 1 << 30, "GB": 10**9, "MiB": 1 << 20, "MB": 10**6, "KiB": 1 << 10}
 _TIMES = {"days": 86_400, "h": 3_600, "min": 60}
-_REPLY_HEADINGS = {
-    "Session": "A session",
-    "Task": "A task",
-    "InboxItem": "An inbox item",
-    "Job": "A job",
-    "Peer": "A machine",
-    "Action": "An action",
-}
 
 
 def generated(name: str) -> str:
@@ -88,39 +78,6 @@ def commands() -> Iterator[str]:
     names = children("")
     yield table(("command", "sub-commands"), ((f"`{name}`", code(children(name))) for name in names if children(name)))
     yield paragraph(f"These have no sub-commands: {code(name for name in names if not children(name))}.")
-
-
-def replies() -> Iterator[str]:
-    schemas = reply_schemas()
-    for reply in (*REPLIES, Action):
-        yield f"### {_REPLY_HEADINGS[reply.__name__]}"
-        yield from _fields(schemas[reply.__name__])
-        for part in dict.fromkeys(objects_in(reply)):
-            if part not in (reply, Action):
-                yield f"#### {part.__name__}"
-                yield from _fields(schemas[part.__name__])
-
-
-def _fields(schema: dict[str, Any]) -> Iterator[str]:
-    yield paragraph(schema["description"])
-    rows = [
-        (f"`{name}`" if name in schema["required"] else f"`{name}?`", _type_name(field), field["description"])
-        for name, field in schema["properties"].items()
-    ]
-    yield table(("field", "type", "meaning"), rows)
-
-
-def _type_name(schema: dict[str, Any]) -> str:
-    if "anyOf" in schema:
-        return " or ".join(sorted(map(_type_name, schema["anyOf"]), key=lambda name: name == "null"))
-    if "$ref" in schema:
-        name = schema["$ref"].rpartition("/")[2]
-        return f"[{name}](#{_REPLY_HEADINGS.get(name, name).lower().replace(' ', '-')})"
-    if "enum" in schema and "type" not in schema:
-        return "string"
-    if schema["type"] == "array":
-        return f"{_type_name(schema['items'])}[]"
-    return schema["type"]
 
 
 def settings() -> Iterator[str]:
@@ -244,7 +201,7 @@ BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
     "commands.md": (commands,),
     "dangers.md": (dangers, danger_paths, danger_patterns),
     "http.md": (routes,),
-    "json.md": (replies,),
+    "json.md": (replies, command_replies),
     "keys.md": (list_keys, prefix_keys),
     "limits.md": (limits,),
     "metrics.md": (series,),
