@@ -176,9 +176,9 @@ def test_every_field_of_an_answer_is_told(heading: str, module: str, function: s
         if isinstance(key, ast.Constant) and isinstance(key.value, str)
     }
     assert keys
-    page = read("reference/json.md")
+    page = read("reference/json.md").partition("\n## Exit codes")[0]
     body = (dict(re.findall(r"(?m)^- `([^`]+)`(.*(?:\n  .*)*)", page)) | sections(page))[heading]
-    missing = sorted(key for key in keys if not re.search(rf"[`\"]{key}[`\"]", body))
+    missing = sorted(key for key in keys if not re.search(rf"[`\"]{key}\??[`\"]", body))
     assert not missing, f"{heading!r} in docs/reference/json.md lacks these fields"
 
 

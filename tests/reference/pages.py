@@ -135,8 +135,10 @@ def routes() -> Iterator[str]:
 
 
 def series() -> Iterator[str]:
-    rows = [(f"`{name}`", one.kind, code(one.labels)) for name, one in SERIES.items()]
-    yield table(("series", "type", "labels"), rows)
+    for kind in dict.fromkeys(one.kind for one in SERIES.values()):
+        lines = [f"- `{name}`: {code(one.labels)}" for name, one in SERIES.items() if one.kind == kind]
+        yield f"{kind.capitalize()}s, with their labels:"
+        yield "\n".join(line.removesuffix(": ") for line in lines)
 
 
 def _key_table(rows: Iterable[tuple[str, str]]) -> str:

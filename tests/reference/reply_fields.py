@@ -23,7 +23,7 @@ _HEADINGS = {
 }
 _SHARED = {kind.__name__ for reply in REPLIES for kind in objects_in(reply)}
 """The objects that have a heading. All others are listed below their field."""
-_FILLERS = set(["a", "id", "is", "its", "name", "number", "of", "s", "that", "the", "to", "was", "were", "when"])
+_FILLERS = {"a", "id", "is", "its", "machine", "name", "number", "of", "s", "that", "the", "to", "was", "when"}
 
 
 def replies() -> Iterator[str]:
