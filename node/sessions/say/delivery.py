@@ -194,6 +194,13 @@ class SayDelivery:
             return None
         return command_refusal(command, way)
 
+    def _refuse_behind_clear(self, key: Key) -> None:
+        """Raise Refused while a command waits that ends the session, and with it all that waits for the session."""
+        for entry in self.messages.waiting(key):
+            if meant_command(entry.message.text) in CLEARS and self.way(entry) in AS_USER:
+                hint = f"send this to the new session then, or first: hivemesh say drop {entry.message.id}"
+                raise Refused("this session is cleared when its turn ends", reason="ended", hint=hint)
+
     def _may_steer(self, entry: Entry) -> bool:
         """Tell whether a waiting message is a person's that can go into a running turn now."""
         message = entry.message
@@ -201,9 +208,7 @@ class SayDelivery:
             return False
         if self._status(message.key) not in _BUSY or self.delivery.is_paused(message.key):
             return False
-        waiting = self.messages.waiting(message.key)
-        # It passes the messages that wait for the turn's end, but what follows /clear is not for this conversation.
-        if meant_command(message.text) or any(meant_command(one.message.text) in CLEARS for one in waiting):
+        if meant_command(message.text):
             return False
         if sessions_of(message.agent).steers:
             return True
@@ -277,6 +282,8 @@ class SayDelivery:
             raise Refused("this session runs without hooks, so no message reaches it", reason="no_hooks", hint=hint)
         if refused := self._check_command(Entry(message)):
             raise refused
+        if sender is not None:
+            self._refuse_behind_clear(message.key)
         entry = await self.messages.add(message)
         is_undecided = self.way(entry) == NO_CONSENT and self.mods.consent() is None
         if is_undecided and self.ask_consent and self.delivery.has_hooks(agent):

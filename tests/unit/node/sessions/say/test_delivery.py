@@ -346,6 +346,18 @@ async def test_a_session_at_its_limit_is_not_cleared(machine: Machine):
     assert (await machine.delivery.at_stop(EVENT), entry.state) == (HookReply(), "dropped")
 
 
+async def test_no_message_waits_behind_a_clear_which_would_drop_it(machine: Machine):
+    machine.uses_mod = True
+    machine.say.use_typist(NO_TYPIST)
+    await machine.say.queue("claude", "s", "/clear", sender=bytes(16))  # A script's goes as text.
+    clear = await machine.say.queue("claude", "s", "/clear", **PERSON)
+    with pytest.raises(Refused, match="is cleared") as refused:
+        await machine.say.queue("claude", "s", "Now the next task", **PERSON)
+    assert refused.value.hint.endswith(f"say drop {clear.message.id}")
+    await machine.say.messages.drop(clear.message.id, "withdrawn")
+    assert (await machine.say.queue("claude", "s", "Go on", **PERSON)).state == "queued"
+
+
 async def test_a_phones_message_is_still_a_phones_after_a_restart(machine: Machine):
     await machine.say.queue("claude", "s", "Yes", sender=bytes(16), phone=wire.RELAYED_PHONE)
     machine.restart()
