@@ -377,7 +377,8 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
     columns = dict(zip(_COLUMN_NAMES, row, strict=True))
     key = Key(*map(columns.pop, ("side", "requester", "task", "attempt")))
     for name, (kind, bytes_max) in _ENCODED.items():
-        if encoded := columns.pop(name):
+        encoded = columns.pop(name)
+        if encoded or name == "spec":  # The others are empty where the task has their default.
             columns[name] = decode_untrusted(kind, encoded, bytes_max=bytes_max)
     columns["cancel_asked"] = bool(columns["cancel_asked"])
     columns["inode"] %= 1 << 64

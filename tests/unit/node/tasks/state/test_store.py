@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from mesh.base.codec import Malformed
 from mesh.base.db import Database
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId, base32
@@ -67,6 +68,13 @@ async def test_a_written_task_is_read_back(database: Database):
     assert store.get(dataclasses.replace(whole.key, attempt=2)) is None
     assert store.by_request(b"r" * 16) == further
     assert store.by_request(b"") is None
+
+
+async def test_a_task_without_its_spec_is_malformed(database: Database):
+    await TaskStore(database).put(task(1))
+    await database.write(lambda connection: connection.execute("UPDATE task SET spec = x''").fetchall())
+    with pytest.raises(Malformed):
+        TaskStore(database).get(task(1).key)
 
 
 async def test_queries_return_the_matching_tasks(database: Database):
