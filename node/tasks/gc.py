@@ -161,7 +161,7 @@ async def _release(context: TaskContext, task: Task, *, is_chosen: bool = False,
     folder, results = context.folder_of(task.key), Results(context)
     # The day is for `apply --undo` and a change of mind, when the task had expired before the decision.
     is_just_decided = context.now_ms() - results.decided_ms(task) < DAY_MS
-    if results.must_stay(task) or (not is_chosen and (is_just_decided or results.is_continued(task))):
+    if results.must_stay(task) or results.is_continued(task) or (is_just_decided and not is_chosen):
         return False
     if is_expired and task.result and task.result.artifacts:
         try:

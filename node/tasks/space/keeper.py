@@ -321,7 +321,9 @@ class SpaceKeeper:
 
     async def delete(self, items: Sequence[Item]) -> None:
         """Delete what a person has chosen; one that has come into use since stays."""
-        await self._carry_out([Deletion(item, CHOSEN) for item in items])
+        # A task stays as long as its follow-up.
+        newest_first = sorted(items, key=lambda item: item.at_ms, reverse=True)
+        await self._carry_out([Deletion(item, CHOSEN) for item in newest_first])
 
     async def _carry_out(self, plan: Sequence[Deletion]) -> None:
         context, stored = self._context, []

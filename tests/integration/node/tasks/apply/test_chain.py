@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import OurFault, Refused
-from node.base.messages.agents import AgentSpec
+from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.operations.call import Call
 from node.tasks.apply.work_tree import WorkTree
 from node.tasks.gc import delete_early
@@ -173,6 +173,17 @@ async def test_an_earlier_turn_stays_while_its_follow_up_does(tmp_path: Path):
         await delete_early(context, first)
         await context.store.put(second)
         assert (await apply(p, second))["tasks"] == [first.text_id, second.text_id]
+
+
+async def test_freeing_tasks_cuts_no_conversation_but_can_delete_a_whole_one(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        first, second, third = await converse(p, "echo 1 > one", "true", "echo 3 > three")
+        await p.asks.context.store.put(dataclasses.replace(third, agent=AgentReport(session="s")))
+        items = sorted(await p.asks.space.list_all(), key=lambda item: item.at_ms)
+        await p.asks.space.delete([item for item in items if item.kind == "tasks"])
+        assert (await show_change(p.asks, Call("diff", {}), third))["tasks"] == [first.text_id, third.text_id]
+        await p.asks.space.delete([item for item in items if item.id in (second.text_id, third.text_id)])
+        assert [p.asks.context.store.get(turn.key) for turn in (second, third)] == [None, None]
 
 
 async def test_markers_are_those_of_git_and_come_only_when_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
