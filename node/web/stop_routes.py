@@ -11,12 +11,16 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Literal
 
+import trio
+
 from mesh.base.errors import Refused, Usage
 from node.base import replies
 from node.limits.hold.stop import Ask, Outcome, Row, pause_session, resume_all, resume_session, stop_all, stop_task
 from node.web.route import Request, Route, no_consent, pass_on, post
 from node.web.tokens import CHOOSE
 
+FINISH_S = 120.0
+"""Seconds for which a stop goes on after its caller has left."""
 _WHO_RESUMES = "Needs `manage`, or `choose` for a phone's own."
 
 
@@ -91,9 +95,12 @@ async def _resume_all(request: Request) -> Outcome:
 
 
 async def _reported(work: Callable[[Request], Awaitable[Outcome]], request: Request) -> object:
-    outcome = await work(request)
-    stopped = [one.json() for one in outcome.stopped]
-    return {"stopped": stopped, "lines": outcome.lines(), "warnings": outcome.warnings}
+    with trio.move_on_after(FINISH_S, shield=True):
+        outcome = await work(request)
+        stopped = [one.json() for one in outcome.stopped]
+        return {"stopped": stopped, "lines": outcome.lines(), "warnings": outcome.warnings}
+    hint = "see what still runs, and repeat it"
+    raise Refused(f"this was not done within {FINISH_S:.0f} s", reason="limit", hint=hint)
 
 
 def stop_routes() -> list[Route]:
