@@ -244,7 +244,7 @@ class Tasks:
             "artifacts_in": str(artifacts) if found else None,
             "artifacts_until": rfc3339(expires_ms) if found else None,
             "hint": None,
-            "cancel_confirmed": task.cancel_asked and (not ours or self.tracker.has_confirmed_cancel(task)),
+            "cancel_confirmed": self.tracker.has_confirmed_cancel(task) if ours else task.cancel_asked,
             **self._cancelled_there(task),
             **self._moved_from(task),
             "applied_in": self.results.applied_in(changed),

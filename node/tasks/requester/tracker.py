@@ -49,7 +49,7 @@ from node.base.peers.on_demand import LOOK_S, is_reachable
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.base.supervisor import contained
 from node.base.system.files import opened_folder
-from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.free_space import DISK_FREE_BYTES_MIN, RESERVE_BYTES
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.declined_files import check_files
@@ -84,6 +84,8 @@ OFFER_BYTES_MAX = 58 * 1024
 """Upper bound for a stored offer; the stored bytes of a longer one are not decoded."""
 CANCEL_WAIT_S = 5.0
 """Time `cancel` waits for the worker before it returns. The cancellation is still delivered after that."""
+RECORD_WAIT_S = 2.0
+"""Time `cancel` waits for room on a full disk, once the worker has stored the cancellation."""
 PAUSE_S_MIN = 0.05
 """First pause before an unreachable worker is tried again; each further pause is twice as long."""
 TREE_SENDS_MAX = 2
@@ -188,8 +190,8 @@ class TaskTracker:
         return 0.0 if key in self._open_channels else self._last_seen.unreachable_s(key, self._context.clock().steady_s)
 
     def has_confirmed_cancel(self, task: Task) -> bool:
-        """Tell whether the worker of a cancelled task is known to have got that request."""
-        return task.key in self._confirmed_cancels or (task.final and task.state != "lost")
+        """Tell whether the worker of a task is known to have got a request to cancel it."""
+        return task.key in self._confirmed_cancels or (task.cancel_asked and task.final and task.state != "lost")
 
     def install_end(self, key: Key) -> int:
         """Return the offset up to which a task's stored output is known to be that of automatic installs."""
@@ -227,8 +229,12 @@ class TaskTracker:
 
         If cancelled: the cancellation may or may not be recorded.
         """
-        step = await self._context.advance_requested(key, CancelAsked(refusal))
+        is_stored_there = await self._cancel_ahead_of_record(key)
+        with trio.move_on_after(RECORD_WAIT_S if is_stored_there else math.inf) as recording:
+            step = await self._context.advance_requested(key, CancelAsked(refusal))
         self.wake(key)
+        if recording.cancelled_caught:
+            return
         if step.task.has_moved:
             await self.cancel(key.next_attempt, refusal)
         elif Action.SEND_CANCEL in step.actions:
@@ -240,6 +246,21 @@ class TaskTracker:
             # The next step repeats the cancel, and the present one may last as long as the task.
             if key not in self._confirmed_cancels and key in self._steps:
                 self._steps[key].cancel()
+
+    async def _cancel_ahead_of_record(self, key: Key) -> bool:
+        """Tell the worker first if the disk is full, since the record waits for room; returns whether it confirmed."""
+        context = self._context
+        task = context.store.require(key)
+        is_full = key in context.without_room or context.free_bytes(context.folder) < RESERVE_BYTES
+        # A task that no worker has yet could still go to another.
+        if not is_full or task.final or task.state in ("queued", "offered"):
+            return False
+        request = TASK_MESSAGES.encode(Cancel(key.task, key.attempt))
+        with trio.move_on_after(CANCEL_WAIT_S), suppress(Unreachable, PeerFault):
+            async with open_channel(context.channels, task.worker, PURPOSE_CANCEL, request) as channel:
+                if isinstance(await receive_message(channel), TaskReport) and key in self._steps:
+                    self._confirmed_cancels.add(key)
+        return key in self._confirmed_cancels
 
     async def refuse_if_declined(self, task: Task) -> bool:
         """End a task that has not started, if a no covers one of its files; returns whether it does."""

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import errno
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
+import trio
 
+from mesh.base.db import StorageFull
 from mesh.base.errors import Unreachable
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_STATES
 from node.tasks.executor.output_log import LogWriter
@@ -102,3 +105,16 @@ async def test_a_full_disk_delays_a_task_and_loses_nothing(tmp_path: Path, monke
         assert await output(two.asks, task.key) == (b"said\n", b"", [])
         over = two.asks.json(two.asks.task(task.text_id))
         assert (over["state"], over["reason"], over["result"]["insertions"]) == ("done", None, 1)
+
+
+async def test_a_cancel_reaches_the_worker_while_it_cannot_be_recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(tracker, "RECORD_WAIT_S", 0.1)
+    async with pair(tmp_path) as two:
+        await reaches(two, task := await two.start("sleep", "300"), state="running")
+        with monkeypatch.context() as patch, trio.fail_after(30):
+            patch.setattr(two.asks.context.store, "put", AsyncMock(side_effect=StorageFull("the disk is full")))
+            two.laptop.free_bytes = 0
+            assert two.asks.json(await two.asks.cancel(task.key))["cancel_confirmed"]
+            await until(lambda: two.there(task).state == "cancelled")
+            two.laptop.free_bytes = 10**12
+        await reaches(two, task, state="cancelled")
