@@ -56,7 +56,8 @@ def test_clean_builds_leave_one_copy_which_only_a_permitted_person_frees(fleet: 
     rows = stored(laptop, "mini", "built")
     assert (rows["output"]["count"], rows["output"]["bytes"] // 10**6, "repositories" in rows) == (1, 2, True)
     [figures] = mini.ask("self", "disk", "mini")["machines"]
-    assert figures["used_bytes"] == pytest.approx(int(shell(mini.home, "du -sB1").split()[0]), rel=0.1)
+    used_bytes = int(shell(mini.home, "du -sB1 --exclude=reserve").split()[0])  # The reserve is room kept free.
+    assert figures["used_bytes"] == pytest.approx(used_bytes, rel=0.1)
     assert "saved from workspaces" in laptop.run("self", "disk").out
     is_disk_short = figures["limit_bytes"] < figures["budget_bytes"]  # That depends on the machine of the test.
     assert ("that the disk has room for" if is_disk_short else "of a budget of") in mini.run("status").out
