@@ -3,6 +3,10 @@
 Marks travel in sealed pages under numbered record keys, so other people learn nothing from them. Every machine repeats
 the forgettings that it has heard of, so they outlive the machine on which they were made. An acceptance is only
 published by its own machine. So is its trust in people, which only that machine reads, after a restore.
+
+- ``f0`` to ``f95`` forget lessons. The highest ``generation`` wins, and an odd one means forgotten.
+- ``a0`` to ``a95`` accept lessons. Each machine's newest entry wins, and an empty hash withdraws the acceptance.
+- ``t0`` to ``t7`` trust people. The newest entry wins.
 """
 
 from __future__ import annotations

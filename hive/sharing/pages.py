@@ -2,6 +2,17 @@
 
 All are records of the lesson kind with the outer form of a sealed body, so every version stores and forwards them. A
 record's key says nothing about its content, and the keys are reused, so that tombstones cannot fill the kind's quota.
+
+A page is ``[up to 16 encoded units, padding]``. An *audience* is a set of other people who may read it; its key K
+changes with the set of their machines. A record's key is three letters and a page number:
+
+- ``own``: a page, sealed with the group key;
+- ``for``: the id of K, and a page that is encrypted with K and bound to the author;
+- ``key``: for each machine of an audience, the id of K, and K encrypted for that machine;
+- ``who``: for each person of an audience, K and the person's id, sealed with the group key;
+- ``end``: retractions, each a hash, keyed with K, of a page's record id, a person and a lesson's topic key.
+
+A record under a lesson's topic key holds that one lesson. Such records are only read.
 """
 
 from __future__ import annotations

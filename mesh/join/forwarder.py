@@ -2,6 +2,14 @@
 
 The forwarder learns only an invite's id, which J1 carries in the clear. Without the seed it can neither read the
 messages nor join.
+
+1. The issuer sends each forwarder the ids of the unexpired invites that name this forwarder (``ForwardInvites``,
+   purpose 40). The forwarder agrees by closing the channel without an error; otherwise the invite omits it. The
+   forwarder keeps the ids only in memory, so the issuer resends them when the forwarder restarts.
+2. When a J1 names one of those invites, the forwarder opens a channel of purpose 41 to the issuer, with J1 as the
+   request. It then copies J2 to J6 in turn. Until J2, the connection counts as unauthenticated.
+3. J6 names the forwarder and contains its certificate. The new machine stores the address as the forwarder's, and opens
+   its first link there.
 """
 
 from __future__ import annotations

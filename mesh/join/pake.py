@@ -13,6 +13,11 @@ Each guess at the password needs a run of the exchange that the other side notic
 searched offline. The result is an ordinary invite link, used like any other: its issuer, the new machine's owner and
 its roles are signed in the link, not in the code.
 
+With T = H(C1, C2), C3 is ``derive(K, "code joiner proof", T)``, and C4 is sealed under ``derive(K, "code link", T)``.
+SPAKE2 runs over Ed25519 with the identities ``hivemesh joiner`` and ``hivemesh issuer``. The slot 65535 stands for a
+code with an address. The issuer may answer ``HC-none`` or ``HC-slow`` in place of C2, and ``HC-wrong`` or ``HC-burned``
+in place of C4.
+
 Source: RFC 9382 (SPAKE2), implemented by the ``spake2`` package; docs/internals/decisions/0013-codes.md.
 """
 

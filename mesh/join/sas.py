@@ -16,6 +16,14 @@ each run must be started by a user. The digits do not cover the introductions, w
 attacker could vary them to search for matching digits. They are encrypted with the key that the digits confirm,
 which authenticates them as well.
 
+With T = H(P1, P2, e_S), the secret and the sealing are those of a join, without a seed. A side's digits are the first
+16 bytes of ``derive(secret, "pair digits starter" or "pair digits answerer", T)``, modulo 10^6.
+
+A machine is *able* if it may admit machines. It is *alone* if it has no peer and no unfinished task. The issuer is the
+side that is able while the other side is alone. If both sides qualify, the older mesh issues the invite; in a tie, the
+smaller mesh id does. The invite admits one machine of the issuer's owner, as member, worker and relay. The joining
+machine rejects an invite that contradicts what the issuer said about itself in P3 or P4.
+
 Source: docs/internals/decisions/0020-pair.md.
 """
 

@@ -5,6 +5,14 @@ key exchange (``mesh.join.pake``) with very few attempts. The short form contain
 which the joining machine searches for on the local network; the long form contains the issuer's IPv4 address and port.
 Both end with a checksum, so that a typo is found before anything is sent.
 
+The short form is ``slot 10 | password 25 | check``, and the long one ``IPv4 address 32 | port 16 | password 27 |
+check``, in bits. They are written in Crockford's base32 or in words of BIP 39. The password of the key exchange is the
+whole number without its check, as 10 bytes. For words, the check is the first 9 or 13 bits of that password's
+BLAKE2b-32.
+
+For characters, the check is a sum over GF(32), modulo x^5 + x^2 + 1. The last symbol is multiplied by x, the one before
+it by x^2, and so on. This detects one wrong character or two swapped ones.
+
 Source: docs/internals/decisions/0013-codes.md.
 """
 

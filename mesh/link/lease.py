@@ -3,6 +3,9 @@
 After a gap, the kernel still delivers requests that their sender has long reported as failed. They must not take
 effect. A machine reports no failure until SILENT_S after the last payload that it received. So the answer to a PING
 proves that it has reported none until SILENT_S after that PING was sent. What arrives later waits for a new proof.
+
+Once a machine has sent a KEEP, it therefore passes on the messages of channels only within SILENT_S of sending a PING
+that was answered. Later ones are dropped at a SUSPEND.
 """
 
 from __future__ import annotations

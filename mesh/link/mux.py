@@ -12,6 +12,12 @@ Frames are sent in this order: those without credit, the control stream, the gos
 While a lower class waits, it gets one byte in eight, so that none is blocked for ever. Everything received is checked;
 any violation raises PeerFault and ends the link.
 
+Each side may at first send 256 KiB on a stream, 1 MiB on a bulk channel. A DATA frame costs its body and 64 bytes;
+CREDIT returns what the receiving application has consumed. Each side may have 128 channels open, and the windows of all
+channels of a link may total 32 MiB. The last 8 MiB are reserved: they go only to the first two channels of each
+purpose, and to no bulk channel. So tasks and terminals leave room for a cancel or an answer. On a long line, the
+receiver grows the windows of bulk channels by further credit, up to 16 MiB a link.
+
 Source: docs/internals/protocol.md, section 4.
 """
 

@@ -2,6 +2,8 @@
 
 A trial is a handshake that is completed only if its answer comes clearly sooner than on the present link. Otherwise
 the peer never gets a link, so a trial cannot make the path flap.
+
+The answer must take at most 0.7 of the present round trip, and at least 10 ms less than that round trip.
 """
 
 from __future__ import annotations

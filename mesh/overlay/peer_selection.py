@@ -7,6 +7,9 @@ command, or let a new machine learn about others, and are closed when idle.
 
 All functions are pure; randomness comes in as one number that is drawn at the node's start.
 
+A temporary link is closed with the reason ``full; others have room:`` and up to four node ids, which the dialler tries
+next. A link stays if it is in use, leads to a neighbour on the ring, or is the peer's only one.
+
 Source: random graphs of degree three and more stay connected and short (Voulgaris, "CYCLON", 2005; HyParView, 2007).
 """
 

@@ -7,6 +7,8 @@ forwards it only over a direct link. So a circuit never runs inside another one,
 HOPS_MAX times. A relay limits circuits, requests and bytes, in total and per neighbour, whatever a neighbour
 claims about the machines behind it. Only the bytes of the person whom it serves are not limited.
 
+On battery a member relays only with ``relay_on_battery``, because relaying keeps the radio awake.
+
 Source: decisions/0014; docs/internals/protocol.md, section 9.
 """
 

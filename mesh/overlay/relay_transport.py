@@ -2,6 +2,8 @@
 
 Messages are split into pieces and sent over a channel of the link to the first relay. Relays see only the size and time
 of the pieces, since the inner link is encrypted end to end. Source: docs/internals/protocol.md, section 9.
+
+A piece has at most 61439 bytes, after one byte that is 1 if more pieces follow, and 0 for the last.
 """
 
 from __future__ import annotations

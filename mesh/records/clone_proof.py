@@ -13,6 +13,9 @@ and the order in which statements arrive does not matter:
 
 Two such statements are a proof (record kind 8) that everybody can check, whoever sends it, and
 nobody can make without the key.
+
+A boot id is the start time in milliseconds (6 bytes) and 2 random bytes. The counter of a handshake has the seconds
+since the start in its upper bits, and the number of the handshake in the lower 32.
 """
 
 from __future__ import annotations

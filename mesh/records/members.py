@@ -2,6 +2,14 @@
 
 A certificate states which machine this is and who owns it, never what the machine may run elsewhere. The longest chain
 is root -> admin -> machine, and is checked in one place (:meth:`Members.check_untrusted`).
+
+An owner's signature is valid in two cases:
+
+- The root key, or an admin machine of the same owner, has certified the machine's current key or an earlier one.
+- The machine is its owner's only machine.
+
+A machine without a valid owner's signature stays in the mesh, with an owner id that no other machine can have. If two
+certificates disagree about a machine's owner, the machine keeps its links and belongs to nobody.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 The root key appoints and expels admins. No machine stores it: a person enters the 24 words on any member, which signs
 records into a file. Any member can apply that file, even one without a link to another machine.
+
+The words are those of BIP 39. A file has the line ``hivemesh root 1``, then base64 of ``[mesh id, records]``.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ otherwise it is stale. So nobody can make a machine stale while a reachable mach
 of a link lasts at most 2.5 periods. A machine that slept or lagged, or has no recent presence from more than half of
 its neighbours, does not trust its own view: until that is over, it keeps live machines live.
 
+``links`` has 4 bytes for each link: ``H(peer's node id; 4 bytes, "hivemesh-links") xor H(author's node id; 4 bytes,
+"hivemesh-salts")``. The two ids are hashed separately, so that a reader can find the peer without hashing every pair of
+machines.
+
 Source: decisions/0004; SWIM (Das, 2002) for what is avoided here: third parties that declare a machine dead.
 """
 

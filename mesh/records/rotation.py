@@ -5,6 +5,10 @@ admin *approves* it with a certificate for the new key with the same lineage; fr
 The *end* (a rotation record) is signed by a machine that has that certificate, with both keys: somebody who stole
 the old key cannot sign for the new one. It names the last version that the old key used and, for an admin, the
 issued certificates that stay valid.
+
+Both records have the new node id as their key. In a succession the new key signs ``old key | new key``, and in a
+rotation ``old key | new key | until as 8 bytes | hashes``. Later records of the old key are rejected, except final
+kinds, certificates and epochs.
 """
 
 from __future__ import annotations

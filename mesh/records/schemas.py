@@ -3,6 +3,10 @@
 Kinds that belong to ``node``, ``hive`` and ``query`` use one of two envelopes, so that the mesh can
 check rights without knowing the content: *sealed* (only the owner's machines can read it) and *about*
 (names the machine it concerns).
+
+The record key of a certificate is the certified node id, and that of an expulsion the expelled machine id. An expulsion
+lists the hashes of the certificates that the machine issued and that stay valid. The key of an epoch is the first 16
+bytes of its commitment.
 """
 
 from __future__ import annotations

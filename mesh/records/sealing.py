@@ -5,6 +5,14 @@ owner's own. A body for one machine is encrypted with a key that its author and 
 A worker that may not read gets the worker key in its place, which follows from the first group key and opens only holds
 and quotas. Everybody else sees only that a record exists. A body copied into another author's record cannot be
 decrypted.
+
+A body for one machine has the key number 0 and no associated data. Its key is ``derive(X25519 of both machines' keys,
+"addressed body", author, reader)``, and its record key ends with the reader's node id.
+
+The *stand-in* for group key 0 is 24 bytes and the text ``stand-in``. The bytes are derived from the first group key,
+with the label ``worker key`` for a worker and ``relay key`` otherwise. Members and viewers derive it too, and seal
+copies of holds, rules and quota with it, under record keys with a ``w``. A machine that becomes a member asks for the
+first group key by the commitment of its stand-in.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ The hash is kept per bucket (the first byte of the id), so that opening a link c
 is: triggers count the changes of each bucket, and only changed buckets are read again. It hashes the list of all ids
 and is not a sum, so nobody can construct two different stores with equal hashes. Which records are offered also depends
 on the time: not those about to expire, and not those whose version is too far ahead of this machine's clock.
+
+For each bucket, its byte and ``B(its ids, ascending)`` are written, and the content is ``B`` of all that. The digest on
+a link is ``H(content; 16 bytes, keyed salt, "hivemesh-lanes")``.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Such a member connects to this machine's old address with the network key of the former mesh. This machine no longer has
 the key it used there, so it only answers with the record, which the member stores and passes on.
+
+For 90 days it recognises a first message that was made with one of its eight newest network keys. It answers with the
+404 and the header ``Hivemesh-Left``: ``AEAD(derive(network key, "leaving notice", M1), record)`` in base64url without
+padding.
 """
 
 from __future__ import annotations

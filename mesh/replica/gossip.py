@@ -2,6 +2,9 @@
 work.
 
 All classes are pure. A node has one of each, shared by its links; a link is represented by any hashable object.
+
+Control records, and records of up to 512 bytes, are sent in full. Machines that have their own link to a record's
+source are skipped, except for control records. A named record is requested on one link, and after a second on the next.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Members pass both on only over authenticated links. A machine accepts only keys that a signed commitment names: by an
 admin for a network key, by one of the owner's machines for a group key.
+
+The owner's first group key has the number 0. Any other has the number 1 + (the first four bytes of its commitment
+modulo 65535). Consecutive numbers would collide when two machines create a key at the same time.
 """
 
 from __future__ import annotations

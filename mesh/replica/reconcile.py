@@ -12,6 +12,11 @@ division into ranges, and neither side can choose the salt.
 A record that this store refused counts as present when it is compared with the peer that offered it; else the peer
 would send it again every minute.
 
+A range's first (version, id) pair is its inclusive start, and the end is exclusive; a whole category extends from
+version 0 to version 2^63, both with an empty id. The id in a bound is the shortest prefix that separates two records,
+and empty if their versions differ. The fingerprint of a range is ``H(sum, count u32; 12 bytes)``, where ``sum`` adds
+the BLAKE2b-128 hashes of its ids, keyed with the salt, modulo 2^128, as 16 bytes.
+
 Source: A. Meyer, "Range-Based Set Reconciliation", 2023; docs/internals/decisions/0016.
 """
 

@@ -3,6 +3,9 @@
 Each step is durable before the next begins. Until :meth:`KeyRotation.take_over` has written, the old key is the
 machine's; afterwards the new one is. So after a crash at any point exactly one of them is valid. The rules are in
 ``mesh.records.rotation`` and ``mesh.records.members``.
+
+If the root key certified the new key, the machine sends the succession and the certificate to another machine
+(``Successor``). It publishes the rotation only after ``Acknowledged``, unless it is the mesh's only machine.
 """
 
 from __future__ import annotations

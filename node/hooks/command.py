@@ -1,4 +1,7 @@
-"""The command lines by which agents start the hook and ``hivemesh``."""
+"""The command lines by which agents start the hook and ``hivemesh``.
+
+The fallback of a hook exits with 0: Python exits with 2 if its script is gone, which agents read as "block".
+"""
 
 from __future__ import annotations
 

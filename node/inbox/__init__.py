@@ -4,4 +4,7 @@ It imports ``sessions`` and below. Start with ``service``, which opens it, and `
 all machines and hands each answer to the source that asked. Two sources live in ``sources``: the prompts of sessions
 and the node's own questions; ``items`` builds and holds their items. ``node.tasks`` adds the other two. ``notices``
 sends notifications.
+
+A prompt outlasts a restart of the node, because its hook connects again (``node.hooks.reconnect``). A call that was
+denied until a person allows it has no waiting hook, and is kept in a file (``node.hooks.kept_requests``).
 """

@@ -3,6 +3,9 @@
 Each end asks its relay for its own public address, and tells the other. Both then connect from their listening ports,
 so that each router takes the other's packets for an answer. This works where both routers keep the source port.
 
+The end that answered ``Punch`` sends the upgrade request. A machine declines by closing the channel. Neither end stores
+the other's public address.
+
 Source: docs/internals/protocol.md, section 9.
 """
 

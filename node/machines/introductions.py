@@ -2,6 +2,13 @@
 
 The new machine publishes one record for each machine that was there before it, so one that was off learns of it too.
 A record gives nothing: it only makes that machine ask its person, once.
+
+The key of an ``introduction`` record is one of these:
+
+- the id of a machine that is to ask whether the author gets ``sessions``; it is renewed daily until then;
+- ``i`` and the id of an invite; the body names the machines on which its users get ``sessions``, and those on which
+  they must ask;
+- ``t`` and the id of an invite or a machine, which the person trusts.
 """
 
 from __future__ import annotations

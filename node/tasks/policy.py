@@ -4,6 +4,9 @@ A certificate proves who somebody is. The settings of the worker decide what the
 of its policy, or ``runs`` for machines of its own owner if no line matches. Another user's task runs only if a line
 names that user or a role of the requesting machine, and only in a sandbox
 (docs/internals/threats.md, "Delegated work").
+
+A rule's limits are stored with the task, and are part of the digest that a person approves, so later edits cannot
+change an approved task. Other people's tasks always run in a sandbox.
 """
 
 from __future__ import annotations

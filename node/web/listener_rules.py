@@ -1,4 +1,9 @@
-"""Rules of one listener of the HTTP interface."""
+"""Rules of one listener of the HTTP interface.
+
+A browser may keep the dashboard's token for all tabs only at the exact origin in ``keep_at``. ``localhost`` does not
+match, because it stands for two addresses. A tab signs in by itself only if ``Sec-Fetch-Site`` shows that no other page
+opened it; otherwise a hostile site could make a click land in the dashboard.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,10 @@
 The mesh decides who may publish such a record about which machine, and stores its content as bytes; the record kinds
 are 6 and 7 (docs/internals/protocol.md, section 3). Only the machine that a grant names answers questions for it, from
 its own register, and the host to which that machine has published the project.
+
+A record's key is the grant's id. A revocation whose key ends in ``lost`` reports a grant that was lost in a restore,
+and is withdrawn if the grant comes back. One whose key ends in ``rotation`` replaces the grant's secret, and takes
+effect only on the machine that wrote it.
 """
 
 from __future__ import annotations

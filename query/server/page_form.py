@@ -1,5 +1,9 @@
 """Forms of the page: a token is typed once, and later forms carry it sealed in a ticket
 (docs/internals/decisions/0034-page-sign-in.md).
+
+The ticket expires after 8 hours, and works only on the page. Each view's link has its question in the fragment, so it
+holds no secret and reaches no proxy's log. The browser sends no credentials by itself, so other sites cannot forge a
+request. Without scripts, the browser's cache may keep the ticket, and its history the POST with the token.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 unchanged.
 
 Times are of the steady clock of the terminal's machine, as :mod:`node.base.system.late_keys` describes.
+
+That machine sends ``Output`` at least once a second. At most 64 KiB of output may be unconfirmed.
 """
 
 from __future__ import annotations

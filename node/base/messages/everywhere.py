@@ -1,4 +1,11 @@
-"""Content of the ``hold`` records that carry rules between the machines of one owner."""
+"""Content of the ``hold`` records that carry rules between the machines of one owner.
+
+A rule's id is the first 8 bytes of BLAKE2b-128 over its salt in hexadecimal and its text. A machine accepts new rules
+from its owner's members and viewers, but removals and raised limits only from machines with the right ``sessions``.
+
+A record's key is ``r`` and one byte: 0 to 19 for the rules in force, 20 for removals, 21 for refused removals, 22 for
+raised limits, and 23 for the agents that the rules do not reach.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""The part of a task's offer that describes the files of ``--with``, and their limits."""
+"""The part of a task's offer that describes the files of ``--with``, and their limits.
+
+They travel as a commit without parents, which the worker requests before the tree. In that commit, the folder ``tree``
+holds paths inside the project, and ``beside`` holds paths that begin with ``../``. A file ``.hivemesh-empty`` stands
+for an empty folder, and ``times/`` has the order of all files. The offer's ``changed_times`` replaces single lines of
+that, and a worker that has the commit does not request it.
+
+A large file is a folder of pieces there: ``PATH/.hivemesh-pieces-ID/NUMBER``, with git's id of the whole file, and six
+digits. The worker checks that id when it joins the pieces.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The state of a git checkout as machines of one owner exchange it: the body of a record, and tags 215 to 219."""
+"""The state of a git checkout as machines of one owner exchange it: the body of a record, and tags 215 to 219.
+
+Records have the keys 0 to 15. A checkout names each of its sessions and terminals by the first 6 bytes of ``H(id; 16
+bytes, "hivemesh-git")``.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Git state of a requester's work tree, for ``--keep-dirty``: branch, HEAD and index, also those of submodules.
 
 It travels in the task's pack, as the message of a commit (``node.base.git.state_commit``).
+
+That commit has the same tree as the offered one. Its parents are the ``HEAD`` of each repository, the offered commit,
+and a commit with the staged files. Results still descend from the offered commit.
 """
 
 from __future__ import annotations

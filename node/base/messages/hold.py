@@ -1,4 +1,9 @@
-"""Holds, and the sealed records that carry them between the machines of one owner."""
+"""Holds, and the sealed records that carry them between the machines of one owner.
+
+The hold records with the keys 0 to 6 list every hold that the author knows, whoever set it. Key 7 lists released holds,
+for 7 days or as long as any machine still lists the hold. A hold is in force while its ``round`` counter is higher than
+the round in its release. The records are renewed daily.
+"""
 
 from __future__ import annotations
 

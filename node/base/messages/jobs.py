@@ -2,6 +2,9 @@
 
 A channel carries one operation. Its arguments, events and reply are JSON documents, and a pack is bytes; each is sent
 in parts.
+
+A document has ``args``, ``event``, ``result`` or ``error``. The operations ``job.give``, ``job.update`` and
+``job.fetch`` also carry a pack (:mod:`node.jobs.service.job_transfer`).
 """
 
 from __future__ import annotations

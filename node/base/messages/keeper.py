@@ -1,6 +1,9 @@
 """Messages between the keeper of a repository and the machines that hold exclusive claims in it.
 
 Each is one-way, and may be lost, late or repeated. Times are durations, or stamps that only their sender interprets.
+
+A message whose register names an earlier keeper is answered with the receiver's own register in a ``Note``. To free a
+claim of an earlier keeper, a machine sends ``Free`` to the holder's machine, which forwards it to all.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Messages between machines of one owner for the mail of their sessions."""
+"""Messages between machines of one owner for the mail of their sessions.
+
+One channel carries up to 64 letters and reports, which are sent again unless ``Stored`` arrives. The highest version of
+a letter wins. A reported result counts only if it belongs to the newest attempt. Letters name machines by their machine
+id. A machine that has never used mail closes the channel with ``no mail here``.
+"""
 
 from __future__ import annotations
 

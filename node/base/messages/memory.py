@@ -1,4 +1,10 @@
-"""Messages with Claude Code's notes on projects, between machines of one owner."""
+"""Messages with Claude Code's notes on projects, between machines of one owner.
+
+A *notebook* holds the memory files of one repository, and notebooks merge by union. When two machines have edited one
+file, the merged text counts as a further edit. If the opener cannot merge texts, the receiver fetches the opener's
+changes before it replies. U+2215 in a file name stands for ``/``. When a merge moves a line, the line's salt becomes
+the first 15 bytes of its original hash.
+"""
 
 from __future__ import annotations
 

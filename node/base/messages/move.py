@@ -3,6 +3,10 @@
 The machine where the command is typed sends ``Locate`` and ``Release`` to the source, and ``Expect`` to the target. The
 source sends ``Offer`` with the files, then ``Marked``. Each request opens a channel; any of them can be answered by
 ``Failed``.
+
+Closing the ``Release`` channel cancels the move, unless the source has already marked the session as moved. ``Marked``
+and ``Claim`` are repeated until they are answered. Only the other machine of the last move may send ``Claim``. If both
+machines send one, the lower id wins.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Messages about the files that a task leaves in its kept workspace, and about fetching them."""
+"""Messages about the files that a task leaves in its kept workspace, and about fetching them.
+
+The worker copies artifacts when the task ends, and the requester fetches the copies before it confirms the result. That
+is the only :class:`WantFiles` that another person's machine may send.
+
+Files from 4 MiB are cut with FastCDC (2020, 64 KiB on average). A piece's id is the first 16 bytes of its SHA-256. The
+pieces of a file in the work tree are named only to the owner's machines.
+"""
 
 from __future__ import annotations
 

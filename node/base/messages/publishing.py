@@ -1,4 +1,9 @@
-"""Messages between the source of a published index and its host."""
+"""Messages between the source of a published index and its host.
+
+The host serves one exchange of grants per project at a time. The publisher reads its grants only after ``HostReady``.
+It signs ``host id | nonce | project | zero byte | list of grants`` (type ``grants``). The host revokes every grant that
+the list lacks.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A picture is any number of ``Lines`` and then a ``Frame``. Stamps and times are those of
 :mod:`node.base.system.late_keys`.
+
+A live picture gets a frame at least once a second. At most 6 frames, or 32 KiB and one frame, may be unconfirmed. Lines
+have only printable characters and SGR sequences, and each starts in the default style.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Messages about shared projects: their sessions, questions to an index, and the arrival of shares."""
+"""Messages about shared projects: their sessions, questions to an index, and the arrival of shares.
+
+While another person watches shared sessions, their list is sent again at each change and after 5 s.
+"""
 
 from __future__ import annotations
 

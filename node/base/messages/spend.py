@@ -1,4 +1,7 @@
-"""Messages between an owner's machines about what agents have used: tags 220 to 229, and the body of a SPEND record."""
+"""Messages between an owner's machines about what agents have used: tags 220 to 229, and the body of a SPEND record.
+
+A record's key is one byte: the number of the UTC day modulo 9.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,15 @@
 """Messages between nodes about tasks: tags 64 to 127, with a range or size limit on every field.
 
 The first message on a channel determines its purpose, so the tag of that message is also the number of the purpose.
+
+A requester has at most 16 channels of :class:`Follow` to one worker. While more than 8 are open they take turns, and a
+task without new output returns to the shared channel of :class:`FollowStates`.
+
+For :class:`Withdraw`, the worker stores a task that has not started as ``cancelled`` with the reason ``withdrawn``. In
+any case it answers with the task's report. The requester stores that end and the next attempt in one transaction.
+
+Standard input has its own channel. After a lost connection the requester sends again from the offset in
+:class:`InputTaken`. Neither side stores input on disk.
 """
 
 from __future__ import annotations

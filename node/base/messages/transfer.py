@@ -1,4 +1,18 @@
-"""Messages that transfer source trees to the worker and results back, with their size limits."""
+"""Messages that transfer source trees to the worker and results back, with their size limits.
+
+A tree is one git pack, with deltas against the commits that :class:`WantPack` names. A tree without history is a commit
+without parents. For a shortened history, the offer's ``boundary`` lists the commits whose parents are not sent.
+
+A result consists of lines of text, an empty line and a thin pack, which is absent if no line names a commit:
+
+- ``hivemesh-result 1``, always first;
+- ``tip COMMIT``, the result, which descends from the sent commit;
+- ``strays COMMIT``, whose other parents are commits that were left on other branches or in a stash;
+- ``left WHAT``, if something was left out, such as ``files`` or ``repositories``;
+- ``fault REASON``, if there is no result.
+
+Small edits of large files come before the tree, each as a thin pack of one object.
+"""
 
 from __future__ import annotations
 

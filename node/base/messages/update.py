@@ -1,4 +1,8 @@
-"""Messages between machines of one owner for ``update``."""
+"""Messages between machines of one owner for ``update``.
+
+The updated machine repeats ``UpdateReport`` until the reply is ``noted``. These messages never change, since they pass
+between machines of different revisions.
+"""
 
 from __future__ import annotations
 

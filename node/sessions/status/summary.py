@@ -2,6 +2,9 @@
 
 All texts pass one function, which removes secrets and limits the length, because titles, branches and folder names can
 contain secrets just as commands can.
+
+A record's plaintext must fit into 2,048 bytes. Claimed paths are dropped first, then sub-agents, then the texts of
+health warnings.
 """
 
 from __future__ import annotations

@@ -4,6 +4,10 @@ Inside the sandbox the agent has a placeholder key and the proxy's host name. Th
 the requests that an agent needs, replaces the placeholder by the real key, forwards the request and adds up the cost.
 So no file, environment or memory that the task can read contains the key, and the task cannot falsify the cost. The
 module is loaded in the process of the sandbox's egress proxy, and only for tasks that need it.
+
+An unknown model counts as the most expensive one. A response that is cut off counts in full, and one that cannot be
+read uses up the budget. Requests that are in progress can overshoot it. No certificate is forged: the request is plain
+HTTP inside the sandbox.
 """
 
 from __future__ import annotations

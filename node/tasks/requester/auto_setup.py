@@ -1,4 +1,8 @@
-"""Plans the automatic setup of a task."""
+"""Plans the automatic setup of a task.
+
+Automatic setup needs a person's yes, because it runs the dependencies' code. Each clone is confirmed separately,
+because a fork has the same repository id as its original.
+"""
 
 from __future__ import annotations
 

@@ -11,6 +11,9 @@ tree that a job's step wrote, or that nobody agreed to, serves only that very co
 the same job names that commit (:mod:`node.jobs.steps.setups`).
 
 The files were written by tasks and are untrusted: no path is followed through a link, and nothing in them is run.
+
+An entry is saved before the task's command starts, so that the command's changes do not reach the next task. Without a
+sandbox, the absolute paths in scripts and links are rewritten.
 """
 
 from __future__ import annotations

@@ -2,6 +2,12 @@
 
 Quoting needs only the borders of blocks. A CommonMark parser would also miss the headings and examples inside the HTML
 and components of documentation sites.
+
+It differs from CommonMark in these cases:
+
+- A code fence directly below an HTML tag counts as code, as in MDX.
+- A comment ends at ``-->``, even beyond the list item or block quote in which it began.
+- Comments in indented code are hidden, and headings in block quotes start no section.
 """
 
 from __future__ import annotations

@@ -1,6 +1,17 @@
 """Interface of an agent's part ``plugin``: the files that make the agent start HiveMesh's hook.
 
 The part only describes files. ``node.hooks.plugins`` installs, checks, repairs and removes them.
+
+A plugin must keep these rules:
+
+- Add the ``context`` of a reply after a call to that call's result.
+- Wait for the hook of ``Stop`` before the next prompt or ``SessionEnd``.
+- For answers from afar, set ``answers = "beside"`` in the hook's part, and send ``PermissionRequest`` whenever a dialog
+  opens. End that hook when the person answers in the dialog.
+- Messages need ``continue`` or ``Idle``. End the hook for ``Idle`` before the next one starts, and with the session.
+  Leave ``continue`` out if a run without a terminal would exit before that turn.
+- A script gets ``end_turn`` as ``deny`` with ``ends_turn``. If no ``Stop`` follows, set ``gate_ends_silently`` in the
+  part ``sessions``.
 """
 
 from __future__ import annotations

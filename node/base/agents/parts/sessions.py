@@ -2,6 +2,10 @@
 
 Every member has a default. The defaults describe an agent of which only hook events are known. An agent that writes one
 JSON record a line needs ``roots``, ``owner_of`` and ``parse``; the rest is for agents that differ in some way.
+
+A parser must accept any value in any field. It ends each turn with ``ENDED`` or a ``final`` reply. Each ``TokenUsage``
+has an id that stays the same in copies of the session, and its ``input`` excludes cached tokens. The first row of a
+fork has ``forked``, and a result that may have failed before the hook has ``ran=False``.
 """
 
 from __future__ import annotations
