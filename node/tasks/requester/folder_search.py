@@ -14,7 +14,6 @@ from trio.to_thread import run_sync
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from node.base.git.repository import Repository
-from node.base.git.untracked import UNTRACKED_BYTES_MAX
 from node.base.messages.tasks import ONLY_LOOK
 from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.clone_options import usable_paths
@@ -67,8 +66,7 @@ async def find_untracked_copies(
         files = {}
         for path in untracked:
             with suppress(OSError):
-                if (state := os.lstat(top / path)).st_size <= UNTRACKED_BYTES_MAX:  # A larger one needs a yes anyway.
-                    files[path] = state
+                files[path] = os.lstat(top / path)
         return withheld.search(files, ())
 
     causes: dict[str, str] = {}

@@ -32,6 +32,8 @@ SECRET_BYTES = 6
 """Length from which one counts that stands in a place for secrets."""
 FORMAT_BYTES_MAX = 1 << 20
 """Size up to which a file in a format for settings has values. A larger one holds data."""
+SEARCHED_BYTES_MAX = 200_000_000
+"""Size up to which a file is searched, which takes it into memory. A larger one counts as not compared."""
 _COMPARED_MAX = 500
 """Values for which one file is read from end to end."""
 _VALUES = (
@@ -188,6 +190,10 @@ class WithheldFiles:
         found = {}
         for path, state in files.items():
             if not (stat.S_ISREG(state.st_mode) and state.st_size):
+                continue
+            if state.st_size > SEARCHED_BYTES_MAX:
+                if self._values or state.st_size in self._by_size:
+                    found[path] = [Finding(UNSEARCHED)]
                 continue
             place = f"{self._top}/{path}"
             scanned: _Scan | None = _NOTHING

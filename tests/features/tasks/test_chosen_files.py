@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from node.base.git.untracked import UNTRACKED_BYTES_MAX
+from node.tasks.requester.withheld_copies import SEARCHED_BYTES_MAX
 from node.tasks.space import declined
 from node.tasks.worker.workspace_parts import WORKSPACE
 from tests.fakes.trees import write
@@ -104,6 +106,16 @@ def test_an_untracked_copy_of_a_withheld_file_needs_its_own_yes(person: Person):
     ran = person.sh(top, "cat plain")
     assert (ran.out, "sent from now on" in ran.err) == ("plain", False)
     assert (has_trace(person.mini, "Puffin77"), has_trace(person.mini, "Gannet")) == (False, False)
+
+
+def test_a_large_untracked_file_is_searched_too_or_named_as_not_searched(person: Person):
+    top = person.project("large", {}, ".env")
+    write(top, {".env": "API_TOKEN=Puffin77aa88bb99\n", "large": "it is Puffin77aa88bb99", "huge": "x"})
+    os.truncate(top / "large", UNTRACKED_BYTES_MAX + 1)
+    os.truncate(top / "huge", SEARCHED_BYTES_MAX + 1)
+    person.is_typing = False
+    said = person.sh(top, code=125).err
+    assert "huge (not compared with the withheld files), large (has a value of .env)" in said
 
 
 def test_a_build_that_only_the_worker_has_or_that_is_held_here_is_named(person: Person):
