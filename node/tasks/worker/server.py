@@ -6,6 +6,7 @@ before it is checked out. The policy in this machine's own settings decides whic
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import closing, nullcontext
 from pathlib import Path
@@ -83,6 +84,8 @@ NEVER_MS = 2 * (OFFER_LIFE_MS_MAX + CLOCK_SLACK_MS)
 """Shortest time for which a cancel that came before its offer is remembered; an offer older than that is refused as
 expired.
 """
+POSITION_PERIOD_S = 10.0
+"""Longest time until a requester hears a task's new position in the queue."""
 GAP_PAUSE_S = 1.0
 """Pause after output that was cut before it could be sent: a task that writes faster than the connection gets a few
 long gaps, not many short ones.
@@ -488,7 +491,9 @@ class TaskServer:
             if task.terminal is not None and task.state == "running":
                 return
             if not pieces:
-                await changed.wait()
+                # The queue wakes only the tasks at its front when their positions change.
+                with trio.move_on_after(POSITION_PERIOD_S if report.ahead else math.inf):
+                    await changed.wait()
 
 
 def _as_message(piece: Piece, install_end: int, folder: Path) -> Output | OutputGap:

@@ -304,6 +304,17 @@ def test_control_finds_room_beside_all_tasks_that_a_worker_takes(pool: Pool) -> 
     assert said in (f"{blocker} is being cancelled; mini has confirmed it\n", f"{blocker} is cancelled\n")
 
 
+def test_a_task_far_back_in_the_queue_hears_its_new_position(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.tasks.worker.queue.POSITIONS_SENT_MAX", 0)
+    monkeypatch.setattr("node.tasks.worker.server.POSITION_PERIOD_S", 0.1)
+    blocker = pool.occupy("mini")
+    first, second = (pool.reaches(pool.send("mini", "--", "true"), "accepted")["task"] for _ in range(2))
+    until("it is the third", lambda: operate(pool.laptop, "task", task=second)["ahead"] == 2)
+    pool.laptop.run("task", "cancel", first)
+    until("it has moved up", lambda: operate(pool.laptop, "task", task=second)["ahead"] == 1)
+    pool.laptop.run("task", "cancel", second, blocker)
+
+
 def test_a_run_has_a_limited_number_of_machines_and_parts(pool: Pool) -> None:
     refusal = pool.laptop.run("run", ",".join(["mini"] * (MACHINES_MAX + 1)), "--split", "--", "true", code=None)
     assert f"at most {MACHINES_MAX} machines" in refusal.err
