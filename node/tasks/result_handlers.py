@@ -107,17 +107,19 @@ async def show_change(tasks: Tasks, call: Call, task: Task) -> dict[str, object]
         "to": chain.commits[-1],
         "ref": task.result.revision,
         "files": files,
-        **chain.json(),
+        **replace(chain, later=_later_change(tasks, task)).json(),
     }
+
+
+def _later_change(tasks: Tasks, task: Task) -> Task | None:
+    """Return the last follow-up of a task that changed files, unless it is applied."""
+    last = tasks.results.last_change(newest_task(tasks.context, task)) if task.spec.agent else None
+    return None if last is None or last.key == task.key or tasks.results.applied_in(last) else last
 
 
 def _check_no_follow_up(tasks: Tasks, task: Task) -> None:
     """Refuse an applied task with the id of its follow-up, since ``say`` takes either and ``apply`` does not."""
-    results = tasks.results
-    if task.spec.agent is None or not (top := results.applied_in(task)):
-        return
-    last = results.last_change(newest_task(tasks.context, task))
-    if last is not None and results.applied_in(last) is None:
+    if (last := _later_change(tasks, task)) and (top := tasks.results.applied_in(task)):
         hint = f"for those of its follow-up: hivemesh apply {last.text_id[:12]}"
         raise Refused(f"the changes of that task are already applied in {top}", reason="applied", hint=hint)
 
@@ -158,7 +160,7 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
             "tree": job.plan.after,
             "conflicts": marked,
         }
-        shown |= job.plan.json() | chain.json()
+        shown |= job.plan.json() | replace(chain, later=None if undo else _later_change(tasks, task)).json()
         await call.event({"kind": "plan", **shown})
         await _check_consent(tasks, call, job)
         paths = [os.fsdecode(change.path) for change in job.plan.changes]

@@ -29,12 +29,14 @@ class Chain:
         commits: The commit before the change, and then that after each task; ``back`` of the last task has them.
         left_out: Earlier tasks whose changes it lacks, and that are not applied.
         clashing: The last of those that it would have, if only a task in between had not been left out.
+        later: The last follow-up that changed files too, unless it is applied.
     """
 
     tasks: Sequence[Task]
     commits: Sequence[str] = ()
     left_out: Sequence[Task] = ()
     clashing: Task | None = None
+    later: Task | None = None
 
     def json(self) -> dict[str, object]:
         """Convert it to the fields that scripts rely on."""
@@ -43,6 +45,8 @@ class Chain:
             notes.append(f"one change from {len(self.tasks)} tasks of the conversation: {name_tasks(self.tasks)}")
         if self.left_out:
             notes.append(f"without the changes of its earlier {name_tasks(self.left_out)}, which you can apply by name")
+        if self.later:
+            notes.append(f"without the conversation's later changes; to include them, name {name_tasks([self.later])}")
         return {
             "tasks": [task.text_id for task in self.tasks],
             "earlier": [task.text_id for task in self.left_out],

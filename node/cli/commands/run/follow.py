@@ -555,7 +555,8 @@ def handling_interrupts(
 def _next_commands(task: replies.Task, result: replies.Result) -> list[str]:
     """Return what the user can do next with a task that has ended, one command a line."""
     named, commands = shown(str(task.get("task"))[:12]), []
-    if result.get("ref") or result.get("files_changed"):
+    has_earlier = task.get("has_earlier_changes") and not task.get("applied_in")
+    if result.get("ref") or result.get("files_changed") or has_earlier:
         commands += [f"diff {named}", f"apply {named}"]
     if result.get("artifacts") and task.get("tree") and (patterns := task.get("artifact_patterns")):
         commands.append(f"apply {named} " + " ".join(f"--artifact {shown(quote(one))}" for one in patterns))
@@ -587,7 +588,8 @@ def _print_result(task: replies.Task, console: Console) -> None:
                 console.note(f"  they stay there{term.removeprefix(',')}")
     elif found and task.get("agent"):
         changed = "only files that git ignores" if task.get("left") else "no files"
-        console.note(f"the agent changed {changed}{cost}")
+        turn = " in this turn" if task.get("has_earlier_changes") else ""
+        console.note(f"the agent changed {changed}{turn}{cost}")
     elif cost:
         console.note(cost.removeprefix(", "))
     if task.get("state") == "done" and task.get("detail"):

@@ -128,6 +128,17 @@ async def test_a_turn_that_builds_on_a_dismissed_one_is_not_applied_in_part(tmp_
         assert git(p.shop, "status", "--porcelain") == ""
 
 
+async def test_an_early_turn_names_the_later_changes_that_it_lacks(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        first, second, third = await converse(p, "echo 1 > one", "echo 2 > two", "true")
+        for turn in (first, second, third):  # Only a turn that kept its conversation is continued.
+            await p.asks.context.store.put(dataclasses.replace(turn, agent=AgentReport(session="kept")))
+        note = f"without the conversation's later changes; to include them, name {second.text_id[:12]}"
+        assert (await show_change(p.asks, Call("diff", {}), first))["notes"] == [note]
+        assert note not in (await show_change(p.asks, Call("diff", {}), third))["notes"]
+        assert (await apply(p, first, yes=True))["notes"] == [note]
+
+
 async def test_a_branch_has_the_chain_and_none_of_the_unfinished_work(tmp_path: Path):
     async with pair(tmp_path) as p:
         prepare(p)

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from node.base.home.paths import find_home
 from node.base.operations.protocol import FINAL
-from node.cli.commands.run.follow import exit_of_task, output_lines, print_event
+from node.cli.commands.run.follow import end, exit_of_task, output_lines, print_event
 from node.cli.console import Console
 from node.cli.shared.tasks.status_line import NO_FILES
 from tests.fakes.answers import TASK
@@ -459,3 +459,11 @@ def test_a_reader_that_left_is_no_traceback_and_125(tmp_path, daemon):
         _, err = process.communicate(timeout=10)
     assert process.returncode == 125
     assert err == ""
+
+
+@pytest.mark.parametrize("applied_in", [None, "/shop"])
+def test_a_turn_without_changes_leads_to_the_earlier_ones(capfd: pytest.CaptureFixture[str], applied_in: str | None):
+    task = {"task": "a1", "state": "done", "exit_code": 0, "agent": "claude", "result": {"files_changed": 0}}
+    end(task | {"has_earlier_changes": True, "applied_in": applied_in}, Console(None, {}))
+    commands = "" if applied_in else "  hivemesh diff a1\n  hivemesh apply a1\n"
+    assert capfd.readouterr().err == f"the agent changed no files in this turn\n{commands}"
