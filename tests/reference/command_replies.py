@@ -324,6 +324,7 @@ class Work(TypedDict):
     said: Annotated[str | None, "The end of the agent's last message."]
     apply: Annotated[str | None, "The command that applies the changes on the machine `name`."]
     why: NotRequired[Annotated[str, "Why it stopped."]]
+    answer: NotRequired[Annotated[str | None, "For a question, the command that answers or continues it from here."]]
 
 
 class Report(FromTo):

@@ -99,6 +99,7 @@ class SayRefused:
 
     reason: Annotated[str, Size(1, 32)]
     message: Annotated[str, Size(0, REASON_BYTES_MAX)]
+    hint: Annotated[str, Size(0, REASON_BYTES_MAX)] = added_later("")
 
 
 SAY_MESSAGES = Registry({110: Say, 111: ListQueued, 112: DropQueued, 113: MessageStates, 114: SayRefused})

@@ -61,9 +61,9 @@ def closed_with(error: MeshError, words: str) -> bool:
     return isinstance(error, Unreachable) and words in error.message
 
 
-def remote_error(reason: str, message: str) -> MeshError:
+def remote_error(reason: str, message: str, hint: str = "") -> MeshError:
     """Rebuild an error that another machine sent with its kind or, for a refusal, its reason."""
-    return Usage(message) if reason == Usage.kind else Refused(message, reason=reason)
+    return Usage(message, hint=hint) if reason == Usage.kind else Refused(message, reason=reason, hint=hint)
 
 
 def check_reachable(member: Member, outcome: str = "") -> None:

@@ -16,6 +16,7 @@ from mesh.base.codec import Struct
 from mesh.base.names import base32
 from mesh.base.ports import Incoming, Member
 from mesh.records.kinds import LAST_LOOK
+from node.base import replies
 from node.base.agents.transcript import Kind, one_line
 from node.base.features import Node
 from node.base.messages.report import (
@@ -124,7 +125,8 @@ class ReportHandler:
                     else []
                 )
                 notes += [f"{machine.label}: {end.trouble}"] if end.trouble else []
-        unfinished = {session["session"] for session in node.get(FLEET).rows() if session.get("cut_short")}
+        sessions = await node.handler(replies.FLEET)(Call("fleet", {"all": True, "own": True, "without_git": True}))
+        unfinished = {session["session"] for session in sessions if session.get("cut_short")}
         copies = await node.get(COPIES).waiting()
         said = await self.said_in([copy for _, copy in copies])
         for sender, copy in copies:
@@ -138,9 +140,10 @@ class ReportHandler:
         waits = await node.get(INBOX).handlers.inbox(call)
         # Codex ends its turn while a call waits for an answer.
         asking = {wait["session"] for wait in waits if wait["kind"] == "permission"}
+        items = [(machine, item) for machine, item in items if item.why or item.session not in asking]
         return {
             "waits": waits,
-            **done_and_stopped([(machine, item) for machine, item in items if item.why or item.session not in asking]),
+            **done_and_stopped(items, sessions),
             "spent_usd": used.micro / 1_000_000 if used else None,
             "unpriced": sorted(used.unpriced) if used else [],
             "checked": checked,

@@ -19,6 +19,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.ids import short_session
 from mesh.base.names import NodeId, base32
 from mesh.base.recent import put_newest
 from node.base.agents.formats import sessions_of
@@ -260,9 +261,11 @@ class SayDelivery:
         state = self._state((agent, session))
         if state is None or state.body.status == "ended":
             heirs = [one.body.session for one in self.sessions.listed() if one.body.cleared_from == session]
-            hint = f"it was cleared; its window now has the session {heirs[0][:13]}" if heirs else ""
-            if not heirs and sessions_of(agent).starts_with_prompt:
-                hint = "if its window is open, as after /clear or /resume, type a prompt there; then see hivemesh fleet"
+            hint = f"to continue it: hivemesh open {short_session(session)}"
+            if heirs:
+                hint = f"it was cleared; its window now has the session {heirs[0][:13]}"
+            elif sessions_of(agent).starts_with_prompt:
+                hint = f"if its window is open, as after /clear or /resume, type a prompt there; else, {hint}"
             raise Refused("this session has ended", reason="ended", hint=hint)
         hook = find_hook(agent)
         if hook is None or not (IDLE in hook.events or hook.can(STOP, "continue")):

@@ -168,7 +168,7 @@ class SayHandlers:
             )
         reply = wire.SAY_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         if isinstance(reply, wire.SayRefused):
-            raise remote_error(reply.reason, reply.message)
+            raise remote_error(reply.reason, reply.message, reply.hint)
         if not isinstance(reply, wire.MessageStates) or not (reply.messages or isinstance(request, wire.ListQueued)):
             raise PeerFault(f"{member.label} sent an invalid reply")
         return reply
@@ -237,7 +237,9 @@ class SayHandlers:
         try:
             return await self._carry_out(sender, request)
         except MeshError as error:
-            return wire.SayRefused(error.cause, fit(error.message, wire.REASON_BYTES_MAX))
+            return wire.SayRefused(
+                error.cause, fit(error.message, wire.REASON_BYTES_MAX), fit(error.hint, wire.REASON_BYTES_MAX)
+            )
 
 
 def _row(message: wire.MessageState, member: Member) -> dict[str, Any]:

@@ -7,6 +7,7 @@ import time
 from mesh.base.codec import encode
 from node.base.messages.report import Attendance, Span
 from node.base.storage.checksummed import write_object
+from node.cli.commands.fleet.report import report_lines
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import TOKEN, Agent
 from tests.process.nodes import repository, until
@@ -56,6 +57,11 @@ def test_the_report_tells_of_all_machines_and_names_the_unheard(tmp_path):
         assert done["ran_on"] == stopped["ran_on"] == "mini"
         assert f"  mini  {done['project']}  {done['task'][:8]}" in laptop.run("fleet", "report", "--since", "1h").out
         assert "3" in stopped["why"]
+        cut = report | {"done": [done | {"said": "…the tests pass."}], "stopped": []}
+        assert [line.strip() for line in report_lines(cut, None)][5:9] == [
+            'the end of its message: "…the tests pass."',
+            *(f"on laptop, type there: hivemesh {verb} {done['task'][:12]}" for verb in ("show", "diff", "apply")),
+        ]
         laptop.run(*done["apply"].split()[1:], cwd=shop)
         assert (shop / "made.txt").exists()
         assert [row["apply"] for row in heard(mini, since_ms=0)["done"]] == [None]
@@ -89,3 +95,29 @@ def test_a_last_question_waits_and_only_a_trusted_machine_gets_its_words(tmp_pat
         assert "broken" not in str(laptop.ask("fleet"))
         agent.hook("UserPromptSubmit", prompt="no")
         until("it waits no more", lambda: not heard(mini, since_ms=0)["questions"])
+
+
+def test_a_question_has_only_a_command_that_works(tmp_path):
+    def answer(node):
+        return [row["answer"] for row in heard(node, since_ms=0)["questions"]]
+
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini")
+        agent = Agent(mini, "11111111-2222-4333-8444-555555555555", repository(mini), "the tax")
+        agent.hook("UserPromptSubmit", prompt="mend the log")
+        agent.hook("Stop", last_assistant_message=f"{'I read it. ' * 60}Should I drop the broken lines?")
+        until("it waits", lambda: answer(mini) == ['hivemesh say 11111111 "TEXT"'])
+        until("laptop lists it", lambda: laptop.ask("fleet"))
+        assert answer(laptop) == [None]
+        assert laptop.fault("say", "11111111", "yes", code=5)["reason"] == "not_named"
+        mini.run("config", "add", "sessions.answer_from", "laptop")
+        until("laptop may answer", lambda: answer(laptop) == answer(mini))
+
+        agent.hook("SessionEnd", reason="other")
+        agent.process.kill()
+        until("it has ended", lambda: answer(laptop) == ["hivemesh open 11111111"])
+        printed = laptop.run("fleet", "report", "--since", "1h").out
+        assert [line.split()[-2] for line in printed.splitlines() if line.endswith(" 11111111")] == ["show", "open"]
+        laptop.run("show", "11111111")
+        assert "--resume" in laptop.run("open", "11111111").out
+        assert laptop.fault("say", "11111111", "yes", code=5)["hint"].endswith(" open 11111111")

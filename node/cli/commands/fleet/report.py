@@ -89,9 +89,8 @@ def report_lines(report: _Row, rows_max: int | None) -> Iterator[str]:
     questions, done, stopped = (
         [_item_lines(row, here) for row in reversed(report[part])] for part in ("questions", "done", "stopped")
     )
-    yield from section("Waits for you", [*waits, *questions])
+    yield from section("Waits for you", [*questions, *waits])
     yield from ["    hivemesh inbox"] if waits else []
-    yield from ["    hivemesh say SESSION TEXT"] if questions else []
     yield from section("Done", done)
     yield from section("Stopped", stopped)
     yield ""
@@ -120,11 +119,20 @@ def _place(row: _Row) -> str:
 
 def _item_lines(row: _Row, here: str) -> list[str]:
     lines = [f"{_place(row)}  {_cut(row['what'])}", shown(row.get("why") or _figures(row))]
-    if row["said"]:
-        lines.append(f'"{shown(row["said"])}"')
+    there = "" if row["node"] == here else f"on {shown(row['name'])}, type there: "
+    said, task = shown(row["said"] or ""), shown(row["job"] or row["task"] or "")[:12]
+    if said.startswith("…"):
+        # A warning may stand in the part that is cut off.
+        lines.append(f'the end of its message: "{said}"')
+        if row["session"]:
+            lines.append(f"hivemesh show {shown(short_session(row['session']))}")
+        else:
+            lines.append(f"{there}hivemesh show {task}")
+    elif said:
+        lines.append(f'"{said}"')
     if row["apply"]:
-        lines.append(row["apply"] if row["node"] == here else f"on {shown(row['name'])}, type there: {row['apply']}")
-    return lines
+        lines += [f"{there}hivemesh diff {task}", there + row["apply"]]
+    return [*lines, shown(row.get("answer") or "")]
 
 
 def _figures(row: _Row) -> str:

@@ -195,7 +195,7 @@ def details(
         ("variables", ", ".join(task.get("env") or ())),
         ("agent", str(task.get("agent") or "")),
         ("continues", str(task.get("continues") or "")[:12]),
-        ("message", str(task.get("message") or "")[:300]),
+        ("message", str(task.get("message") or "")),
         ("cost", "" if task.get("cost_usd") is None else dollars(task["cost_usd"] or 0)),
         ("result", result(task.get("result")) or ""),
         ("ref", str((task.get("result") or {}).get("ref") or "")),

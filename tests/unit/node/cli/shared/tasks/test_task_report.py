@@ -119,6 +119,11 @@ def test_a_prompt_and_a_message_keep_their_lines() -> None:
     assert lines[lines.index(("message", "Fixed.")) + 1] == ("", "Tested.")
 
 
+def test_a_long_message_is_shown_whole() -> None:
+    message = "It works. " * 100 + "Do not apply this yet."
+    assert ("message", message) in details(task(message=message), NOW, "mini")
+
+
 def test_a_remark_is_not_shown_as_the_reason():
     found = dict(details(task(state="failed", reason="exit", detail="Note: the task has Python 3.11"), NOW, "mini"))
     assert (found["reason"], found["note"]) == ("exit", "the task has Python 3.11")
