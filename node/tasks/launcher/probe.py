@@ -247,7 +247,7 @@ def _fix(output: bytes, program: str) -> str:
                 else f"use apt's {_APPARMOR_PROGRAM}, and run {_APPARMOR_MEND}"
             )
         return (
-            "allow user namespaces for bwrap (hivemesh help settings explains how on each system), then: "
+            "allow user namespaces for bwrap (hivemesh help troubleshooting explains how on each system), then: "
             "hivemesh doctor"
         )
-    return "see the sandbox's requirements in hivemesh help settings; then: hivemesh doctor"
+    return "see the sandbox's requirements in hivemesh help troubleshooting; then: hivemesh doctor"
