@@ -56,10 +56,12 @@ _log = logging.getLogger(__name__)
 
 
 async def run_sweeps(context: TaskContext) -> None:
-    """Delete old tasks and tidy the caches now and every hour. After an error, the rest waits for the next time.
+    """Delete half-written files, then old tasks and unused caches, now and every hour. After an error, the rest waits.
 
     If cancelled: some may be left for the next run.
     """
+    with trio.move_on_after(ORPHAN_S), suppress(OSError):
+        await trio.to_thread.run_sync(remove_half_written, context.folder, abandon_on_cancel=True)
     await let_node_start(context)
     while True:
         for sweep in (sweep_old, sweep_uncollected, tidy_caches, tidy_stores):
@@ -254,8 +256,6 @@ async def remove_orphans(
     context.orphans.update(names)
     placed = [name for name in context.clusters.placed if name not in live]
     task_status.started()
-    with trio.move_on_after(ORPHAN_S), suppress(OSError):
-        await trio.to_thread.run_sync(remove_half_written, context.folder, abandon_on_cancel=True)
     await let_node_start(context)
     for at in range(0, len(names), BATCH):
         batch = names[at : at + BATCH]
