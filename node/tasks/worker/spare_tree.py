@@ -46,7 +46,9 @@ async def take_spare_tree(context: TaskContext, task: Task) -> None:
     taken = folder / SPARE
     try:
         (mirror.folder / SPARE).rename(taken)
-        if await _same_attributes(context, folder, str(task.spec.tree)):
+        # Up to version 0.4.0, the files of a spare were private.
+        has_usual_modes = (taken / "tree").stat().st_mode & 0o777 == FOLDER_MODE
+        if has_usual_modes and await _same_attributes(context, folder, str(task.spec.tree)):
             # Without its files, the index alone does no harm: git writes every file that is missing.
             (taken / "index").rename(folder / "repo" / "index")
             (taken / "tree").rename(folder / "tree")

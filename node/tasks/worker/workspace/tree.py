@@ -235,6 +235,8 @@ class KeptTree:
         """
         shutil.copy2(self.repository / "index", self.folder / "repo" / "index")
         changes = await self._changes()
+        if self.path.stat().st_mode & 0o777 != FOLDER_MODE:
+            altered = await run_sync(self._delete_private_files)
         added, deleted = ([path for path, kind in changes.items() if kind == one] for one in "AD")
         has_new_rules = _has_name([*changes, *altered], ".gitignore")
         may_delete = added or deleted or has_new_rules
@@ -259,6 +261,13 @@ class KeptTree:
     def _outdate_outputs(self, deleted: list[str], sent: Collection[str], output: Collection[str]) -> None:
         if deleted:
             files.outdate_outputs(self.path, deleted, {*sent, *self.in_place}, partial(self._drop, output))
+
+    def _delete_private_files(self) -> list[str]:
+        """Delete and list the sent files of a tree that version 0.4.0 or an older one wrote with private modes."""
+        sent = self.sent_files()
+        delete_paths(self.path, sent)
+        missing, _ = files.delete_altered(self.path, sent)  # It also resets the modes of the folders.
+        return missing
 
     async def delete_matches(self, patterns: Sequence[str], not_output: Iterable[str] = ()) -> None:
         """Delete the unsent files that match patterns from the top of the tree; output moves to DROPPED instead."""
