@@ -35,12 +35,14 @@ from node.tasks.state.task import DECLINED, Task
 _refusal = partial(Refused, reason=DECLINED, hint="start a new task")
 
 
-async def check_files(context: TaskContext, task: Task, worker: NodeId) -> None:
+async def check_files(context: TaskContext, task: Task, worker: NodeId, *, needs_clone: bool = True) -> None:
     """Raise Refused unless the present answer lets all files of a task go to a machine."""
     extra = task.spec.extra_files
     if not task.origin or (extra and extra.is_plain_folder):
         return
-    repository = await find_repository(context.own_git, Path(os.fsdecode(task.origin)))
+    repository = None
+    if needs_clone or await run_sync(os.path.lexists, task.origin):
+        repository = await find_repository(context.own_git, Path(os.fsdecode(task.origin)))
     if repository is None:
         # The answer cannot be found without the work tree, but each no leaves this row.
         if extra and context.store.agreed_setups(DROP_ROW + context.me + extra.source):

@@ -262,13 +262,13 @@ class TaskTracker:
                     self._confirmed_cancels.add(key)
         return key in self._confirmed_cancels
 
-    async def refuse_if_declined(self, task: Task) -> bool:
+    async def refuse_if_declined(self, task: Task, *, needs_clone: bool = True) -> bool:
         """End a task that has not started, if a no covers one of its files; returns whether it does."""
         if task.key in self._context.space.checked or task.started_ms is not None or task.cancel_asked:
             return False
         mark_checked = self._context.space.begin_check(task.key)
         try:
-            await check_files(self._context, task, task.worker)
+            await check_files(self._context, task, task.worker, needs_clone=needs_clone)
         except Refused as refusal:
             await self.cancel(task.key, f"{refusal.message}; start the task again")
             return True
@@ -518,7 +518,9 @@ class TaskTracker:
         if task.cancel_asked:
             await self.send_cancel(task)
             task = self._context.store.get(task.key) or task
-        if task.final or await self.refuse_if_declined(task):
+        # A task outlives its clone, since each no ends the waiting tasks that it cannot check. But a later attempt may
+        # be for a machine that the answer does not cover.
+        if task.final or await self.refuse_if_declined(task, needs_clone=task.key.attempt > 1):
             return
         if task.state not in ("queued", "offered"):
             await self._watch(task)

@@ -11,7 +11,7 @@ import pytest
 
 from mesh.replica.replica import Replica
 from tests.features.fleet import open_network
-from tests.process.nodes import Node, until
+from tests.process.nodes import Node, repository, until
 
 WEEK_S = 7 * 86_400
 
@@ -60,3 +60,25 @@ def test_a_task_waits_a_week_unless_a_limit_was_typed_and_the_inbox_names_one_th
             said = " ".join(laptop.run(*line.split(), code=None).err.split())
             assert "certificate of mini has expired" in said, line
             assert "machine key renew mini" in said, line
+
+
+def test_a_waiting_task_outlives_its_clone_but_not_a_no_in_the_moved_one(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini")
+        mini.end()
+        until("mini is gone", lambda: laptop.peer(mini)["link"] is None)
+
+        def send(top: Path) -> str:
+            (top / "draft").write_text(f"of {top.name}")
+            return laptop.ask("run", "mini", "--detach", "--", "cat", "draft", cwd=top)["task"]
+
+        declined = send(top := repository(laptop, "moved"))
+        laptop.run("task", "files", "--keep", "draft", cwd=top.rename(top.with_name("elsewhere")))
+        assert laptop.ask("show", declined)["state"] == "refused"
+
+        waiting = send(top := repository(laptop, "deleted"))
+        top.rename(tmp_path / "trash")
+        laptop.end()
+        laptop.up(listen=laptop.facts["listen"][0])
+        mini.up("--runs", "mine", listen=mini.facts["listen"][0])
+        assert laptop.run("logs", "--follow", waiting).out == "of deleted"
