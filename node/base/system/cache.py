@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Mapping, Set
+from collections.abc import Callable, Mapping, Set
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -34,9 +34,20 @@ class Usage(NamedTuple):
         """The space of all its files."""
         return self.single_bytes + sum(self.linked.values())
 
+    def count_new(self, counted: set[int]) -> int:
+        """Return the space of its files whose inodes are not counted yet, and add those."""
+        shared_bytes = sum(size for inode, size in self.linked.items() if inode not in counted)
+        counted.update(self.linked)
+        return self.single_bytes + shared_bytes
 
-def measure(folder: str | Path) -> Usage:
-    """Measure a directory; files that disappear meanwhile, or whose path is too long, are not counted."""
+
+def measure(
+    folder: str | Path, is_linked: Callable[[os.stat_result], bool] = lambda status: status.st_nlink > 1
+) -> Usage:
+    """Measure a directory; files that disappear meanwhile, or whose path is too long, are not counted.
+
+    ``is_linked`` chooses the files that are listed by their inodes.
+    """
     single_bytes, linked, rest = 0, {}, [os.fspath(folder)]
     while rest:
         # No recursion: a setup script may have created directories of any depth.
@@ -49,7 +60,7 @@ def measure(folder: str | Path) -> Usage:
                 is_folder = entry.is_dir(follow_symlinks=False)
                 if is_folder:
                     rest.append(entry.path)
-                if is_folder or status.st_nlink == 1:
+                if is_folder or not is_linked(status):
                     single_bytes += status.st_blocks * 512
                 else:
                     linked[status.st_ino] = status.st_blocks * 512

@@ -95,7 +95,7 @@ class Survey:
         self._context = context
         self._known: dict[str, _Measured] = {}
         self._seen: dict[str, _Measured] = {}
-        self._tasks: dict[str, int] = {}
+        self._tasks: dict[str, Usage] = {}
         self._tasks_newest_ns = 0
         self._unlabelled: set[Path] = set()
         self._other_sizes: dict[str, int] = {}
@@ -244,13 +244,11 @@ class Survey:
         for copy in rank_runs(list_copies(str(self._context.undo_dir), with_routine=True), self._known):
             runs[copy.series] += 1
             usage = self._remember(copy.folder, (_modified_ns(copy.folder),)).usage
-            shared_bytes = sum(size for inode, size in usage.linked.items() if inode not in counted)
-            counted.update(usage.linked)
-            yield from copy_items(copy, usage.single_bytes + shared_bytes, runs[copy.series])
+            yield from copy_items(copy, usage.count_new(counted), runs[copy.series])
 
     def _task_sizes(self, live: set[str]) -> dict[str, int]:
-        """Measure the ended tasks, by their folders' names. They can be many, so only a number is kept of each."""
-        sizes, newest_ns = {}, self._tasks_newest_ns
+        """Measure the ended tasks, by their folders' names. A large file that they share counts for the newest."""
+        usages, times_ns = {}, {}
         for name in os.listdir(self._context.folder):
             trio.from_thread.check_cancelled()
             with suppress(FileNotFoundError):
@@ -258,11 +256,15 @@ class Survey:
                 if name in live or not stat.S_ISDIR(status.st_mode):
                     continue
                 is_known = name in self._tasks and status.st_mtime_ns < self._tasks_newest_ns
-                sizes[name] = self._tasks[name] if is_known else measure(folder).size_bytes
-                newest_ns = max(newest_ns, status.st_mtime_ns)
-        self._tasks = sizes
-        self._tasks_newest_ns = newest_ns
-        return sizes
+                # Tasks can be many, so only the large files are remembered; a later task may link any of them.
+                usages[name] = (
+                    self._tasks[name] if is_known else measure(folder, lambda file: file.st_size >= LARGE_BYTES)
+                )
+                times_ns[name] = status.st_mtime_ns
+        self._tasks = usages
+        self._tasks_newest_ns = max([self._tasks_newest_ns, *times_ns.values()])
+        counted: set[int] = set()
+        return {name: usages[name].count_new(counted) for name in sorted(usages, key=lambda name: -times_ns[name])}
 
     def _task_item(self, folder: str, size_bytes: int) -> Item:
         context, task = self._context, find_task(self._context, folder)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -45,6 +46,16 @@ def workspaces(mini: Node, name: str) -> list[Path]:
     # A workspace can be deleted between the listing and the reading.
     folders = mini.home.glob("repos/*/*.ws")
     return [folder for folder in folders if f'"{name}"' in shell(mini.home, f"cat {folder}/state || true")]
+
+
+def test_a_file_that_tasks_share_counts_once(fleet: Fleet) -> None:
+    laptop, _ = fleet.nodes
+    top = project(laptop, "shared")
+    (top / "weights").write_bytes(random.Random(1).randbytes(3_000_000))
+    for _ in range(3):
+        laptop.run("run", "mini", "--", "true", cwd=top)
+        rows = stored(laptop, "laptop", "shared")
+    assert (rows["tasks"]["count"], rows["tasks"]["bytes"] // 10**6) == (3, 3)
 
 
 def test_clean_builds_leave_one_copy_which_only_a_permitted_person_frees(fleet: Fleet) -> None:
