@@ -13,6 +13,9 @@ DISK_FREE_BYTES_MIN = 200 * 1_000_000
 RESERVE = "run/reserve"
 """File in the data folder that holds the space which a node needs to start, and to answer ``self disk``."""
 RESERVE_BYTES = 2 << 20
+"""Part of the reserve that one start frees."""
+RESERVE_STARTS = 4
+"""Starts for which it lasts, since whatever filled the disk may take each freed part too."""
 FreeBytes = Callable[[Path], int]
 """Returns the free bytes of the file system of a directory."""
 
@@ -25,14 +28,15 @@ def free_bytes(path: Path) -> int:
 
 
 def keep_reserve(data_dir: Path) -> None:
-    """Make the reserve if it is missing and the disk has room."""
-    with suppress(OSError):
-        if not (data_dir / RESERVE).exists() and free_bytes(data_dir) > DISK_FREE_BYTES_MIN:
-            (data_dir / RESERVE).write_bytes(os.urandom(RESERVE_BYTES))  # A file system may compress zeros.
+    """Fill the reserve if the disk has room."""
+    with suppress(OSError), (data_dir / RESERVE).open("ab") as reserve:
+        missing_bytes = RESERVE_STARTS * RESERVE_BYTES - reserve.tell()
+        if missing_bytes > 0 and free_bytes(data_dir) > DISK_FREE_BYTES_MIN:
+            reserve.write(os.urandom(missing_bytes))  # A file system may compress zeros.
 
 
 def use_reserve(data_dir: Path) -> None:
-    """Free the reserve if the disk is full."""
+    """Free a part of the reserve if the disk is full."""
     with suppress(OSError):
         if free_bytes(data_dir) < RESERVE_BYTES:
-            (data_dir / RESERVE).unlink()
+            os.truncate(data_dir / RESERVE, max(0, (data_dir / RESERVE).stat().st_size - RESERVE_BYTES))

@@ -31,7 +31,7 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
 
     async def status(handler: HandlerOf[replies.Status], call: Call) -> replies.Status:
         answer = await handler(call)
-        totals = keeper.totals
+        totals = keeper.totals and keeper.totals._replace(free_bytes=tasks.context.free_bytes(tasks.context.folder))
         names = ("used_bytes", "budget_bytes", "limit_bytes", "free_bytes")
         return {**answer, "disk": totals and {name: getattr(totals, name) for name in names}}
 

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import trio
 from trio.to_thread import run_sync
 
+from mesh.base.db import StorageFull
 from mesh.base.errors import MeshError
 from mesh.base.printable import escaped_exactly, size
 from node.base.messages.output import LeftOutput
@@ -326,7 +327,7 @@ class SpaceKeeper:
         await self._carry_out([Deletion(item, CHOSEN) for item in newest_first])
 
     async def _carry_out(self, plan: Sequence[Deletion]) -> None:
-        context, stored = self._context, []
+        context = self._context
         # No wait lies between this look at what is in use and the renames.
         in_use = context.trees_in_use()
         for item, reason in plan:
@@ -335,17 +336,22 @@ class SpaceKeeper:
                     discard_kept(Path(item.key), "ended" if item.part and reason == EXPIRED else "evicted")
                 else:
                     context.mirrors.drop(Path(item.key), in_use)
-        for deletion in plan:
-            if deletion.item.kind in (TASKS, RESULTS):
+        tasks = [deletion for deletion in plan if deletion.item.kind in (TASKS, RESULTS)]
+        stored = [deletion for deletion in plan if deletion.item.kind not in (TASKS, RESULTS, *CACHES)]
+        was_full = False
+        for deletion in tasks:
+            try:
                 await self._delete_task(*deletion)
-            elif deletion.item.kind not in CACHES:
-                stored.append(deletion)
+            except StorageFull:  # Deleting its record needs room, which the other deletions make.
+                was_full = True
         async with context.discarding:  # That may be linking the files of a copy.
             losses = await find_losses(context, stored)
             await run_sync(delete_stored, stored, context.now_ms())
         await save_discarded(context)
         await remove_aside(context.mirrors.folder)
         await announce(context, losses)
+        for deletion in tasks if was_full else ():
+            await self._delete_task(*deletion)
         early = [item for item, reason in stored if reason in (OVER_BOUND, OVER_BUDGET)]
         if outputs := [item for item in early if item.kind == OUTPUT and item.worth >= OLDER]:
             context.space.news = (

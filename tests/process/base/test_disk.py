@@ -159,16 +159,21 @@ def test_a_node_starts_on_a_full_disk_and_frees_space(network: Network) -> None:
         worker.ask("join", node.ask("invite", "--trust")["link"])
         until("linked", lambda: node.sees(worker) and worker.sees(node))
         node.run("run", "printer", "--", "head", "-c", "3000000", "/dev/zero")
+        node.run("run", "printer", "--", "true")  # It is deleted first, and frees too little for its own record.
         worker.end()
-        until("it has a reserve", lambda: "reserve" in on_disk(node, "ls", str(node.home / "run")))
-        node.end()
-        fill(node)
-        node.up()
+        until("it has a reserve", lambda: on_disk(node, "find", str(node.home), "-name", "reserve", "-size", "+7M"))
+        for name in ("first", "second"):
+            node.end()
+            fill(node, name)
+            node.up()
         fill(node, "more")
         [machine] = node.ask("self", "disk")["machines"]
         assert {row["kind"]: row["bytes"] for row in machine["stored"]}["tasks"] >= 3_000_000
         node.run("self", "disk", "--free", "tasks", "--yes")
         assert int(on_disk(node, "df", "-k", "--output=avail", str(node.home)).split()[-1]) >= 2_000
+        assert node.ask("task", "list", "--all") == []
+        fill(node, "again")
+        assert node.ask("status")["disk"]["free_bytes"] < 1_000_000
 
 
 @pytest.fixture(scope="module")

@@ -24,7 +24,7 @@ _CAUSES = {
     "unusable": "since the workspace was replaced",
     "killed": "since a killed task may leave half-written files",
     "declined": "since you declined a file of its tree",
-    "evicted": "since the workspace was old or space was short",
+    "evicted": "since the workspace was cleaned up",
 }
 
 
