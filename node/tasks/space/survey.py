@@ -10,13 +10,14 @@ import stat
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 import trio
 from trio.to_thread import run_sync
 
-from mesh.base.names import base32
+from mesh.base.names import NodeId, base32
 from node.base.git.mirror import has_results
 from node.base.home.files import PARTS
 from node.base.storage.disk_budget import (
@@ -46,7 +47,7 @@ from node.tasks.apply.apply import Results
 from node.tasks.gc import has_only_copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, WORKED, Task
-from node.tasks.worker.left_work import untaken_result
+from node.tasks.worker.left_work import stored_result, untaken_result
 from node.tasks.worker.standalone import borrowed_mirrors
 from node.tasks.worker.uncollected import MARK, is_kept
 from node.tasks.worker.workspace.discard import DISCARDED, WORKSPACE_UNUSED_D
@@ -159,15 +160,17 @@ class Survey:
         return list({item.key: item for item in items if item.size_bytes}.values())
 
     async def _mirrors_of_saved_work(self) -> set[Path]:
-        """Find the mirrors that an unfetched result needs, or a repository that a version before 0.6.0 has saved."""
+        """Find the mirrors that an unfetched or unclaimed result needs, or a repository saved before 0.6.0."""
         context = self._context
         mirrors: set[Path] = set()
+        unclaimed = [context.folder_of(task.key) for task in context.store.with_result_for(partial(_is_gone, context))]
 
         def walk() -> list[Path]:
             for mark in (*context.undo_dir.glob(f"*/files/{MARK}"), *context.folder.glob(f"*/{MARK}")):
                 with suppress(OSError):  # It was deleted meanwhile.
                     mirrors.update(borrowed_mirrors(mark.parent, context.mirrors.folder))
-            return [path.parent for path in context.folder.glob("*/result") if untaken_result(path.parent)]
+            untaken = [path.parent for path in context.folder.glob("*/result") if untaken_result(path.parent)]
+            return [*untaken, *filter(stored_result, unclaimed)]
 
         for folder in await run_sync(walk, abandon_on_cancel=True):
             task = find_task(context, str(folder))
@@ -296,8 +299,16 @@ class Survey:
         yield Item(str(data), OTHER, "", size_bytes, 0, FIXED)
 
 
+def _is_gone(context: TaskContext, requester: NodeId) -> bool:
+    """Tell whether an own machine has left or was removed, perhaps with the results that it had fetched."""
+    member = context.directory.member(requester)
+    return member is None or (member.mine and not member.is_in)
+
+
 def _is_unapplied(context: TaskContext, task: Task) -> bool:
     if task.key.side == WORKED:
+        if task.fetched_ms and _is_gone(context, task.key.requester):
+            return stored_result(context.folder_of(task.key)) is not None
         return bool(task.result_bytes) and not task.fetched_ms
     results = Results(context)
     return results.waits(task) or (has_only_copy(task) and not results.decided_ms(task))

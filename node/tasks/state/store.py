@@ -637,6 +637,12 @@ class TaskStore:
         )
         return self._select(clauses, before_ms, unfetched_ms, EXPIRED_MAX, skip)
 
+    def with_result_for(self, wanted: Callable[[NodeId], bool]) -> list[Task]:
+        """Read the tasks that have a result on this worker, of some requesters."""
+        requesters = self._rows("SELECT DISTINCT requester FROM task WHERE side = ?", WORKED)
+        clauses = "WHERE side = ? AND requester = ? AND result_bytes > 0"
+        return [task for (node,) in requesters if wanted(node) for task in self._select(clauses, WORKED, node)]
+
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
         query = (

@@ -276,3 +276,16 @@ def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) 
     laptop.run("self", "disk", "--free", "refs", "--project", "leaky", "--yes", cwd=top)
     assert not store_of(laptop.home, top).exists()
     assert ref in laptop.run("self", "disk", "--deleted").out
+
+
+def test_a_result_that_was_lost_with_its_requester_keeps_its_repository(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        mini, laptop = network.mesh("mini", "laptop")
+        laptop.run("run", "mini", "--", "sh", "-c", "echo only > made", cwd=project(laptop, "lost"))
+        [task] = laptop.ask("task", "list")
+        until("mini knows that it was fetched", lambda: list(mini.home.glob("tasks/*/fetched")))
+        laptop.end()
+        mini.run("machine", "remove", "laptop", "--yes")
+        mini.run("self", "disk", "mini", "--free", "caches,tasks", "--yes", code=None)
+        mini.run("apply", task["task"], "--into", str(tmp_path / "saved"))
+        assert (tmp_path / "saved/made").read_text() == "only\n"
