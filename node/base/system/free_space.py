@@ -13,7 +13,6 @@ DISK_FREE_BYTES_MIN = 200 * 1_000_000
 RESERVE = "run/reserve"
 """File in the data folder that holds the space which a node needs to start, and to answer ``self disk``."""
 RESERVE_BYTES = 2 << 20
-"""Part of the reserve that one start frees."""
 RESERVE_STARTS = 4
 """Starts for which it lasts, since whatever filled the disk may take each freed part too."""
 FreeBytes = Callable[[Path], int]
@@ -30,7 +29,7 @@ def free_bytes(path: Path) -> int:
 def keep_reserve(data_dir: Path) -> None:
     """Fill the reserve if the disk has room."""
     with suppress(OSError), (data_dir / RESERVE).open("ab") as reserve:
-        missing_bytes = RESERVE_STARTS * RESERVE_BYTES - reserve.tell()
+        missing_bytes = RESERVE_BYTES - reserve.tell()
         if missing_bytes > 0 and free_bytes(data_dir) > DISK_FREE_BYTES_MIN:
             reserve.write(os.urandom(missing_bytes))  # A file system may compress zeros.
 
@@ -39,4 +38,5 @@ def use_reserve(data_dir: Path) -> None:
     """Free a part of the reserve if the disk is full."""
     with suppress(OSError):
         if free_bytes(data_dir) < RESERVE_BYTES:
-            os.truncate(data_dir / RESERVE, max(0, (data_dir / RESERVE).stat().st_size - RESERVE_BYTES))
+            left_bytes = (data_dir / RESERVE).stat().st_size - RESERVE_BYTES // RESERVE_STARTS
+            os.truncate(data_dir / RESERVE, max(0, left_bytes))

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.system.free_space import RESERVE_STARTS
 from tests.process.nodes import Network, Node, git, open_network, repository, until
 
 SMALL_BYTES = 256 << 20
@@ -161,10 +162,10 @@ def test_a_node_starts_on_a_full_disk_and_frees_space(network: Network) -> None:
         node.run("run", "printer", "--", "head", "-c", "3000000", "/dev/zero")
         node.run("run", "printer", "--", "true")  # It is deleted first, and frees too little for its own record.
         worker.end()
-        until("it has a reserve", lambda: on_disk(node, "find", str(node.home), "-name", "reserve", "-size", "+7M"))
-        for name in ("first", "second"):
+        until("it has a reserve", lambda: on_disk(node, "find", str(node.home), "-name", "reserve", "-size", "2048k"))
+        for number in range(RESERVE_STARTS):
             node.end()
-            fill(node, name)
+            fill(node, f"start-{number}")
             node.up()
         fill(node, "more")
         [machine] = node.ask("self", "disk")["machines"]
