@@ -106,7 +106,7 @@ def take_proof(data: bytes) -> None:
 def take_body(data: bytes) -> None:
     for number, body in BODIES.items():
         try:
-            about = body(b"", data, NOW.wall_ms)
+            about = body(b"", data)
         except Malformed:
             continue
         assert about is None or len(about) == 16, number
