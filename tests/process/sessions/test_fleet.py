@@ -114,8 +114,9 @@ def test_after_a_weekend_the_table_goes_back_to_friday(tmp_path: Path) -> None:
         mini.up()
         until("the weekend", lambda: statuses(laptop, table=True) == {"saturday": "ended"})
         assert laptop.ask("fleet", "--all") == []
-        assert "finished saturday work" in on_terminal(laptop, "fleet")
+        assert "1 session ended over an hour ago" in on_terminal(laptop, "fleet")
         until("mini knows of the look", lambda: not statuses(mini, table=True))
+        assert "finished saturday work" in on_terminal(laptop, "fleet", "--all"), "the look hides nothing from the hint"
         assert "please, saturday work" in laptop.run("session", "show", "sat").out
 
 
