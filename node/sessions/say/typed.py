@@ -89,7 +89,7 @@ def meant_command(text: str) -> str:
 def command_refusal(command: str, way: str) -> Refused:
     """Return the error for a person's command that cannot be run."""
     why = _WHY_TEXT.get(way, "it cannot be typed")
-    hint = "to send it as a message, put a word before it"
+    hint = "type it in the agent's window; to send it as a message, put a word before it"
     return Refused(f"{_named(command)} cannot be run: {why}", reason="command", hint=hint)
 
 
