@@ -259,7 +259,7 @@ async def test_an_agent_in_a_work_tree_there_is_moved_here_by_the_menu(fleet: Fl
             *"SAY ready",
             "enter",
         )
-        await shows(app, " fixer   fix clean  mini", "● finished")
+        await shows(app, " fixer   fix clean  mini", "● ready")
         await press(app, "ctrl+b", "t")
         await choose(app, "fixer", "your_turn")
         await press(app, *by_menu("move to"), "enter")
