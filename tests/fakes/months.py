@@ -141,7 +141,8 @@ class Machine:
 
     def used_bytes(self) -> int:
         """Measure the home without HiveMesh's code."""
-        return int(subprocess.run(["du", "-sB1", self.node.home], capture_output=True, check=False).stdout.split()[0])
+        words = ["du", "-sB1", "--exclude=reserve", str(self.node.home)]  # The reserve is outside the budget.
+        return int(subprocess.run(words, capture_output=True, check=False).stdout.split()[0])
 
     def report(self) -> dict[str, Any]:
         """Compare the account with what the machine lists as stored or as deleted."""
