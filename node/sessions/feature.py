@@ -19,7 +19,8 @@ from node.sessions.delivery.service import Delivery, start_delivery
 from node.sessions.fleet.handlers import FleetHandlers
 from node.sessions.fleet.last_look import LastLook
 from node.sessions.handlers import SessionHandlers
-from node.sessions.publishing.session_records import SessionPublisher, gist_of
+from node.sessions.publishing.publisher import SessionPublisher
+from node.sessions.publishing.session_records import gist_of
 from node.sessions.say.handlers import SayHandlers, open_say
 from node.sessions.service import run_sessions
 from node.sessions.share.client import ShareClient

@@ -8,9 +8,8 @@ from collections.abc import Callable
 from hive.observation.text import without_split_secrets
 from hive.redaction.redact import TEXT_CHARS_MAX, redact
 from mesh.base.printable import one_line
+from node.base.messages.report import SAID_BYTES_MAX
 
-SAID_BYTES_MAX = 240
-"""Bytes of the end of a message that lists show."""
 _SECRET_CHARS = 120
 _CUT_WORD = re.compile(r"^\S{0,20} ")
 

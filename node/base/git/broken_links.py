@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from node.base.config.sandbox_paths import is_below
 from node.base.messages.extra_files import MACHINE_BOUND
 
 LINKS_FOLLOWED_MAX = 40
@@ -66,14 +65,14 @@ def without_provided(links: Iterable[BrokenLink], further_paths: Collection[str]
 def _provides(further_path: str, needed: str) -> bool:
     if further_path == ".":
         return not needed.startswith(("/", "../")) and needed != ".."
-    return is_below(needed, further_path) or is_below(further_path, needed)
+    return _is_below(needed, further_path) or _is_below(further_path, needed)
 
 
 def _is_provided_there(top: Path, needed: str) -> bool:
     """Check for a file of the system, or of dependencies that the worker installs itself."""
     if not needed.startswith("/"):
         return not needed.startswith("../") and any(name in MACHINE_BOUND for name in needed.split("/"))
-    return not is_below(needed, str(top)) and any(is_below(needed, folder) for folder in _SYSTEM_FOLDERS)
+    return not _is_below(needed, str(top)) and any(_is_below(needed, folder) for folder in _SYSTEM_FOLDERS)
 
 
 def _find_unsent_target(link: str, targets: dict[str, str], sent: list[bytes]) -> str:
@@ -107,3 +106,7 @@ def _is_sent(path: bytes, sent: list[bytes]) -> bool:
         return True
     at = bisect_left(sent, path + b"/")
     return at < len(sent) and sent[at].startswith(path + b"/")
+
+
+def _is_below(path: str, folder: str) -> bool:
+    return f"{path}/".startswith(f"{folder}/")

@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.codec import Count, Range, Registry, Size, added_later
-from node.base.agents.last_words import SAID_BYTES_MAX
 
+SAID_BYTES_MAX = 240
+"""Bytes of the end of a message that lists show."""
 SPANS_MAX = 64
 """Times of presence that a machine keeps; older ones are forgotten."""
 ITEMS_MAX = 200

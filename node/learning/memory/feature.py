@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Any
 
 import trio
 
@@ -20,10 +20,7 @@ from node.base.supervisor import Supervisor
 from node.base.system.build import IS_TRIAL
 from node.tasks.feature import TASKS
 
-if TYPE_CHECKING:
-    from node.learning.memory.service import Memory
-
-MEMORY: Feature[Memory] = Feature("memory", "node.learning.memory.service:open_memory")
+MEMORY: Feature[Any] = Feature("memory", "node.learning.memory.service:open_memory")
 
 
 @dataclass(slots=True)

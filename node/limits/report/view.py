@@ -12,9 +12,8 @@ from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.base import replies
 from node.base.agents.catalog import TERMINAL_AGENTS
-from node.base.agents.last_words import SAID_BYTES_MAX
 from node.base.agents.transcript import one_line
-from node.base.messages.report import TEXT_BYTES_MAX, ReportItem
+from node.base.messages.report import SAID_BYTES_MAX, TEXT_BYTES_MAX, ReportItem
 
 _TASK_ID = re.compile(r"[a-z2-7]{26}")
 

@@ -20,8 +20,7 @@ from node.base.peers.serving import serve
 from node.base.supervisor import Supervisor
 from node.base.system.build import BUILD, IS_TRIAL
 from node.inbox.feature import INBOX
-from node.machines.update.receiver import Receiver
-from node.machines.update.remote import answer_request
+from node.machines.update.receiver import Receiver, answer_request
 from node.machines.update.restart import forget_restart, reap, take_inherited
 from node.machines.update.sender import Sender
 from node.tasks.feature import TASKS

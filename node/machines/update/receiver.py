@@ -8,6 +8,7 @@ import logging
 import math
 import os
 import shutil
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -18,12 +19,21 @@ import trio
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId, fingerprint_text
-from mesh.base.ports import Directory, Member
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Directory, Incoming, Member
 from node import VERSION
 from node.base.features import Node
 from node.base.home.paths import Home
-from node.base.messages.update import WHEEL_BYTES_MAX, UpdateOffer, UpdateReply, UpdateReport
-from node.base.peers.rights import INSTALL, may
+from node.base.messages.update import (
+    CHUNK_BYTES,
+    UPDATE_MESSAGES,
+    WHEEL_BYTES_MAX,
+    UpdateChunk,
+    UpdateOffer,
+    UpdateReply,
+    UpdateReport,
+)
+from node.base.peers.channels import Conversation, expected
+from node.base.peers.rights import INSTALL, may, roles_for
 from node.base.system.build import BUILD, compare, label, read_build
 from node.base.system.files import read_plain
 from node.base.wakeup import Wakeup
@@ -34,6 +44,7 @@ from node.machines.update.attempt import (
     WHEEL,
     Attempt,
     read_attempt,
+    short_reason,
     update_path,
     write_attempt,
     write_update_file,
@@ -385,3 +396,34 @@ def _fields(attempt: Attempt) -> dict[str, object]:
         "sha256": attempt.digest,
         "reason": attempt.reason or None,
     }
+
+
+async def answer_request(
+    receiver: Receiver, note: Callable[[Member, UpdateReport], Awaitable[None]], incoming: Incoming
+) -> None:
+    """Receive an offer or a report of another machine of the owner."""
+    conversation = Conversation(incoming.channel, UPDATE_MESSAGES)
+
+    async def reply_to() -> UpdateReply:
+        sender = receiver.directory.member(incoming.channel.peer)
+        if sender is None or not sender.is_in_fleet:
+            return UpdateReply("refused", "updates are only for machines of the same owner")
+        request = UPDATE_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        if isinstance(request, UpdateReport):
+            await note(sender, request)
+            return UpdateReply("noted")
+        if sender.roles.isdisjoint(roles_for(INSTALL)):
+            return UpdateReply("refused", "only machines with the role member can offer an update")
+        offer = expected(UpdateOffer, request)
+        if (verdict := receiver.judge(sender, offer)).state != "ready":
+            return verdict
+        await conversation.send(verdict)
+        return await receiver.take(
+            sender, offer, await conversation.receive_bytes(UpdateChunk, offer.size, CHUNK_BYTES)
+        )
+
+    try:
+        reply = await reply_to()
+    except (MeshError, OSError) as error:
+        reply = UpdateReply("refused", short_reason(str(error)))
+    await conversation.send(reply)

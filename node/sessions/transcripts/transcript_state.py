@@ -16,7 +16,7 @@ from hive.observation.tracker import NEW, Checksum, TrackerState
 from mesh.base.codec import Count, Range, Size, added_later
 from mesh.base.recent import put_newest
 from node.base.agents.formats import sessions_of
-from node.base.agents.last_words import SAID_BYTES_MAX, end_of
+from node.base.agents.last_words import end_of
 from node.base.agents.say_label import HELD, without_labels
 from node.base.agents.transcript import (
     MODELS_MAX,
@@ -30,6 +30,7 @@ from node.base.agents.transcript import (
     ToolResult,
     fit,
 )
+from node.base.messages.report import SAID_BYTES_MAX
 from node.hooks.protocol import MAIL_SENTENCE
 from node.sessions.transcripts.activity import NO_ACTIVITY, Activity
 from node.sessions.transcripts.call_tracker import CallTracker, absolute, checksums

@@ -16,7 +16,7 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.printable import truncate
 from node.base.agents.event_stream import EventParser
-from node.base.agents.last_words import SAID_BYTES_MAX, end_of, is_question
+from node.base.agents.last_words import end_of, is_question
 from node.base.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
 from node.base.agents.service_errors import Cause, cause_of
 from node.base.agents.task_events import (
@@ -29,6 +29,7 @@ from node.base.agents.task_events import (
     ToolUsed,
 )
 from node.base.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, OUTAGE_BYTES_MAX, TOKENS_MAX, AgentReport
+from node.base.messages.report import SAID_BYTES_MAX
 from node.tasks.agent.conversations import earlier_usage, save_conversation, save_session_files
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
 from node.tasks.executor.output_log import STDOUT

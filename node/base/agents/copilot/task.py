@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from node.base.agents.credentials import Login, LoginSource, UnusableSettings, key_of, read_json_settings
 from node.base.agents.parts.plugin import at, parse_settings
 from node.base.agents.parts.task import Command, Launch, TaskPart
+from node.base.agents.registry import plugin_of
 from node.base.agents.task_events import (
     AgentFinished,
     AgentText,
@@ -95,7 +96,7 @@ class _Task(TaskPart):
         words += [f"--model={spec.model}"] if spec.model else []
         words += [f"--reasoning-effort={spec.effort}"] if spec.effort else []
         words += [f"--resume={launch.resume}"] if launch.resume else []
-        files = launch.gate_files()
+        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
         files[".copilot/settings.json"] = b'{"disableAllHooks": false}'
         return Command(words, files, {**launch.login.settings, "COPILOT_HOME": f"{launch.home}/.copilot"})
 

@@ -25,6 +25,7 @@ from node.base.agents.credentials import (
 )
 from node.base.agents.parts.plugin import at, parse_settings
 from node.base.agents.parts.task import Command, Launch, TaskPart
+from node.base.agents.registry import plugin_of
 from node.base.agents.task_events import (
     AgentFinished,
     AgentText,
@@ -108,7 +109,7 @@ class _Task(TaskPart):
         words = ["--approval-mode=yolo", "--skip-trust", "--output-format=stream-json"]
         words += [f"--model={launch.spec.model}"] if launch.spec.model else []
         words += [f"--resume={launch.resume}"] if launch.resume else []
-        files = launch.gate_files()
+        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
         settings = {**_SETTINGS, "context": {"includeDirectories": [*launch.trees, *launch.given]}}
         files[".gemini/settings.json"] = json.dumps(settings).encode()
         files[".gemini/projects.json"] = json.dumps({"projects": {launch.start: _PROJECT}}).encode()

@@ -13,6 +13,7 @@ from mesh.base.errors import Refused
 from node.base.agents.credentials import Login
 from node.base.agents.opencode.login import ADDRESS, KEY, SETTINGS_FILES, USUAL_KEYS, find_login
 from node.base.agents.parts.task import Command, Launch, TaskPart
+from node.base.agents.registry import plugin_of
 from node.base.agents.task_events import (
     AgentFinished,
     AgentText,
@@ -73,7 +74,7 @@ class _Task(TaskPart):
         model = f"{spec.model}#{spec.effort}" if spec.effort else spec.model
         words = ["run", "--standalone", "--auto", "--format=json", f"--model={model}", "--title=task"]
         words += [f"--session={launch.resume}"] if launch.resume else []
-        files = launch.gate_files()
+        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
         files[f"{_FOLDER}/opencode.json"] = json.dumps(launch.login.settings["config"]).encode()
         folders = {"XDG_CONFIG_HOME": f"{launch.home}/.config", "XDG_DATA_HOME": f"{launch.home}/.local/share"}
         return Command(words, files, {**launch.login.settings["variables"], **folders})

@@ -14,7 +14,6 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.names import base32
-from node.base.agents.registry import plugin_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -92,10 +91,6 @@ class Launch:
     def hooks(self) -> dict[str, Handler]:
         """All hooks, by event."""
         return {"PreToolUse": self.gate, **({"Stop": self.tools.stop} if self.tools else {}), **self.after_call}
-
-    def gate_files(self) -> dict[str, bytes]:
-        """Return the files of a task's home that start the gate, for an agent that takes no hooks as options."""
-        return plugin_of(self.spec.agent).gate_files(str(self.gate["command"]), int(self.gate["timeout"]))
 
 
 @dataclass(frozen=True, slots=True)

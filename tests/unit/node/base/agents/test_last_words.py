@@ -2,7 +2,8 @@
 
 import pytest
 
-from node.base.agents.last_words import SAID_BYTES_MAX, end_of, is_question
+from node.base.agents.last_words import end_of, is_question
+from node.base.messages.report import SAID_BYTES_MAX
 
 TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
 KEY = "-----BEGIN PRIVATE KEY-----\n" + "MIIEvQIBADANBgkqhkiG9w0BAQEFAASC\n" * 40 + "-----END PRIVATE KEY-----"

@@ -8,7 +8,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from node.hooks.event import HookEvent
-from node.sessions.publishing.session_records import ROUNDS_A_S, ROUNDS_BURST, SessionPublisher
+from node.sessions.publishing.publisher import ROUNDS_A_S, ROUNDS_BURST, SessionPublisher
 from node.sessions.status.summary import body_untrusted
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
