@@ -24,6 +24,7 @@ from hypothesis.internal.conjecture import providers
 
 from tests import effort, once  # noqa: F401 (the workers inherit its folder)
 from tests.fakes.plain_machine import hide_settings
+from tests.fakes.ports import free_port
 from tests.process import preloaded
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import record
@@ -124,6 +125,12 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
         return (yield)
     with shared.leaving_nothing():
         return (yield)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _own_ports() -> None:
+    """Claim this process's block of ports at once. Inside a test's network namespace, no other would see the claim."""
+    free_port()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
