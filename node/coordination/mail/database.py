@@ -77,12 +77,16 @@ class MailDatabase:
             for observe in (*(self.on_arrival if is_arrival else ()), *self.on_change):
                 with contained("mail"):
                     observe(new)
-        self.changed.set()
+        self.announce()
         for _, new in transaction.changes:
             for follow in self.after_commit:
                 with contained("mail"), trio.CancelScope(shield=True):
                     await follow(new)
         return result
+
+    def announce(self) -> None:
+        """Wake all that wait for a change."""
+        self.changed.set()
 
     def _is_waiting(self, message: Message) -> bool:
         return store.is_offered(message, self.me) and store.is_new(message)

@@ -480,7 +480,7 @@ class Mail:
             return store.subscriptions(transaction.connection)
 
         self._subscriptions = await self.database.write(commit)
-        self.database.changed.set()
+        self.database.announce()
         for message in self.unread(reader, 1) if is_on else ():
             for observe in self.on_arrival if message.any else ():
                 observe(message)
