@@ -55,13 +55,17 @@ MANY, START_S = 10_000, 2.0
 _log = logging.getLogger(__name__)
 
 
+async def tidy_work_trees(context: TaskContext) -> None:
+    """Delete the files that a killed node has left half-written."""
+    with suppress(OSError):
+        await trio.to_thread.run_sync(remove_half_written, context.folder, abandon_on_cancel=True)
+
+
 async def run_sweeps(context: TaskContext) -> None:
-    """Delete half-written files, then old tasks and unused caches, now and every hour. After an error, the rest waits.
+    """Delete old tasks and unused caches, now and every hour. After an error, the rest waits.
 
     If cancelled: some may be left for the next run.
     """
-    with trio.move_on_after(ORPHAN_S), suppress(OSError):
-        await trio.to_thread.run_sync(remove_half_written, context.folder, abandon_on_cancel=True)
     await let_node_start(context)
     while True:
         for sweep in (sweep_old, sweep_uncollected, tidy_caches, tidy_stores):

@@ -61,7 +61,7 @@ from node.tasks.agent.setup import installed
 from node.tasks.apply.apply import Results
 from node.tasks.apply.present import PresentResults
 from node.tasks.environment.user_shell import UserShell
-from node.tasks.gc import delete_early, remove_orphans, run_sweeps
+from node.tasks.gc import delete_early, remove_orphans, run_sweeps, tidy_work_trees
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
@@ -634,6 +634,7 @@ async def _run_services(tasks: Tasks, loopback: Loopback) -> AsyncIterator[None]
         for purpose, handler in handlers.items():
             for channels in (loopback, loopback.own):
                 nursery.start_soon(serve, channels, context.directory, purpose, handler)
+        nursery.start_soon(tidy_work_trees, context)
         nursery.start_soon(run_supervised, "the clean-up of tasks", run_sweeps, context)
         nursery.start_soon(run_supervised, "the disk budget", space.run)
         nursery.start_soon(run_supervised, "the disk budget", space.follow_settings, queue.settings_changed)

@@ -26,6 +26,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.left_files import keep_left_files
 from node.tasks.worker.left_work import BUNDLE, FETCHED
+from node.tasks.worker.runner import WORK_FOLDERS
 from node.tasks.worker.uncollected import MARK, set_work_aside, sweep_uncollected
 from node.undo.output_copies import adopt
 from node.undo.store import list_copies
@@ -44,6 +45,11 @@ FILES = {
     "node_modules/x/a.js": "",
     "CMakeCache.txt": "",
 }
+
+
+def is_cleaned_up(folder: Path) -> bool:
+    """A thread deletes these one by one, and the tree is not the last."""
+    return set(WORK_FOLDERS).isdisjoint(os.listdir(folder))
 
 
 def hostile_tree(folder: Path, trap: Path) -> None:
@@ -143,7 +149,7 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
         over, context = await p.run("echo result > a.txt"), p.works.context
         folder = context.folder_of(key := Key(WORKED, p.laptop.node, over.key.task, 1))
         await until((folder / FETCHED).exists)
-        await until(lambda: not (folder / "tree").exists())
+        await until(lambda: is_cleaned_up(folder))
         shutil.copytree(folder, context.folder / ("n" * 16), ignore=shutil.ignore_patterns("orders", "news", "input"))
         await remove_orphans(context)
         assert (list_copies(str(context.undo_dir)), list(context.folder.iterdir())) == ([], [folder])
@@ -174,7 +180,7 @@ async def test_artifacts_that_nobody_has_fetched_are_set_aside(tmp_path: Path, h
     async with pair(tmp_path) as p:
         over, context = await p.run("mkdir out; echo 1 > out/a", artifacts=("out",), tree=has_tree), p.works.context
         folder = context.folder_of(key := Key(WORKED, p.laptop.node, over.key.task, 1))
-        await until(lambda: (folder / FETCHED).exists() and not (folder / "tree").exists())
+        await until(lambda: (folder / FETCHED).exists() and is_cleaned_up(folder))
         (folder / FETCHED).unlink()
         await context.store.forget([key])
         await context.store.put(dataclasses.replace(task(1, "done", 1), key=key, result_bytes=1))
