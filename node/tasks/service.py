@@ -9,7 +9,7 @@ import dataclasses
 import os
 import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, closing, contextmanager
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial, reduce
 from pathlib import Path
@@ -19,7 +19,7 @@ import trio
 from mesh.base.clock import Now, rfc3339
 from mesh.base.crypto import Entropy, SigningKey
 from mesh.base.db import Database
-from mesh.base.errors import NOT_FOUND, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import Channels, Directory, Records
@@ -27,6 +27,8 @@ from node.base import replies
 from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirrors
+from node.base.home.lock import write_note
+from node.base.home.paths import read_note
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import PERMISSION, QUESTION
 from node.base.messages.tasks import AnswerRecord, TaskSpec
@@ -599,11 +601,23 @@ async def open_tasks(
         explain_absence=explain_absence,
         questions=questions,
     )
+    await _adopt_copied_folders(context)
     follow_repositories(context)
     await context.probe.look()
     tasks = Tasks(context, journal, inbox, ended)
     async with _run_services(tasks, loopback):
         yield tasks
+
+
+async def _adopt_copied_folders(context: TaskContext) -> None:
+    """Notice a data folder that was moved to another disk, in which every task's directory would count as replaced."""
+    note = str(context.folder.with_name("run") / "tasks.inode")
+    before, now = read_note(note), str(context.folder.stat().st_ino)
+    with suppress(MeshError):  # The node also starts on a full disk, and its next start tries again.
+        if before != now:
+            if before:
+                await context.store.forget_inodes()
+            write_note(note, now)
 
 
 @asynccontextmanager

@@ -52,7 +52,7 @@ _FOLDERS_OF_INIT = {
     ),
     "run": (
         r"(lock|version|makers|jobs\.anchor|restart(\.token)?|inherited|(service|limit)\.asked|control\.(sock|at)|"
-        r"(hooks|pane|sign)\.sock|tmux\.(sock|at|conf)|terminfo|copies|reserve|"
+        r"(hooks|pane|sign)\.sock|tmux\.(sock|at|conf)|terminfo|copies|reserve|tasks\.inode|"
         r"api\.(json|token|chosen)|dashboard\.html)(\.\d+)?"
     ),
 }

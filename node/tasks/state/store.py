@@ -527,6 +527,10 @@ class TaskStore:
         async with self._database.upkeep:
             await self._database.write(forget_tasks, keys)
 
+    async def forget_inodes(self) -> None:
+        """Accept the directory that each task has now."""
+        await self._database.write(lambda connection: connection.execute("UPDATE task SET inode = 0").fetchall())
+
     def _rows(self, query: str, *values: bytes | int | str) -> list[Any]:
         return self._database.read(lambda connection: connection.execute(query, values).fetchall())
 

@@ -162,7 +162,7 @@ class Task:
             is refused. Else 0.
         offer: Requester: signed offer, once it may have reached the worker. Else empty.
         request: Worker: id of the approval request. Else empty.
-        inode: Inode of the task's directory at its creation; 0 if there was none.
+        inode: Inode of the task's directory at its creation; 0 accepts any.
         hops: State transitions, oldest first.
         caps: Worker: limits from the policy. Requester: the sandbox and the shortened time that the worker reported.
         agent: Report about an agent's work once the task has ended; else None.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import shutil
 import time
 from pathlib import Path
 
@@ -201,3 +202,21 @@ async def test_an_error_of_one_sweep_ends_neither_the_node_nor_the_other_sweeps(
     with trio.fail_after(60):
         async with Fleet(tmp_path).machine("mini").up():
             await swept.wait()
+
+
+async def test_the_directories_of_tasks_open_after_the_data_folder_was_copied_to_another_disk(tmp_path: Path):
+    mini = Fleet(tmp_path).machine("mini")
+    (mini.folder / "run").mkdir(parents=True)
+    async with mini.up() as works:
+        one = task(1, "done", works.context.now_ms())
+        (folder := works.context.folder_of(one.key)).mkdir()
+        await works.context.store.put(dataclasses.replace(one, inode=folder.stat().st_ino))
+
+    async def opens_after_copying(original: Path) -> bool:
+        shutil.copytree(shutil.move(original, tmp_path / f"old-{original.name}"), original)
+        async with mini.up() as works:
+            with works.context.opened(works.context.store.get(one.key)) as at:
+                return at >= 0
+
+    assert not await opens_after_copying(folder), "the task itself may have replaced its directory"
+    assert await opens_after_copying(mini.folder)
