@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from node.base.system.open_at import overwrite_file, read_file
 from node.tasks.executor.mask import forms_of
 
-LOGIN_FORMS = "login"
-"""Name of that file."""
+LOGIN_FORMS = "hidden.login"
+"""Name of that file. No folder of ``--with`` can have it, unlike ``login``."""
 FORM_BYTES_MIN = 16
 """Shortest form that is searched for. A local server's key is often a word, such as ``ollama``, which files contain."""
 FILE_BYTES_MAX = 1 << 20

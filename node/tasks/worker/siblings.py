@@ -29,7 +29,7 @@ _OWN_NAMES = (
     *OWN_FOLDERS,
     *("repo", "workspace", "tools", "environment", "second", "name", "notes", "conversation", "parcel", "report"),
     *("lock", "news", "orders", "input", "stdin", "birth", "trouble", "log", "exit", "result", "fetched"),
-    *("uncollected", "changes", "sent", "back", "artifacts", "artifacts.new", "prepared", "ran-in", "left", "hidden"),
+    *("uncollected", "changes", "sent", "back", "artifacts", "prepared", "ran-in", "left", "hidden"),
 )
 """Names that a task's folder can contain, without their endings."""
 

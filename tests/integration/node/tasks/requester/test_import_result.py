@@ -18,6 +18,7 @@ from mesh.base.clock import read_clock
 from mesh.base.errors import Refused
 from node.base.config.run_settings import RunSettings
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.import_result import import_result
 from node.tasks.requester.receive_files import receive_artifacts, receive_files
@@ -252,7 +253,8 @@ async def test_artifacts_wait_for_room_and_do_not_fill_the_disk(tmp_path: Path):
 
 async def test_an_artifact_with_the_login_stays_and_is_named_and_dependencies_come(tmp_path: Path):
     async with pair(tmp_path) as p:
-        script = "mkdir -p out/node_modules; echo 1 >out/node_modules/a; echo a-login-0123456789 | tee ../login out/env"
+        leak = f"echo a-login-0123456789 | tee ../{LOGIN_FORMS} out/env"
+        script = f"mkdir -p out/node_modules; echo 1 >out/node_modules/a; {leak}"
         over = await p.run(script, artifacts=("out",), tree=False)
         assert p.asks.json(over)["result"]["artifacts"] == ["out/node_modules/a"]
         assert "out/env; its files and commits stay on the machine that ran it" in over.detail
