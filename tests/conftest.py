@@ -25,6 +25,7 @@ from hypothesis.internal.conjecture import providers
 from tests import effort, once  # noqa: F401 (the workers inherit its folder)
 from tests.fakes.plain_machine import hide_settings
 from tests.fakes.ports import free_port
+from tests.guards.table import names_of, read_guards
 from tests.process import preloaded
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import record
@@ -32,7 +33,7 @@ from tests.queue.result import file_of
 from tests.queue.rooms import ROOMS, ROOT, rooms_of
 from tests.queue.runs import FOLDERS, RUNS, folder_of, list_files
 
-pytest_plugins = ["tests.queue.plugin", "tests.queue.durations"]
+pytest_plugins = ["tests.queue.plugin", "tests.queue.durations", "tests.guards.plugin"]
 
 OWN_BASETEMP = pytest.StashKey[bool]()
 
@@ -144,8 +145,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def _files_of_guards(lists: str = "*") -> list[str]:
+    return sorted({file_of(guard.test) for guard in read_guards(lists)})
+
+
 def _chosen_paths(options: argparse.Namespace) -> list[str]:
     """List the folders of the run that the flags choose, or a room's files in them."""
+    if options.remove_guards:
+        return [str(ROOT / file) for file in _files_of_guards(options.remove_guards)]
     folders = list(RUNS["quick"])
     if options.record_durations:
         folders = ["unit"]
@@ -154,8 +161,12 @@ def _chosen_paths(options: argparse.Namespace) -> list[str]:
     elif options.full:
         folders = [*RUNS["full"], *folders]
     paths = [f"tests/{folder}" for folder in folders]
+    further = []
+    if not options.record_durations:
+        further = [file for file in _files_of_guards() if folder_of(file) not in folders]
+    paths = [*further, *paths]
     if options.room:
-        paths = [file for file in list_files(folders) if options.room in rooms_of(file)]
+        paths = [file for file in [*further, *list_files(folders)] if options.room in rooms_of(file)]
     if not paths:
         raise pytest.UsageError("these flags choose no tests; see docs/internals/testing.md")
     return [str(ROOT / path) for path in paths]
@@ -248,12 +259,15 @@ def _divide_by_duration(config: pytest.Config, items: list[pytest.Item]) -> None
     """Leave the slow tests out of the quick run, and the quick run out of ``--rest``."""
     options = config.option
     is_named = config.args_source is not pytest.Config.ArgsSource.TESTPATHS
-    if not options.rest and (is_named or options.full or options.soak or options.record_durations):
+    takes_all = options.full or options.soak or options.record_durations or options.remove_guards
+    if not options.rest and (is_named or takes_all):
         return
     slow_tests = read_slow_tests(ROOT)
+    guard_tests = {guard.test for guard in read_guards()}
     quick, rest = [], []
     for item in items:
-        if folder_of(item.nodeid) in RUNS["quick"] and item.nodeid not in slow_tests:
+        is_cheap = folder_of(item.nodeid) in RUNS["quick"] and item.nodeid not in slow_tests
+        if is_cheap or names_of(item.nodeid) & guard_tests:
             quick.append(item)
         else:
             rest.append(item)

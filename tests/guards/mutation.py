@@ -1,0 +1,80 @@
+"""Compiles a function without its guard. No I/O."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+from types import CodeType
+
+from tests.guards.table import Guard
+
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+
+
+class Outdated(Exception):
+    """The list of guards no longer fits the source."""
+
+
+def _definitions(body: list[ast.stmt], name: str) -> Iterator[ast.stmt]:
+    first, _, rest = name.partition(".")
+    for statement in body:
+        if isinstance(statement, FUNCTIONS) and statement.name == name:
+            yield statement
+        elif isinstance(statement, ast.ClassDef) and statement.name == first:
+            yield from _definitions(statement.body, rest)
+
+
+def _remove_statement(function: ast.stmt, line: int, column: int) -> None:
+    for parent in ast.walk(function):
+        for field in ("body", "orelse", "finalbody"):
+            block = getattr(parent, field, None)
+            if not isinstance(block, list):
+                continue
+            for index, statement in enumerate(block):
+                if (statement.lineno, statement.col_offset) != (line, column):
+                    continue
+                if isinstance(statement, ast.If):
+                    statement.test = ast.copy_location(ast.Constant(False), statement.test)
+                else:
+                    block[index] = ast.copy_location(ast.Pass(), statement)
+                return
+    raise Outdated("the code begins no statement")
+
+
+def _find(source: str, tree: ast.Module, guard: Guard) -> tuple[ast.stmt, int]:
+    """Return the function of a guard, and the offset of the guard in the source."""
+    lines = source.split("\n")
+    found = []
+    for function in _definitions(tree.body, guard.function):
+        start = sum(len(line) + 1 for line in lines[: function.lineno - 1])
+        text = "\n".join(lines[function.lineno - 1 : function.end_lineno])
+        found += [(function, start + text.find(guard.code))] * text.count(guard.code)
+    if len(found) != 1:
+        raise Outdated(f"the function has the code {len(found)} times")
+    return found[0]
+
+
+def _code_of(module: CodeType, name: str, line: int) -> CodeType:
+    waiting = [module]
+    while waiting:
+        code = waiting.pop()
+        if (code.co_qualname, code.co_firstlineno) == (name, line):
+            return code
+        waiting += [constant for constant in code.co_consts if isinstance(constant, CodeType)]
+    raise Outdated("the function is gone")
+
+
+def compile_without(guard: Guard, source: str, path: str) -> CodeType:
+    """Return the code of a guard's function without the guard."""
+    tree = ast.parse(source)
+    function, offset = _find(source, tree, guard)
+    before, after = source[:offset], source[offset + len(guard.code) :]
+    if guard.instead is None:
+        _remove_statement(function, before.count("\n") + 1, len(before.rpartition("\n")[2].encode()))
+    else:
+        try:
+            tree = ast.parse(before + guard.instead + after)
+        except SyntaxError as error:
+            raise Outdated(f"the replacement is no Python: {error.msg}") from None
+    first_line = min(node.lineno for node in (function, *function.decorator_list))
+    return _code_of(compile(tree, path, "exec", dont_inherit=True), guard.function, first_line)

@@ -1,0 +1,50 @@
+"""The list of guards: the places where the product refuses, withholds, saves first or runs at most once.
+
+Each TOML file of this folder lists the guards of a room. docs/internals/testing.md explains an entry.
+"""
+
+from __future__ import annotations
+
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+
+FOLDER = Path(__file__).parent
+
+
+@dataclass(frozen=True)
+class Guard:
+    """A guard, and the test that fails without it.
+
+    Attributes:
+        place: ``FILE:FUNCTION`` or ``FILE:CLASS.METHOD``.
+        code: Text that the function has once. Without ``instead``, it is the beginning of a statement.
+        test: The id of a test, with or without its parameters.
+        instead: What replaces ``code``. By default an ``if`` is never true, and another statement is left out.
+    """
+
+    place: str
+    code: str
+    test: str
+    instead: str | None = None
+
+    @property
+    def file(self) -> str:
+        return self.place.partition(":")[0]
+
+    @property
+    def function(self) -> str:
+        return self.place.partition(":")[2]
+
+
+def read_guards(pattern: str = "*") -> list[Guard]:
+    """Read the lists whose names match a pattern."""
+    guards = []
+    for file in sorted(FOLDER.glob(f"{pattern}.toml")):
+        guards += [Guard(**entry) for entry in tomllib.loads(file.read_text())["guard"]]
+    return guards
+
+
+def names_of(test: str) -> set[str]:
+    """Return the names by which a guard can mean a collected test."""
+    return {test, test.partition("[")[0]}
