@@ -81,7 +81,7 @@ def fit(quotes: Sequence[Quote], count_max: int, loaded: str = "") -> tuple[list
                 known[lesson] = gist
             else:
                 left_out.append(lesson)
-    return chosen, list(known), left_out
+    return chosen, list(known), left_out + [quote["lesson"] for quote in quotes[CANDIDATES_MAX:]]
 
 
 def is_similar(one: frozenset[str], other: frozenset[str]) -> bool:

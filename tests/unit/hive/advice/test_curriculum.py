@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from hive.advice.curriculum import Sources, Work, build_curriculum, touches
 from hive.advice.curriculum_text import quoted, source_name
+from hive.advice.lesson_block import fit
 from hive.knowledge.lessons import Contribution
 from hive.knowledge.view import View
 from hive.observation.text import without_recalled
@@ -208,3 +209,9 @@ def test_limits_of_one_lesson_and_of_all() -> None:
 )
 def test_a_lessons_path_touches_only_the_files_that_it_names(path: str, touched: str, untouched: str) -> None:
     assert [file for file in f"{touched} {untouched}".split() if touches([path], [file])] == touched.split()
+
+
+def test_lessons_that_are_not_tried_are_named_too(monkeypatch) -> None:
+    monkeypatch.setattr("hive.advice.lesson_block.CANDIDATES_MAX", 1)
+    quotes: Any = [{"lesson": one, "is_instruction": True, "line": one, "exported": one, "gist": [one]} for one in "ab"]
+    assert fit(quotes, 5)[1:] == (["a"], ["b"])
