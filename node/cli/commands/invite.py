@@ -158,13 +158,15 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 def _ask_person(console: Console) -> str | None:
     """Ask whose machine it is; None for the person's own."""
-    own = ("", "y", "yes", "me", "mine", "my own", console.call("mesh.identity")["owner"].casefold())
+    own = {"", "y", "yes", "me", "mine", "my own", console.call("mesh.identity")["owner"].casefold()}
     question = "Whose machine is it? Enter if it is yours, or the person's name:"
     while line := console.read_answer(question):
         name = line.strip()
-        if name.casefold() not in ("n", "no"):
-            return None if name.casefold() in own else name
-        question = "The person's name:"
+        if name.casefold() in own:
+            return None
+        if name.casefold() not in ("", "n", "no"):
+            return name
+        question, own = "The person's name:", own - {""}
     raise Refused("no invite was created", reason="declined")
 
 

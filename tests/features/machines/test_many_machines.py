@@ -81,7 +81,7 @@ def test_an_invite_for_many_makes_workers_wherever_it_is_started(paired: list[No
 
 def test_invite_first_asks_whose_machine_it_is(network: Network) -> None:
     laptop = network.node("laptop").up()
-    assert "a machine of bea," in typed(laptop, ["invite"], (MINE[0], "n\n"), ("The person's name:", "bea\n"))
+    assert "a machine of bea," in typed(laptop, ["invite"], (MINE[0], "n\n"), ("The person's name:", "\nbea\n"))
     typed(laptop, ["invite"], (MINE[0], "\x04"), code=5)
     for flags in (("--for", "ci"), ("--role", "worker"), ("--trust",)):
         assert "?" not in typed(laptop, ["invite", *flags])
