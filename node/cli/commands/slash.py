@@ -60,9 +60,11 @@ def _slash(arguments: argparse.Namespace, console: Console) -> int:
     if name == "role":
         return run("mail", "role", *(("bind", "--", *words) if words else ()))
     if name == "stats":
-        return run("rule", "stats", *words)
+        return run("mail", "stats", *words[1:]) if words[:1] == ["coordination"] else run("rule", "stats", *words)
     if name == "sessions":  # Installed plugins offer --status.
-        return run("fleet", *(word.replace("--status", "--state") for word in words))
+        return run("fleet", "list", *(word.replace("--status", "--state") for word in words))
+    if "limit" in words:
+        raise Usage("/spend only shows costs", hint="in a terminal of your own: hivemesh spend limit")
     return run(name, *words)
 
 
