@@ -103,8 +103,10 @@ def ask(question: replies.Question, args: replies.TaskArgs, console: Console) ->
     elif choice == "choose" and question["pick"] == "keep":
         for line in sent_lines(question["paths"]):
             console.warn(f"  {shown(line)}", quotes=True)
-        while path := console.read_answer("File or folder to keep here, or Enter to continue:").strip():
-            paths.append(path)
+        while (line := console.read_answer("File or folder to keep here, or Enter to continue:")).strip():
+            paths.append(line.strip())
+        if not line:  # Ctrl-D is no consent to send the rest.
+            choice, paths = "no", []
     args.setdefault("answers", {})[question["digest"]] = {"choice": choice, "paths": paths}
     return choice == "yes"
 

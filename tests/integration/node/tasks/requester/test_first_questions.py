@@ -50,3 +50,12 @@ async def test_auto_is_offered_once(tmp_path: Path, choice: str):
             await gets_auto(person)
         answered = replace(person, given={refusal.value.question["digest"]: Answer(choice)})
         assert [await gets_auto(answered), await gets_auto(person)] == [choice == "yes"] * 2
+
+
+@pytest.mark.parametrize(("typed", "choice", "paths"), [("c\ndata\n\n", "choose", ["data"]), ("c\ndata\n", "no", [])])
+def test_ctrl_d_among_the_files_to_keep_sends_none(typed: str, choice: str, paths: list[str], monkeypatch):
+    monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+    question = Question("Git ignores them", "Send them?", reason="ignored", paths=[], pick="keep").question
+    args: Any = {}
+    ask(question, args, Console(None, {}))
+    assert args["answers"][question["digest"]] == {"choice": choice, "paths": paths}
