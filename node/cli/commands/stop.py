@@ -80,7 +80,7 @@ def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
     if not console.asks_person():
         console.note(f"  to end what still runs: hivemesh stop --now {shown(names)}")
         return
-    if not console.ask("End what still runs now?", default=True):
+    if not console.ask("End what still runs now, with its tasks and background commands?", default=True):
         return
     for session in busy:
         outcome = _run(console, partial(end_commands, paused=session))

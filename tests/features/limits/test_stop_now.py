@@ -228,7 +228,7 @@ def test_without_the_right_it_pauses_and_says_so(fleet: Fleet, folder: Path) -> 
     assert is_alive(folder, "build")
 
     with open_window(laptop.words("stop", session.id), laptop.environ) as window:
-        window.wait("End what still runs now?")
+        window.wait("background commands?")
         assert is_alive(folder, "build")
         window.press("\n")
         assert window.end() == 0
