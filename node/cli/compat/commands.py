@@ -118,7 +118,7 @@ _WITHOUT_COMMAND = {
     "run edit": "job revise replace",
     "run message": "job say, or job pause",
     "relay interrupt": "task cancel, or say",
-    "man": "help cli",
+    "man": "help commands",
     "hive import": "lesson import, or self import claudectl",
     "-V": "--version",
     "--brain-stats": "rule stats, or rule log",
