@@ -5,5 +5,5 @@ Claude Code marks a long paste as quoted material. Enter follows only while the 
 
 During a turn, Claude Code's mod submits the reply, denies new calls, and aborts the turn before its next request to the
 model. No ``Stop`` hook fires for that turn. Codex gets the reply by ``turn/steer``, and again if the turn is
-interrupted before it has read it.
+interrupted before it has read it, unless it is a phone's.
 """

@@ -382,7 +382,10 @@ class SayDelivery:
                 self._finish([entry], "delivered")
             elif event.name == "Interrupt" and entry.steers and not entry.taken:
                 entry.steers = False
-                self._finish([entry], "queued")
+                if entry.message.phone:  # It may have been revoked since, which withdraws only what waits.
+                    self._finish([entry], "dropped", "the turn was interrupted before the agent read it")
+                else:
+                    self._finish([entry], "queued")
 
     def take_report(self, event: HookEvent) -> None:
         """End a command that a mod has run; a message that it could not submit goes as text."""

@@ -380,3 +380,12 @@ def test_a_full_queue_fits_into_one_reply():
     texts = ("x" * size for size in (16, 16, 64, 64, wire.PREVIEW_BYTES_MAX, 64))
     largest = wire.MessageState(*texts, 1 << 46, "x" * 16, "x" * wire.REASON_BYTES_MAX, "x" * 16)
     assert len(wire.SAY_MESSAGES.encode(wire.MessageStates((largest,) * wire.QUEUED_MAX))) <= CHANNEL_MESSAGE_BYTES_MAX
+
+
+@pytest.mark.parametrize(("phone", "state"), [("", "queued"), ("pixel", "dropped")])
+async def test_an_interruption_brings_back_no_message_of_a_phone(machine: Machine, phone: str, state: str):
+    entry = await machine.say.queue("codex", "s", "one", phone=phone)
+    entry.steers = True
+    machine.say.messages.settle(entry, "handed")
+    machine.say.observe(HookEvent("codex", "Interrupt", "s", 0))
+    assert entry.state == state
