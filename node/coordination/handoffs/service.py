@@ -81,7 +81,7 @@ class Handoffs:
         if call.agent is not None:
             await check_caller(self.trees.context, call.agent, str(repository.top))
             offline = await trio.to_thread.run_sync(is_offline, self.trees.context, call.agent, str(repository.top))
-        commit = await self.trees.record(repository, yes=call.agent is None and args.get("yes") is True)
+        commit = await self.trees.record(repository, yes=call.agent is None and args.get("yes") is True, for_agent=True)
         if not (await self.trees.kept(repository.top, HANDOFFS, commit))[0]:
             await self.trees.keep(repository.top, HANDOFFS, commit, commit)
         ref, changed = (

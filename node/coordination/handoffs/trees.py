@@ -14,6 +14,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import take_snapshot
 from node.base.git.untracked import looks_secret
 from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.denied_paths import find_denied
 from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext
@@ -41,9 +42,9 @@ class Trees:
             else None
         )
 
-    async def record(self, repository: Repository, *, yes: bool) -> str:
+    async def record(self, repository: Repository, *, yes: bool, for_agent: bool = False) -> str:
         """Store the work tree as a commit, with the untracked files that are not ignored; without ``yes`` not if they
-        look like secrets.
+        look like secrets, and ``for_agent`` without those that an agent may not read.
         """
         context = self.context
         try:
@@ -51,8 +52,15 @@ class Trees:
                 sent = Path(scratch, "sent")
                 declined = load_answer(context.store, repository).withheld
                 copies = partial(find_untracked_copies, context, repository)
+                denied = partial(find_denied, context, repository, [str(repository.top)]) if for_agent else None
                 snapshot = await take_snapshot(
-                    context.own_git, repository, sent, yes=yes, declined=declined, find_copies=copies
+                    context.own_git,
+                    repository,
+                    sent,
+                    yes=yes,
+                    declined=declined,
+                    find_denied=denied,
+                    find_copies=copies,
                 )
                 commit = snapshot.commit
                 if commit != repository.head:

@@ -93,6 +93,8 @@ def test_a_hand_over_has_the_dirty_tree_and_is_taken_once(fleet: Fleet) -> None:
     shop = repository(laptop, "handed")
     giver, taker = fleet.session(laptop, shop), fleet.session(laptop, shop, role="next")
     (shop / "half.txt").write_text("half done\n")
+    (shop / "ruled.txt").write_text("not for agents\n")
+    laptop.run("rule", "add", 'deny tool=Read path="ruled.txt"')
     sent = giver.call(
         "mail.send", to="next", kind="handoff", text="Fix paths\ntried: realpath breaks links\nnext: tests"
     )
@@ -100,7 +102,7 @@ def test_a_hand_over_has_the_dirty_tree_and_is_taken_once(fleet: Fleet) -> None:
     found = taker.call("mail.take", message=sent["message"])["handoff"]
     assert (found["summary"], found["next"], found["files"]) == ("Fix paths", "tests", ["half.txt"])
     assert git(laptop, shop, "show", f"{found['commit']}:half.txt").strip() == "half done"
-    assert git(laptop, shop, "status", "--porcelain").strip() == "?? half.txt"
+    assert git(laptop, shop, "status", "--porcelain").split() == ["??", "half.txt", "??", "ruled.txt"]
     assert taker.refused("mail.take", message=sent["message"])["reason"] == "taken"
     context = operate(laptop, "session.context", session="next")
     assert (context["handoff"], "> next: tests" in context["text"]) == (sent["message"], True)
