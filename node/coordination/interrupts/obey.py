@@ -57,9 +57,11 @@ _OBEYED = ("pause", "stop", "resume", "release", "input", "unblocked", "compact"
 _MAY_BE_TOLD = ("unblocked", "compact")
 
 
-def source_of(sender: Party) -> str:
-    """Return the source under which a sender's pause is stored."""
-    return BY_PERSON if sender.kind == "person" else f"{BY_MAIL}{sender.node}:{sender.session or sender.task}"
+def source_of(sender: Party, *, is_trusted: bool = True) -> str:
+    """Return the source under which a sender's pause is stored; only the persons on trusted machines share one."""
+    if sender.kind == "person" and is_trusted:
+        return BY_PERSON
+    return f"{BY_MAIL}{sender.node}:{sender.session or sender.task}"
 
 
 def lifted(sender: Sender, source: str, pauses: Collection[str]) -> list[str]:
@@ -113,6 +115,9 @@ class Interrupts:
         mail.on_arrival.append(lambda message: self._arrived.set() if message.kind in _OBEYED else None)
         mail.on_change.append(self._forget)
         self.nursery.keep_running("interrupts", self._run)
+
+    def _source(self, message: Message) -> str:
+        return source_of(message.sender, is_trusted=self.mail.directory.trusts(message))
 
     def _is_withheld(self, message: Message) -> bool:
         return message.kind in _OBEYED and message.id not in self._told
@@ -186,7 +191,7 @@ class Interrupts:
                 if (
                     its == session
                     and early.kind in ("pause", "stop")
-                    and (message.sender.kind == "person" or source_of(early.sender) == source_of(message.sender))
+                    and self._source(message) in (BY_PERSON, self._source(early))
                 ):
                     await self.mail.ack(self.mail.me, early.id, "resumed before it was due")
             try:
@@ -200,20 +205,22 @@ class Interrupts:
         pauses, kind, source = (
             self.node.get(PAUSES).of(session.agent, session.session),
             message.kind,
-            source_of(message.sender),
+            self._source(message),
         )
         sender = (
             "person"
             if message.when == "person"
             else _relation(message.sender, attachment_untrusted(message.data), session.session)
         )
+        if kind in ("resume", "unblocked") and not self.mail.directory.trusts(message):
+            sender = "other"
         found = ruling(kind, sender, source, pauses)
         if found == "refuse":
             by_rule = not any(one.startswith(BY_MAIL) for one in pauses)
             raise Refused(
                 "a rule has paused it, which ends in hivemesh inbox"
                 if by_rule
-                else "only the one who paused it, or a person, ends its pause",
+                else "only the one who paused it, or a person on a trusted machine, ends its pause",
                 reason="not_yours",
             )
         if found == "ask":
@@ -269,7 +276,7 @@ class Interrupts:
         return message.text != message.kind and self.mail.directory.speaks(message)
 
     async def _pause(self, message: Message, session: Party) -> str:
-        node, is_stop, source = self.node, message.kind == "stop", source_of(message.sender)
+        node, is_stop, source = self.node, message.kind == "stop", self._source(message)
         pauses, tasks = node.get(PAUSES), node.get(TASKS)
         if len(all_ := pauses.listed()) > PAUSED_MAX // 2:
             listed = {state.body.session for state in node.get(FLEET).listed_here()}

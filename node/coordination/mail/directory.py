@@ -16,7 +16,7 @@ from node.base.messages.mail import PLACES_MAX
 from node.base.peers.machine_names import machine_by_id
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_MAIL
-from node.base.peers.rights import SPEAK, RightSettings, may
+from node.base.peers.rights import SPEAK, RightSettings, is_trusted, may
 from node.base.peers.versions import awaits_update, why_away
 from node.coordination.mail.message import ANSWER, RESTORED, Address, Message
 from node.coordination.roles import address as roles_address
@@ -54,6 +54,11 @@ class MailDirectory:
     def speaks(self, message: Message) -> bool:
         """Tell whether a message comes from this machine, or from one with the right to speak here."""
         return self.may_speak(message.home)
+
+    def trusts(self, message: Message) -> bool:
+        """Tell whether a message comes from a machine that may end the pauses of others here."""
+        home = self.others().get(message.home)
+        return self.speaks(message) or (home is not None and is_trusted(home.node, self.rights()))
 
     def may_speak(self, machine: str | None) -> bool:
         """Tell whether a machine is this one, or has the right to speak here."""

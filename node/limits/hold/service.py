@@ -22,7 +22,7 @@ from mesh.records.kinds import ACCEPTANCE, HOLD
 from node.base.agents.formats import sessions_of
 from node.base.journal.journal import Journal
 from node.base.messages.hold import HELD_REPOSITORIES_MAX, PROJECT, ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
-from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
+from node.base.peers.rights import SPEAK, RightSettings, is_trusted, may, must_ask_text, naming_command
 from node.base.projects.clones import note_clones, read_clones
 from node.base.projects.identity import portable
 from node.base.wakeup import Wakeup
@@ -323,11 +323,12 @@ class Holds:
         speaks = may(SPEAK, me, asker, self.rights())
         if asker is None or speaks.reason == "role":
             return False, speaks.message if sources else ""
+        its = BY_MAIL if is_trusted(asker.node, self.rights()) else f"{BY_MAIL}{base32(asker.node)}:"
         ended = [
-            await self.pauses.resume(agent, session, source)
-            for source in sources
-            if speaks or source.startswith(BY_MAIL)
+            await self.pauses.resume(agent, session, source) for source in sources if speaks or source.startswith(its)
         ]
+        if len(ended) < sum(source.startswith(BY_MAIL) for source in sources):
+            return False, f"{me.name} keeps it: {must_ask_text(asker)}"
         if len(ended) < len(sources):
             return (
                 False,

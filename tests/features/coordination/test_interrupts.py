@@ -73,6 +73,24 @@ def test_a_pause_from_another_machine_ends_only_by_a_person(fleet: Fleet) -> Non
     assert not denial(target)
 
 
+def test_an_untrusted_machine_ends_only_its_own_pauses(tmp_path_factory: pytest.TempPathFactory) -> None:
+    with open_fleet(tmp_path_factory.mktemp("untrusted"), 2) as fleet:
+        laptop, mini = fleet.nodes
+        target = fleet.session(mini, repository(mini, "kept"))
+        mini.run("machine", "trust", "laptop", "--must-ask", "yes")
+        interrupt(laptop, target, "pause")
+        assert interrupt(laptop, target, "resume")["result"] == "resumed"
+        interrupt(laptop, target, "pause")
+        until("fleet shows it", lambda: "paused" in health(laptop, target))
+        laptop.run("session", "resume", target.id)
+        assert not denial(target)
+
+        interrupt(mini, target, "pause")
+        assert interrupt(laptop, target, "resume")["state"] == "refused"
+        assert "not trusted" in laptop.run("session", "resume", target.id, code=5).err
+        assert denial(target)
+
+
 def test_an_agent_asks_in_the_inbox_to_pause_a_session_that_it_did_not_start(fleet: Fleet) -> None:
     laptop, mini = fleet.nodes
     target, other = fleet.session(mini, repository(mini, "asked")), fleet.session(laptop, repository(laptop, "asked"))
