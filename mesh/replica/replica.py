@@ -13,7 +13,7 @@ import logging
 import statistics
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 
 import trio
@@ -127,6 +127,7 @@ class Replica:
         self._revisions: Counter[tuple[int, NodeId]] = Counter()
         self._common_revision = 0
         self._presence_in, self.presences = trio.open_memory_channel[list[Record]](PRESENCES_WAITING_MAX)
+        self._storing_control = trio.Lock()
         self._push_in, self.pushed = trio.open_memory_channel[Push](PUSHES_WAITING_MAX)
         self.members_now = self._compute_members()
         self._own_held = self.members_now.certificates.get(identity.node_id)
@@ -404,6 +405,10 @@ class Replica:
             if held is not None and held.order >= record.order:
                 if held.record_id != record.record_id:
                     refused.append(RecordRefusal(record, None))
+                elif self._storing_control.locked():
+                    # Another task may have it on the disk, and not yet in the members.
+                    async with self._storing_control:
+                        pass
                 continue
             verdict = self._judge(record, self._read_clock().wall_ms)
             forged += verdict is Verdict.FORGED
@@ -445,12 +450,14 @@ class Replica:
         return admit(record, mesh=self._identity.mesh, author_of=self.members_now.author, bodies=BODIES, now_ms=now_ms)
 
     async def _keep(self, records: Sequence[Record], source: NodeId | None) -> list[Record]:
+        is_control = any(rule_of(record.kind).category is Category.CONTROL for record in records)
         with trio.CancelScope(shield=True):
             # A record that is on the disk must also be applied and sent, even if the caller is cancelled meanwhile.
-            fresh = await self.cache.put(records, are_own=source is None)
-            if fresh:
-                self._note_own(fresh, source)
-                self._changed(fresh)
+            async with self._storing_control if is_control else nullcontext():
+                fresh = await self.cache.put(records, are_own=source is None)
+                if fresh:
+                    self._note_own(fresh, source)
+                    self._changed(fresh)
         if fresh:
             await self._pass_on(Push(tuple(fresh), source))
         return fresh

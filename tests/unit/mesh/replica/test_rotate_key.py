@@ -18,7 +18,8 @@ from mesh.base.crypto import SigningKey
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32, fingerprint_text, node_id
 from mesh.records.certificates import LIFE_S, Expulsion
-from mesh.records.kinds import EXPULSION, LESSON, ROTATION, SESSION, SUCCESSION
+from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, ROTATION, SESSION, SUCCESSION
+from mesh.records.record import Record
 from mesh.records.rotation import ASKED_MS_MAX, DAY_MS
 from mesh.replica import store
 from mesh.replica.keystore import finish_rotation, has_next_key, make_next_key, read_identity, read_key
@@ -151,6 +152,32 @@ async def test_another_machine_acknowledges_what_it_has_stored_and_nothing_else(
         assert not other.replica.members_now.is_out(other.replica.members_now.certificates[other.id]), (
             "what the old key issued stays"
         )
+
+
+async def test_a_key_is_acknowledged_while_its_gossiped_certificate_is_being_stored(tmp_path: Path, monkeypatch):
+    """The disk has a record a moment before the members do."""
+    async with open_two(tmp_path) as (one, other), trio.open_nursery() as nursery:
+        one_rotating, root = rotating(one), read_key(tmp_path / "one" / "identity" / "root.key")
+        new = await one_rotating.ask()
+        await until(lambda: other.replica.members_now.asking(one.id))
+        put, on_disk, go_on = other.replica.cache.put, trio.Event(), trio.Event()
+
+        async def slow_put(records: list[Record], *, are_own: bool) -> list[Record]:
+            fresh = await put(records, are_own=are_own)
+            if any(record.kind == CERTIFICATE for record in fresh):
+                on_disk.set()
+                await go_on.wait()
+            return fresh
+
+        async def release() -> None:
+            go_on.set()
+
+        monkeypatch.setattr(other.replica.cache, "put", slow_put)
+        await one_rotating.let_in(only_one(one_rotating.asking(one.id), "one", ""), root)
+        await on_disk.wait()
+        request = ROTATION_MESSAGES.encode(one_rotating._stands_on(node_id(new.public)))
+        nursery.start_soon(release)  # It runs when the next line first waits.
+        assert await rotating(other).acknowledge_untrusted(request, one.id) == Acknowledged(node_id(new.public))
 
 
 async def test_reasons_to_refuse_a_new_key(tmp_path: Path):
