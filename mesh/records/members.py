@@ -14,7 +14,7 @@ certificates disagree about a machine's owner, the machine keeps its links and b
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, replace
 
 from mesh.base.codec import Malformed
@@ -101,6 +101,7 @@ class Members:
         self.expulsions: dict[bytes, Record] = {}
         self._keep: dict[bytes, set[bytes]] = {}
         self.certificates: dict[NodeId, Certified] = {}
+        self._issued_for: dict[NodeId, list[Certified]] = {}
         self.frozen: set[NodeId] = set()
         self.left = {NodeId(r.author) for r in held if r.kind == LEAVING}
         self.retired: dict[NodeId, Record] = {}
@@ -143,6 +144,7 @@ class Members:
             return
         if certified.issuer != record.author:
             return
+        self._issued_for.setdefault(certified.node, []).append(certified)
         if certified.owner_proven and self._is_issued_for_owner(certified) and not self._is_orphaned(certified):
             self._confirmed.add((certified.node, certified.owner))
         other = self.certificates.get(certified.node)
@@ -310,6 +312,11 @@ class Members:
     def rotation_to(self, node: NodeId) -> Record | None:
         """Find the rotation record that made a key its machine's current one; None for the first key."""
         return next((record for record in self.retired.values() if record.key == node), None)
+
+    def stays_without(self, node: NodeId, lineages: Container[bytes], now_s: int) -> bool:
+        """Return whether a machine has a valid certificate that none of some admins has issued."""
+        others = (one for one in self._issued_for[node] if self._lineage(NodeId(one.issuer)) not in lineages)
+        return any(not self._is_orphaned(one) and now_s <= (one.not_after_s or now_s) for one in others)
 
     def _is_admin(self, node: NodeId) -> bool:
         certified = self.certificates.get(node)

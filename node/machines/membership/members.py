@@ -75,16 +75,18 @@ class MemberHandlers:
         """Return what an expulsion would do; changes nothing."""
         member = self._victim(call)
         await self._save_lessons()
-        return self._plan(member, self._kept(member, call))
+        issued = self._issued(member, call)
+        return self._plan(member, issued, self._kept(member, issued, call))
 
     async def expel(self, call: Call) -> replies.Fields:
         """Expel a machine for good, with every key it had."""
         member = self._victim(call)
-        kept = self._kept(member, call)
+        issued = self._issued(member, call)
+        kept = self._kept(member, issued, call)
         await self._save_lessons()
-        plan = self._plan(member, kept)
+        plan = self._plan(member, issued, kept)
         lineage = self._certified(member).lineage
-        body = Expulsion(lineage, tuple(issued.certified.fingerprint for issued in kept))
+        body = Expulsion(lineage, tuple(one.certified.fingerprint for one in kept))
         await self.node.keyring.publish_with_new_keys(
             [(EXPULSION, lineage, encode(body))], gate=True, fleet=member.mine
         )
@@ -259,12 +261,14 @@ class MemberHandlers:
     def _certified(self, member: Member) -> Certified:
         return self.replica.members_now.certificates[member.node]
 
-    def _issued(self, member: Member) -> list[Issued]:
+    def _issued(self, member: Member, call: Call) -> list[Issued]:
         """List the valid certificates that a machine has issued with any of its keys, as far as this machine knows
-        them.
+        them. Those are left out whose machines have another, from an admin that is not ``going`` too.
         """
         members, now_ms = self.replica.members_now, read_clock().wall_ms
         lineage = self._certified(member).lineage
+        named = call.texts("going", count_max=1024, bytes_max=65_536)
+        going = {lineage, *(one.lineage for one in members.certificates.values() if base32(one.node) in named)}
         current = self._current_certificates()
         found: list[Issued] = []
         for record, seen_ms in store.records_of(self.database.reader, CERTIFICATE, now_ms):
@@ -274,6 +278,7 @@ class MemberHandlers:
                 and author.lineage == lineage
                 and certified is not None
                 and certified.lineage != lineage
+                and not members.stays_without(certified.node, going, now_ms // 1000)
             ):
                 found.append(Issued(certified, seen_ms))
         return found
@@ -289,9 +294,8 @@ class MemberHandlers:
             if not (members.is_out(certified) or is_over(certified, now_s) or certified.node in left)
         }
 
-    def _kept(self, member: Member, call: Call) -> list[Issued]:
+    def _kept(self, member: Member, issued: list[Issued], call: Call) -> list[Issued]:
         """Choose which of the machines that the expelled one let in remain members."""
-        issued = self._issued(member)
         words = call.texts("keep", count_max=KEEP_MAX, bytes_max=8192)
         if words == ["none"]:
             return []
@@ -315,11 +319,11 @@ class MemberHandlers:
             )
         return kept
 
-    def _plan(self, member: Member, kept: list[Issued]) -> dict[str, object]:
-        keeping = {issued.certified.node for issued in kept}
+    def _plan(self, member: Member, issued: list[Issued], kept: list[Issued]) -> dict[str, object]:
+        keeping = {one.certified.node for one in kept}
         lineage = self._certified(member).lineage
         keys = [c for c in self.replica.members_now.certificates.values() if c.lineage == lineage]
-        let_in = {issued.certified.node for issued in self._issued(member)}
+        let_in = {one.certified.node for one in issued}
         leaving = {certified.node for certified in keys} | (let_in - keeping)
         return {
             "node": base32(member.node),
@@ -328,7 +332,7 @@ class MemberHandlers:
             "owner": member.owner_name,
             "mine": member.mine,
             "keys": [fingerprint_text(certified.public_key) for certified in keys],
-            "issued": [self._issued_json(issued, keeping) for issued in self._issued(member)],
+            "issued": [self._issued_json(one, keeping) for one in issued],
             "tasks": [
                 base32(task.key.task)
                 for task in self.node.get(TASKS).listed()

@@ -83,6 +83,24 @@ def test_the_fleet_outlives_its_founder(network: Network) -> None:
     assert guest.run("run", "third", "--no-tree", "--", "echo", "ran").out == "ran\n"
 
 
+def test_a_removed_admin_takes_along_only_what_no_other_admin_has_let_in(network: Network) -> None:
+    boss, mini, nas, third = network.mesh("boss", "mini", "nas", "third")
+    boss.ask("machine", "key", "promote", "nas", "--yes")
+    until("nas has certified the others", lambda: count_issuers(boss) == 3)
+    until("nas is an admin", lambda: "admin" in nas.ask("machine", "key", "show")["roles"])
+    guest = network.node("guest").up()
+    network.pair(boss, guest)
+    until("mini knows it", lambda: mini.sees(guest))
+    boss.ask("machine", "key", "promote", "mini", "--yes")
+    until("mini has certified it", lambda: issued_by(boss, nas) == [] and count_issuers(nas) == 4)
+    assert issued_by(mini, boss) == issued_by(mini, nas) == []
+    assert nas.fault("machine", "remove", "mini", "boss", "--yes", code=5)["message"].startswith("guest would be")
+
+    assert boss.ask("machine", "remove", "mini", "--yes")["issued"] == []
+    until("the others know it", lambda: all(one.peer("mini")["state"] == "expelled" for one in (third, guest)))
+    until("they stay", lambda: boss.sees(third, guest))
+
+
 def test_a_machine_that_missed_a_promotion_learns_it_from_one_that_is_no_admin(network: Network) -> None:
     boss, mini, third, away = network.mesh("boss", "mini", "third", "away")
     away.end()

@@ -75,9 +75,10 @@ def _plan_removals(console: Console, names: Sequence[str], keep: Sequence[str] =
         plan: Any = console.call("expel.plan", args)
         removals[plan["node"]] = _Removal(shown(machine_label(plan, machines)), args, plan)
     for removal in removals.values():
-        removal.plan["issued"] = [issued for issued in removal.plan["issued"] if issued["node"] not in removals]
         if len(removals) > 1:
-            removal.args["node"] = removal.plan["node"]
+            removal.args |= {"node": removal.plan["node"], "going": list(removals)}
+            removal.plan = console.call("expel.plan", removal.args)
+        removal.plan["issued"] = [issued for issued in removal.plan["issued"] if issued["node"] not in removals]
         if not console.as_json:
             _show_plan(console, removal.plan, removal.name)
     return list(removals.values())
