@@ -23,7 +23,9 @@ from node.machines.managed import ENDED, ManagedNote
 async def migrate_rights(node: Node) -> None:
     """Note which machines are trusted; before any feature judges a stored task."""
     decided = node.live.decided
-    if decided.state.trusted is None:
+    if decided.damaged:  # It is not known whom the person had trusted.
+        await _store(decided, Decided(trusted={}))
+    elif decided.state.trusted is None:
         await _store(decided, _with_trusted(node, decided.state.asked))
 
 

@@ -130,7 +130,7 @@ PARTS = (
             DataFile("config.toml", "", TOLD, "the settings and rules that were in the missing part", folder="config"),
             DataFile("prices.txt", "", TOLD, "your prices of models that were in the missing part", folder="config"),
             DataFile("profiles.json", "checksum", RENEW, "the profiles of repositories", folder="config"),
-            DataFile("gate/decided.json", "checksum", RENEW, "which machines you were asked about", newly_saved=True),
+            DataFile("gate/decided.json", "checksum", STAY, "which machines you have trusted", newly_saved=True),
             DataFile(
                 "gate/filled.json",
                 "checksum",

@@ -148,6 +148,19 @@ def test_a_machine_that_was_undecided_at_the_update_must_ask(network: Network) -
     assert rights(laptop, mini)[0] == "yes"
 
 
+def test_damage_to_the_answers_trusts_nobody(network: Network) -> None:
+    laptop = network.node("laptop").up()
+    mini = join(laptop, "mini", laptop.ask("invite")["link"])
+    ask(mini, "trust.change", machine="laptop", untrusted=True)
+    assert rights(mini, laptop) == ASKS
+    mini.end()
+    (mini.home / "gate/decided.json").write_text("damaged")
+    for _ in range(2):
+        assert rights(mini.up("--runs", "mine"), laptop) == ASKS
+        assert "which machines you have trusted" in " ".join(mini.ask("status")["warnings"])
+        mini.end()
+
+
 def test_an_answer_at_the_invite_holds_only_where_its_machine_may_answer(paired: list[Node]) -> None:
     laptop, mini = paired
     question = "agents on laptop, mini, also from paired phones"
