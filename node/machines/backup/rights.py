@@ -14,6 +14,7 @@ from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
 from mesh.base.names import base32, fingerprint_text, suffix
 from mesh.records.sealing import FleetSealer
+from node.base.config.decided import open_decided
 from node.base.config.file import read_keys
 from node.base.config.gate_rules import masked
 from node.base.home.files import CARRY, NODE_KEY, OWNER_KEY, ROOT_KEY
@@ -107,6 +108,9 @@ def _gate(folder: Path, restored: bool) -> Iterator[Right]:
     state = Lines(str(folder / "gate")).state
     yield from (Right("gate", line.text) for line in state.lines if not (restored and line.rule["action"] == "allow"))
     yield from (Right("gate", f"mode {mode} in {project}") for project, mode in state.modes.items())
+    for node, given in (open_decided(str(folder / "gate")).state.trusted or {}).items():
+        if given:
+            yield Right("trust", f"in the machine {node[:8]}: {', '.join(sorted(given))}")
 
 
 def _files(folder: Path) -> Iterator[Right]:

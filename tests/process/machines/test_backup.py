@@ -176,6 +176,7 @@ def test_on_its_own_machine_a_restore_keeps_the_later_key_expulsions_and_ends_of
     """Nobody else is there to tell it."""
     with open_network(tmp_path) as network:
         laptop, stolen = network.mesh("laptop", "stolen")
+        stolen_id = stolen.id
         tower = network.node("tower").up()
         network.pair(laptop, tower, "--for", "ben")
         laptop.run("share", "add", "shop", "--with", "ben", "--yes", cwd=repository(laptop))
@@ -187,7 +188,9 @@ def test_on_its_own_machine_a_restore_keeps_the_later_key_expulsions_and_ends_of
         tower.end()
         assert laptop.fault("self", "restore", file, "--yes", code=5, **SEALED)["reason"] == "already_running"
         laptop.end()
-        assert "+ share   shop with ben" in network.node("elsewhere").run("self", "restore", file, code=5, **SEALED).out
+        shown = network.node("elsewhere").run("self", "restore", file, code=5, **SEALED).out
+        assert "+ share   shop with ben" in shown
+        assert f"+ trust   in the machine {stolen_id[:8]}: approvals, conversations," in shown
         assert laptop.ask("self", "restore", file, "--yes", **SEALED)["rights"] == []
         assert laptop.up().facts["fingerprint"] == fingerprint
         assert (laptop.peer(stolen)["state"], laptop.ask("share", "list")) == ("expelled", [])
