@@ -42,7 +42,7 @@ async def _move(store: RefStore, refs: dict[str, str]) -> None:
     others = {*refs.values(), *logged.decode().split()}.difference(moved.values())
     moved |= {f"{REFS}earlier/{commit}": commit for commit in others}
     await store.change(f"update {ref} {commit}" for ref, commit in moved.items())
-    # A partial clone lacks objects itstore.
+    # A partial clone lacks objects itself.
     check, feed = ["rev-list", "--objects", "--quiet", "--missing=print", "--stdin"], as_lines(moved.values())
     there = await store.context.isolated_git.run(check, git_dir=store.git_dir, feed=feed)
     if there and set(there.split()) - set((await git.run(check, git_dir=store.clone, feed=feed)).split()):

@@ -60,11 +60,11 @@ OUTPUT_BYTES_MAX = 48 * 1024
 OFFSET_MAX = 1 << 50
 """Highest position in a task's output, in bytes."""
 TIMEOUT_S_MAX = 30 * 86_400
-NO_LIMIT_S = 100 * 365 * 86_400
-"""The running time of a task without a time limit; it is in no message."""
 """Seconds that a task may run; a longer ``--timeout`` is a usage error. The worker's setting ``tasks.timeout_s`` may be
 lower.
 """
+NO_LIMIT_S = 100 * 365 * 86_400
+"""The running time of a task without a time limit; it is in no message."""
 ATTEMPT_MAX = 100
 """Attempts at one task that messages allow; each retry and each move makes one."""
 PARTITION_S_MAX = 7 * 86_400
