@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import json
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from importlib.util import find_spec
 from operator import attrgetter
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
 
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId
+from node import app
 from node.app import FEATURES, Inside, open_node
 from node.base.config.settings import load_settings
 from node.base.features import Node
 from node.base.home.lock import make_home
-from node.base.home.paths import find_home
+from node.base.home.paths import control_address, find_home
+from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard
 from node.base.supervisor import unfilled
 from node.hooks import command as hook_command
@@ -80,3 +86,45 @@ def test_the_paths_that_installed_versions_use_stay():
     assert Path(hook_command.SCRIPT).is_file()
     assert Path(mcp_command.SCRIPT).is_file()
     assert all(map(find_spec, ("node.hooks.program", "node.cli.entry", "node.app")))
+
+
+async def test_the_rights_of_an_open_node_follow_its_members_and_their_keys(tmp_path, monkeypatch):
+    other, renewed = NodeId(b"o" * 16), NodeId(b"r" * 16)
+    async with open_plain_node(tmp_path, monkeypatch) as inside:
+        live = inside.node.live
+        assert live.decided.state.trusted == {}, "the migrations have run"
+        with monkeypatch.context() as patch:
+            patch.setattr(app, "own_keys", lambda replica: [other])
+            patch.setattr(type(inside.node.replica.members_now), "lineage_of", lambda _, key: [key, renewed])
+            assert ("runs", other) in live.must_ask()
+            assert live.keys_of(other) == [other, renewed]
+
+
+async def test_a_running_node_checks_its_callers_and_leaves_no_token(tmp_path, monkeypatch):
+    home, ready, ran = find_home(str(tmp_path), {}), trio.Event(), []
+    make_home(home)
+    home.api_token_file.write_text("token")
+
+    def admit(call: Call) -> None:
+        raise Refused("not for agents")
+
+    async def invite(call: Call) -> None:
+        ran.append(call)
+
+    @asynccontextmanager
+    async def open_small_node(*_):
+        node = SimpleNamespace(handlers={"invite": invite}, get=lambda feature: SimpleNamespace(admit=admit))
+        yield Inside(node, trio.Event())
+
+    monkeypatch.setattr(app, "open_node", open_small_node)
+    monkeypatch.setattr(Inside, "facts", lambda inside: {})
+    with trio.fail_after(20):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(partial(app.run_node, home, None, {}, guard=None, on_ready=lambda facts: ready.set()))
+            await ready.wait()
+            async with await trio.open_unix_socket(control_address(home)) as stream:
+                await stream.send_all(b'{"v": 1, "verb": "invite"}\n')
+                reply = b"".join([piece async for piece in stream])
+            nursery.cancel_scope.cancel()
+    assert (ran, json.loads(reply)["error"]["message"]) == ([], "not for agents")
+    assert not home.api_token_file.exists()

@@ -13,6 +13,7 @@ from mesh.base.errors import OurFault, Unreachable
 from node.base import features
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
+from node.base.supervisor import unfilled
 
 
 @pytest.fixture
@@ -137,3 +138,19 @@ async def test_a_node_that_closes_loads_nothing_more(node, monkeypatch):
     mail = late(monkeypatch, open_mail)
     async with node.open([Feature("hooks", open_hooks), mail]):
         pass
+
+
+async def test_no_feature_is_loaded_from_the_files_of_another_version(node, monkeypatch):
+    def open_mail(node, nursery):
+        return "mail"
+
+    mail = late(monkeypatch, open_mail)
+    monkeypatch.setattr("node.base.supervisor.is_replaced", lambda: True)
+    async with node.open([mail]):
+        with pytest.raises(OurFault, match="replaced"):
+            await node.load(mail)
+
+
+def test_a_limit_that_no_feature_has_filled_refuses():
+    with pytest.raises(OurFault, match="cannot be checked"):
+        unfilled()

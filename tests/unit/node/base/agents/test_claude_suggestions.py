@@ -43,3 +43,8 @@ def test_each_kind_is_named_in_full_and_comes_back_without_unknown_fields() -> N
 )
 def test_anything_else_is_no_choice(suggestion: dict[str, object]) -> None:
     assert read_suggestions([suggestion], "/shop") == []
+
+
+def test_accepting_edits_never_outlasts_the_session() -> None:
+    (choice,) = read_suggestions([MODE | {"destination": "userSettings"}], "/shop")
+    assert choice.value == [MODE]

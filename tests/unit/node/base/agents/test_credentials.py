@@ -10,7 +10,7 @@ import pytest
 from node.base.agents.catalog import task_part
 from node.base.agents.claude import login as claude_login
 from node.base.agents.codex import login as codex_login
-from node.base.agents.credentials import Login
+from node.base.agents.credentials import Login, LoginSource, UnusableSettings
 
 NOW_MS = 1_800_000_000_000
 
@@ -111,3 +111,12 @@ def test_a_missing_login_has_a_reason(agent: str, data: bytes, why: str):
     lent, why_not = {"claude": claude_login, "codex": codex_login}[agent].task_login(data, NOW_MS)
     assert lent == b""
     assert why in why_not
+
+
+@pytest.mark.parametrize(
+    ("agent", "variable", "value"),
+    [("claude", "CLAUDE_CODE_USE_BEDROCK", "1"), ("codex", "OPENAI_BASE_URL", "https://models.invalid")],
+)
+def test_no_stored_login_is_tried_if_the_person_has_chosen_another_provider(tmp_path, agent, variable, value):
+    with pytest.raises(UnusableSettings, match=variable):
+        task_part(agent).login(LoginSource({variable: value}, str(tmp_path), str(tmp_path), 0))

@@ -153,3 +153,13 @@ def test_the_addresses_of_metadata_services_are_known_so_that_no_hint_advises_th
         False,
         False,
     ]
+
+
+def test_a_domain_includes_no_name_that_only_ends_like_it():
+    hosts = ("api.models.invalid", "othermodels.invalid")
+    assert [Destination(host, 443, b"").is_within(["models.invalid"]) for host in hosts] == [True, False]
+
+
+def test_a_whole_head_beyond_the_limit_is_refused():
+    with pytest.raises(Refused, match="too long"):
+        read_head_untrusted(b"CONNECT models.invalid:443 HTTP/1.1\r\nA: %s\r\n\r\n" % (b"a" * HEAD_BYTES_MAX))

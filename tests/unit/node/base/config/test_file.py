@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault, Usage
-from node.base.config.file import read_keys, write_key
+from node.base.config.file import FILE_BYTES_MAX, read_keys, write_key
 
 
 def test_tables_are_flat_keys_and_no_file_is_empty(tmp_path):
@@ -81,3 +81,9 @@ def test_what_was_copied_along_from_a_page_is_named(tmp_path, text, about):
     file.write_text(text)
     with pytest.raises(Usage, match=about):
         read_keys(file)
+
+
+def test_a_file_beyond_the_limit_is_not_read_in_part(tmp_path: Path):
+    (tmp_path / "config.toml").write_text("#" * FILE_BYTES_MAX + '\nruns = "off"\n')
+    with pytest.raises(Usage, match="larger than"):
+        read_keys(tmp_path / "config.toml")

@@ -145,3 +145,8 @@ def test_limits_only_restrict():
         TaskCaps(network=cap).network_of(own) for cap in ("", "off", "on", "host") for own in ("off", "on", "host")
     ] == ["off", "on", "host", "off", "off", "off", "off", "on", "on", "off", "on", "host"]
     assert [TaskCaps(timeout_s=cap).limit_s(60, 100) for cap in (0, 30, 90)] == [60, 30, 60]
+
+
+def test_only_caution_holds_under_the_other_names_of_a_repository():
+    lines = [read_line(f"{word} owner={WHO} project=barn") for word in ("allow", "deny")]
+    assert [line.matches(member(), SPEC, ["barn"]) for line in lines] == [False, True]

@@ -48,3 +48,10 @@ def test_age_deletes_neither_a_key_nor_what_a_person_put_there(tmp_path: Path) -
         True,
         [],
     )
+
+
+def test_nothing_is_deleted_through_a_link(tmp_path: Path) -> None:
+    folder = keep(tmp_path, "mail.db", "kept")
+    folder.symlink_to(folder.rename(tmp_path / "elsewhere"))
+    delete_old_damaged(tmp_path, time.time() + 2 * COPY_KEPT_S)
+    assert (tmp_path / "elsewhere/mail.db").read_text() == "kept"

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault, Refused
-from node.base.home.lock import choose_control_address, lock_holder, lock_home, make_home
+from node.base.home.lock import choose_control_address, is_own_folder, lock_holder, lock_home, make_home
 from node.base.home.paths import CONTROL_ADDRESS_BYTES_MAX, control_address, find_home
 
 
@@ -96,3 +96,11 @@ def test_a_moved_socket_lies_in_a_private_folder_or_nowhere(tmp_path):
         assert stat.S_IMODE(os.stat(os.path.dirname(address)).st_mode) == 0o700
         folder.chmod(0o700)
         assert choose_control_address(home, {"XDG_RUNTIME_DIR": runtime}).startswith(runtime)
+
+
+def test_neither_a_link_nor_another_users_folder_is_our_own(tmp_path, monkeypatch):
+    assert is_own_folder(str(tmp_path / "own"))
+    (tmp_path / "link").symlink_to(tmp_path / "own")
+    assert not is_own_folder(str(tmp_path / "link"))
+    monkeypatch.setattr(os, "getuid", lambda: os.geteuid() + 1)
+    assert not is_own_folder(str(tmp_path / "own"))

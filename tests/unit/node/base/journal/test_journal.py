@@ -152,3 +152,26 @@ def test_values_that_json_or_utf_8_cannot_hold_are_replaced():
         "c": [[None]],
         "d": True,
     }
+
+
+async def test_no_row_has_a_secret(database):
+    journal = Journal(database, Clock())
+    await journal.commit("inbox.answered", n=f"push with {TOKEN}")
+    (text,) = await numbers(journal)
+    assert text.startswith("push with ")
+    assert TOKEN not in text
+
+
+async def test_a_write_that_is_cancelled_after_its_commit_is_not_repeated(database, monkeypatch):
+    journal, write, scope = Journal(database, Clock()), database.write, trio.CancelScope()
+
+    async def write_and_cancel(work):
+        await write(work)
+        scope.cancel()
+        await trio.lowlevel.checkpoint()
+
+    monkeypatch.setattr(database, "write", write_and_cancel)
+    journal.record("inbox.asked", n=1)
+    with scope:
+        await journal.flush()
+    assert await numbers(journal) == [1]

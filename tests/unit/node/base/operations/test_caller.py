@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from mesh.base.errors import Refused
 from node.base.command_names import shown_spelling
 from node.base.home.lock import make_home
-from node.base.home.paths import find_home
+from node.base.home.paths import Home, find_home
 from node.base.operations.caller import (
     DEPTH_MAX,
     CallerGuard,
@@ -339,3 +339,27 @@ def test_without_a_node_a_home_belongs_to_whoever_changes_it_first(tmp_path):
         with pytest.raises(Refused):
             refuse_agents_here("rules remove", home, agent)
     assert open_guard(persons, agents_behind_me(agent), fresh=True, proc=agent).own_agents == frozenset()
+
+
+def test_an_agents_program_counts_without_any_mark():
+    assert agents_behind([Process(ProcessKey(60, 600), False), Process(AGENT, False, agent=True)]) == {AGENT}
+
+
+@pytest.mark.usefixtures("reads_proc")
+def test_an_agent_that_starts_an_existing_home_is_not_its_maker(tmp_path):
+    home, proc = find_home(str(tmp_path / "h"), {}), make_proc(tmp_path / "proc")
+    make_home(home)
+    assert open_guard(home, frozenset({AGENT}), fresh=False, proc=proc).own_agents == frozenset()
+
+
+@pytest.mark.usefixtures("reads_proc")
+def test_a_new_home_with_the_persons_settings_is_not_the_agents_own(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    proc = make_proc(tmp_path / "proc", (os.getpid(), 0, b"CLAUDECODE=1\0"))
+    usual = find_home(None, {})
+    usual.identity_dir.mkdir(parents=True)
+    home = Home(usual.config_dir, str(tmp_path / "data"), str(tmp_path / "log"), one_folder=False)
+    with pytest.raises(Refused):
+        refuse_agents_here("config set", home, proc)
+    make_home(home)
+    assert open_guard(home, frozenset({AGENT}), fresh=True, proc=proc).own_agents == frozenset()

@@ -21,6 +21,7 @@ import trio.testing
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from node.base.operations import server as control
 from node.base.operations.call import AfterReply, Call
+from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.operations.protocol import OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX
 from node.base.operations.server import CONNECTIONS_MAX, open_control_socket, run_control
 
@@ -323,3 +324,11 @@ async def test_another_user_gets_no_reply(tmp_path, monkeypatch, caplog):
     async with serving(tmp_path, {"echo": echo}) as address:
         assert await say(address, request("echo")) == b""
     assert "uid 12345" in caplog.text
+
+
+async def test_an_operation_is_told_the_agent_that_calls_it(tmp_path):
+    async def project(call: Call) -> object:
+        return call.agent and call.agent.project
+
+    async with serving(tmp_path, {"who": project}, lambda _: CallingAgent(ProcessKey(7, 7), project="shop")) as address:
+        assert await ask(address, "who") == {"result": "shop"}

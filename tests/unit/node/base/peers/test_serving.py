@@ -144,3 +144,14 @@ async def test_every_purpose_is_served_with_its_closing_words_its_time_limit_and
 
 def test_a_message_to_a_session_has_time_for_its_outcome():
     assert PURPOSE_SAY.serve_s > OUTCOME_S
+
+
+async def test_a_handler_is_ended_at_the_time_limit(nursery: trio.Nursery, autojump_clock: MockClock):
+    async def hold(incoming: Incoming) -> None:
+        await trio.sleep_forever()
+
+    network, purpose = FakeNetwork(), replace(PURPOSE_FOLLOW, serve_s=5)
+    await nursery.start(serve, network.join(THERE), ALL_MINE, purpose, hold)
+    channel = await network.join(HERE).open_channel(THERE, purpose.number, b"")
+    with trio.fail_after(10):
+        assert await closing_words(channel) == ""

@@ -26,3 +26,9 @@ def test_a_durable_write_syncs_the_file_and_then_its_folder(tmp_path, monkeypatc
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append((os.fstat(fd).st_ino, (tmp_path / "a").exists())))
     write_object(f"{tmp_path}/a", {}, durable=durable)
     assert synced == [((tmp_path / "a").stat().st_ino, False), (tmp_path.stat().st_ino, True)] * durable
+
+
+def test_a_changed_object_counts_as_damaged_although_it_is_json(tmp_path):
+    write_object(f"{tmp_path}/a", {"mode": "ask"})
+    (tmp_path / "a").write_text((tmp_path / "a").read_text().replace("ask", "auto"))
+    assert read_object(f"{tmp_path}/a") is None

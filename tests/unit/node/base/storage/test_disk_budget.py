@@ -141,3 +141,9 @@ def test_thousands_of_test_runs_push_out_no_checkpoint(limit: str):
     items += [*output_of_run("checkpoint", 12, 100 * MB, 2), *output_of_run("checkpoint", 11, 100 * MB, 1)]
     items += [stored for runs in range(1, 3_001) for stored in output_of_run(str(runs), 2, 2 * MB, runs)]
     assert set(deleted(items, **{limit: 3 * GB}).split()) == set(map(str, range(1_351, 3_001)))
+
+
+def test_neither_a_term_nor_a_bound_takes_a_result_and_no_bound_a_young_copy():
+    result, old = (item(key, worth, 9) for key, worth in (("result", budget.UNAPPLIED), ("old", budget.ONLY_COPY)))
+    assert deleted([one._replace(expires_ms=0) for one in (result, old)]) == "old"
+    assert deleted([result, old, item("young", budget.ONLY_COPY, 0.5)], Bound(("copies",), bytes_max=1)) == "old"

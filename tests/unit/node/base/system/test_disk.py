@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.base.system.disk import make_folders, replace_file
+from node.base.system.disk import Descriptor, lock_folder, make_folders, replace_file
 
 
 def test_a_file_is_private_unless_its_mode_is_kept_and_its_name_may_be_long(tmp_path: Path) -> None:
@@ -55,3 +55,8 @@ def test_new_folders_are_private_and_durable(tmp_path: Path, monkeypatch: pytest
         make_folders(tmp_path / "a/b")
     assert synced == [tmp_path.stat().st_ino, (tmp_path / "a").stat().st_ino]
     assert {(tmp_path / name).stat().st_mode & 0o777 for name in ("a", "a/b")} == {0o700}
+
+
+def test_a_locked_folder_has_no_second_writer(tmp_path: Path) -> None:
+    with Descriptor(lock_folder(str(tmp_path), 0.004)), pytest.raises(TimeoutError):
+        lock_folder(str(tmp_path), 0.004)

@@ -1,0 +1,66 @@
+"""What is sent to Codex's background server, which many sessions share."""
+
+from __future__ import annotations
+
+import json
+from contextlib import asynccontextmanager
+from pathlib import Path
+from types import SimpleNamespace
+
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from node.base.agents.codex import interrupt, server_dialogs
+from node.base.agents.parts.prompts import Decision
+
+
+async def test_only_the_threads_of_one_session_are_interrupted(tmp_path: Path, monkeypatch):
+    sessions = {"ours": "ours", "helper": "ours", "theirs": "theirs"}
+    running = set(sessions)
+
+    async def ask(method: str, params: dict) -> dict:
+        thread = params.get("threadId")
+        if method == "turn/interrupt":
+            running.remove(thread)
+        if method == "thread/read":
+            status = {"type": "active" if thread in running else "idle"}
+            return {"thread": {"sessionId": sessions[thread], "status": status}}
+        return {"data": list(sessions) if method == "thread/loaded/list" else [{"id": "turn"}]}
+
+    @asynccontextmanager
+    async def open_requests(folder: Path):
+        yield ask
+
+    monkeypatch.setattr(interrupt, "open_requests", open_requests)
+    await interrupt.interrupt_session(tmp_path, "ours", ends_commands=False)
+    assert running == {"theirs"}
+
+
+async def test_a_dialog_is_reported_once_and_gets_no_answer_after_its_end(tmp_path: Path, monkeypatch, nursery):
+    post, messages = trio.open_memory_channel[str](8)
+    sent, prompts = [], []
+
+    async def send_message(text: str) -> None:
+        sent.append(json.loads(text))
+
+    async def opened(prompt: object) -> None:
+        prompts.append(prompt)
+
+    async def tell(**message: object) -> None:
+        await post.send(json.dumps(message))
+        await wait_all_tasks_blocked()
+
+    @asynccontextmanager
+    async def open_server(*_):
+        yield SimpleNamespace(get_message=messages.receive, send_message=send_message)
+
+    monkeypatch.setattr(server_dialogs, "open_background_server", open_server)
+    nursery.start_soon(server_dialogs.follow_dialogs, tmp_path, SimpleNamespace(opened=opened, closed=lambda _: None))
+    await tell(method="thread/status/changed", params={"threadId": "one", "status": {"activeFlags": ["waiting"]}})
+    await tell(id=sent[-1]["id"], result={"thread": {"id": "one"}})
+    for _ in range(2):
+        await tell(id=70, method="item/commandExecution/requestApproval", params={"threadId": "one", "command": "make"})
+    (prompt,) = prompts
+    await tell(method="serverRequest/resolved", params={"requestId": 70})
+    assert await prompt.send(Decision(True)) is None
+    assert [message for message in sent if "result" in message] == []

@@ -1,0 +1,35 @@
+"""An operation that another machine calls."""
+
+from __future__ import annotations
+
+import warnings
+
+import pytest
+
+from mesh.base.codec import Malformed
+from mesh.base.names import NodeId
+from node.base.peers import remote_calls
+from node.base.peers.loopback import channel_pair
+from node.base.peers.remote_calls import receive_document, receive_reply, send_document, serve_call
+
+
+async def test_another_machine_cannot_name_a_folder_of_this_one():
+    async def echo(args: dict) -> dict:
+        return {"result": args}
+
+    caller, server = channel_pair(NodeId(bytes(16)))
+    await send_document(caller, {"args": {"cwd": "/home/ana/bank", "job": "one"}})
+    await serve_call(server, "show", echo)
+    assert await receive_reply(caller, "mini") == {"job": "one"}
+
+
+async def test_a_document_beyond_the_limit_is_refused(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(remote_calls, "DOCUMENT_BYTES_MAX", 20)
+    caller, server = channel_pair(NodeId(bytes(16)))
+    await send_document(caller, {"args": {"text": "a" * 20}})
+    # Trio warns when it closes the generator that would read the rest.
+    with (
+        warnings.catch_warnings(action="ignore", category=ResourceWarning),
+        pytest.raises(Malformed, match="too large"),
+    ):
+        await receive_document(server)
