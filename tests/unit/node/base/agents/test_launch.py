@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from node.base.agents.copilot.task import PART as COPILOT
 from node.base.agents.credentials import Login
 from node.base.agents.gemini.task import PART as GEMINI
 from node.base.agents.opencode.task import PART as OPENCODE
+from node.base.agents.parts.plugin import Starts
 from node.base.agents.parts.prompts import Decision
 from node.base.agents.parts.task import Launch
 from node.base.agents.program_run import ProgramRun
@@ -75,3 +77,17 @@ async def test_a_program_that_prints_too_much_is_stopped(tmp_path: Path, monkeyp
     monkeypatch.setattr(program_run, "OUTPUT_BYTES_MAX", 4)
     with pytest.raises(Unreachable, match="printed too much"):
         await ProgramRun(("/bin/echo",), tmp_path, {}).run("too much")
+
+
+@pytest.mark.parametrize(("probe", "printed"), [("true", "denied\n"), ("false", "")])
+def test_a_failed_hook_denies_the_call_unless_hivemesh_is_gone(probe: str, printed: str):
+    line = Starts(lambda event: ["false"], "hook.py", [probe], "denied", "warned").hook("PreToolUse")
+    assert subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=True).stdout == printed
+
+
+def test_the_token_in_a_login_file_stays_in_the_credential_proxy():
+    logins = ((CLAUDE, b'{"claudeAiOauth": {"accessToken": "secret"}}'), (CODEX, b'{"OPENAI_API_KEY": "secret"}'))
+    for part, file in logins:
+        login, _, secrets = part.with_placeholders(Login(file), bytes)
+        assert b"secret" not in login.file
+        assert list(secrets.values()) == ["secret"]

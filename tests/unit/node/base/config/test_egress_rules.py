@@ -12,6 +12,7 @@ from mesh.base.errors import Refused
 from node.base.config.egress_rules import (
     HEAD_BYTES_MAX,
     Destination,
+    is_in_subnets,
     is_metadata,
     is_place,
     is_public,
@@ -163,3 +164,9 @@ def test_a_domain_includes_no_name_that_only_ends_like_it():
 def test_a_whole_head_beyond_the_limit_is_refused():
     with pytest.raises(Refused, match="too long"):
         read_head_untrusted(b"CONNECT models.invalid:443 HTTP/1.1\r\nA: %s\r\n\r\n" % (b"a" * HEAD_BYTES_MAX))
+
+
+def test_the_neighbours_of_a_public_address_of_this_machine_are_recognised():
+    own = [("2001:db8:0:1::5", 128), ("203.0.113.5", 24)]
+    addresses = ("2001:db8:0:1::6", "::ffff:203.0.113.6", "2001:db8:0:2::6", "198.51.100.6")
+    assert [is_in_subnets(address, own) for address in addresses] == [True, True, False, False]

@@ -7,10 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from mesh.base.errors import Usage
 from mesh.base.names import NodeId, base32
 from node.base.config.decided import Decided
 from node.base.config.live import LiveSettings
-from node.base.config.settings import load_settings
+from node.base.config.setting import check_value
+from node.base.config.settings import load_settings, setting_of
 from node.base.config.shared_rules import SharedRules, read_shared, store_shared
 from node.base.home.paths import find_home
 from node.base.peers.rights import BY_TRUST
@@ -79,3 +81,9 @@ def test_no_task_is_shown_the_home_the_agents_folders_or_keys(live_with, tmp_pat
 def test_a_stored_line_for_all_machines_allows_nothing(tmp_path: Path):
     store_shared(str(tmp_path), SharedRules().with_line("00", "allow tool=Bash").with_line("01", "deny tool=Edit"))
     assert read_shared(str(tmp_path)).texts == ["deny tool=Edit"]
+
+
+def test_no_setting_shows_tasks_all_homes():
+    assert check_value(setting_of("tasks.sandbox_read"), ["/opt/tools"]) == ["/opt/tools"]
+    with pytest.raises(Usage):
+        check_value(setting_of("tasks.sandbox_read"), ["/home"])

@@ -1,0 +1,30 @@
+"""Requests to a server of the test on the loopback."""
+
+from __future__ import annotations
+
+import socket
+from functools import partial
+
+import trio
+
+from node.base.system.http_client import open_response, read_body
+
+
+class NoNames(trio.abc.HostnameResolver):
+    async def getaddrinfo(self, *_, **__):
+        raise socket.gaierror("no name is looked up here")
+
+    async def getnameinfo(self, *_):
+        raise socket.gaierror("no name is looked up here")
+
+
+async def test_a_name_whose_addresses_were_checked_is_not_resolved_again(nursery: trio.Nursery):
+    async def answer(stream: trio.SocketStream) -> None:
+        await stream.receive_some()
+        await stream.send_all(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nhere")
+
+    (listener,) = await nursery.start(partial(trio.serve_tcp, answer, 0, host="127.0.0.1"))
+    trio.socket.set_custom_hostname_resolver(NoNames())
+    url = f"http://localhost:{listener.socket.getsockname()[1]}/"
+    async with open_response("GET", url, {}, None, direct=True, addresses=["127.0.0.1"]) as response:
+        assert await read_body(response, 4) == b"here"
