@@ -6,8 +6,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-import msgspec
-
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError, PeerFault, Usage
 from mesh.base.names import NodeId
@@ -19,7 +17,7 @@ from node.base.peers.asking import check_reachable
 from node.base.peers.machine_names import find_other
 from node.base.peers.purposes import PURPOSE_CONFIG
 from node.base.peers.remote_calls import call_machine
-from node.base.storage.state_file import StateFile
+from node.base.storage.state_file import typed_file
 from node.web.phone_access.feature import PHONES
 from node.web.phone_access.handlers import CODE_S, is_named
 
@@ -36,12 +34,7 @@ class FleetPhones:
         self._node = node
         self._here = node.get(PHONES).phones
         # When the last pairing began, by the machine's id.
-        self._paired_ms = StateFile[dict[str, int]](
-            str(node.home.phone_dir / "machines.json"),
-            {},
-            lambda fields: msgspec.convert(fields, dict[str, int]),
-            lambda state: state or None,
-        )
+        self._paired_ms = typed_file(str(node.home.phone_dir / "machines.json"), {}, dict[str, int], "machines")
 
     async def forward(self, call: Call) -> replies.Fields:
         """Run an operation for phones on another machine."""
