@@ -9,7 +9,9 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from query.search.index import Index
+from query.indexing.screen import screen_untrusted
+from query.indexing.writer import IndexedFile, write_index
+from query.search.index import Index, IndexMeta
 from query.search.question import question_untrusted
 
 
@@ -63,3 +65,12 @@ def rows(path: str | Path) -> list[Any]:
     )
     with closing(Index(Path(path))) as index:
         return index.read(lambda connection: list(connection.execute(statement)))
+
+
+def write_without_git(path: Path, project: str, texts: Mapping[str, str]) -> None:
+    """Write an index of some files, as a host has it."""
+    files = [
+        IndexedFile(name, "a" * 40, text.encode(), screen_untrusted(name, text.encode()).spans, "utf-8", number)
+        for number, (name, text) in enumerate(sorted(texts.items()), 1)
+    ]
+    write_index(path, IndexMeta(project, "c" * 40, os.devnull, 0), files)

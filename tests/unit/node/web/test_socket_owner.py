@@ -104,3 +104,10 @@ def test_without_proc_the_holder_is_found_or_the_connection_is_nobodys(tmp_path:
         assert port_holder(server[1], proc=str(tmp_path)).pid == os.getpid()
     with pytest.raises(Refused, match=NOBODY):
         check_listener(*server, str(tmp_path))
+
+
+def test_a_socket_with_the_same_port_and_another_server_is_not_the_caller(tmp_path: Path):
+    proc = make_proc(tmp_path, client_row(), (5, "curl", 1000, 1, True))
+    (tmp_path / "5/fd/3").symlink_to("socket:[77]")
+    assert find_peer(CLIENT, SERVER, 1000, proc) == Peer("own", (5,))
+    assert find_peer(CLIENT, ("127.0.0.1", 0x3333), 1000, proc) == Peer("unknown")

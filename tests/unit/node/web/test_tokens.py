@@ -127,3 +127,13 @@ async def test_a_token_that_cannot_be_stored_is_not_made(home: Home):
     with pytest.raises(Usage):
         await store.mint(Ticket("read", "line\nend"))
     assert store.listed() == []
+
+
+async def test_a_replaced_token_and_the_other_codes_of_a_handover_are_void(home: Home):
+    store = home.start()
+    secret, old = await store.mint(DEVICE)
+    first, second = store.new_handover(old, secret), store.new_handover(old, secret)
+    assert store.take_code_untrusted(first)
+    assert store.take_code_untrusted(second) is None
+    _, new = await store.mint(replace(DEVICE, replaces=old.id))
+    assert (store.is_valid(old), home.start().listed()) == (False, [new])

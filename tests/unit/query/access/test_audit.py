@@ -83,3 +83,9 @@ def test_a_question_cannot_forge_a_log_line():
 def test_a_long_question_is_cut_between_escapes():
     assert escaped("\0" * 600) == "\\u0000" * (QUESTION_BYTES_MAX // 6)
     assert escaped("a" * 600) == "a" * QUESTION_BYTES_MAX
+
+
+def test_a_row_cannot_be_taken_out_even_with_the_stored_hash_before_each_row():
+    rows = chain(3)
+    stored = [(*astuple(rows[0][0]), FIRST_LINK, rows[0][1]), (*astuple(rows[2][0]), rows[1][1], rows[2][1])]
+    assert verify(KEY, stored, 2).broken_at == 3

@@ -87,3 +87,24 @@ def test_grants_signed_with_another_key_or_nonce_are_refused(register, host, noo
     assert not host.list()
     send(source)
     assert host.list()
+
+
+def test_a_host_makes_no_token_for_a_hosted_project_and_keeps_none_after_its_end(register, host, noon):
+    row, token = register.grant("p", ["query"], now=noon)
+    host.take_copies(HOSTED, register.copies("p"), noon)
+    with pytest.raises(Refused, match="serves p for laptop"):
+        host.grant("p", ["query"], now=noon)
+    with pytest.raises(Refused, match="serves p for laptop"):
+        host.rotate(row.grant, 0, noon)
+    host.end_publication("p")
+    with pytest.raises(Refused, match="no longer serves"):
+        host.take_copies(HOSTED, register.copies("p"), noon)
+    assert host.predict(find_untrusted(token.encode()), "p", None, noon).reason == "unknown"
+
+
+def test_a_revocation_reaches_the_host(register, host, noon):
+    _, token = register.grant("p", ["query"], label="ben", now=noon)
+    host.take_copies(HOSTED, register.copies("p"), noon)
+    register.revoke("ben", noon)
+    host.take_copies(HOSTED, register.copies("p"), noon)
+    assert host.predict(find_untrusted(token.encode()), "p", None, noon).reason == "revoked"

@@ -189,3 +189,9 @@ def test_any_bytes_are_rejected_or_give_a_clean_request(data):
 )
 def test_loopback_addresses_are_recognised(bound, loopback):
     assert hosts_of(bound).is_loopback is loopback
+
+
+def test_only_the_servers_own_page_submits_its_form():
+    head = b"POST /p/kettle HTTP/1.1\r\nHost: localhost:8787\r\nOrigin: http://%s\r\n\r\n"
+    assert isinstance(admit_untrusted(head % b"localhost:8787", HOSTS), Admitted)
+    assert admit_untrusted(head % b"example.test", HOSTS) == Rejected("origin", "example.test")

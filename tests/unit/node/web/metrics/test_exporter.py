@@ -87,3 +87,9 @@ def test_another_interface_and_a_taken_port_are_one_line_each(tmp_path: Path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         ran = call_here(tmp_path, "self", "metrics", "--serve", f":{taken.getsockname()[1]}")
     assert (ran.code, "is in use" in ran.err, "self metrics --serve" in ran.err) == (1, True, True)
+
+
+def test_a_connection_beyond_the_limit_is_closed(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.web.metrics.exporter.CONNECTIONS_MAX", 1)
+    with serving(lambda: "count 1\n") as port, socket.create_connection(("127.0.0.1", port), 60):
+        assert send(port, "GET /metrics HTTP/1.1\r\nHost: localhost") == ""

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 import trio
 
 from mesh.base.clock import read_clock
-from mesh.base.errors import PortTaken, Refused
+from mesh.base.errors import MeshError, PortTaken, Refused
+from node.web.phone_access.choose_address import Place
 from node.web.phone_access.devices import Uses
 from node.web.phone_access.feature import push_lines
 from node.web.phone_access.listener import OuterListener
@@ -85,3 +87,24 @@ def test_push_replaces_only_lines_of_its_own_form():
         "deny tool=x",
     ]
     assert push_lines([*others, *own]) == own
+
+
+async def test_the_listener_closes_when_its_certificate_has_expired(tmp_path, nursery, monkeypatch):
+    sockets = []
+
+    async def serve(listener, place, certificate):
+        sockets.append(listener.socket)
+        async with listener:
+            await trio.sleep_forever()
+
+    monkeypatch.setattr(Place, "addresses", ("127.0.0.1",))
+    authority, now = Authority(tmp_path), read_clock()
+    authority.issue("a.test")
+    files = {"phone_certificate": str(authority.certificate_file), "phone_key": str(authority.key_file)}
+    settings = SimpleNamespace(phone_interface="", phone_port=0, phone_host="", **files)
+    listener = OuterListener(lambda: settings, lambda: now, serve, lambda: True, nursery)
+    await listener.open()
+    now = replace(now, wall_ms=now.wall_ms + 90 * 86_400_000)
+    with pytest.raises(MeshError, match="expired"):
+        await listener.open()
+    assert [one.fileno() for one in sockets] == [-1]

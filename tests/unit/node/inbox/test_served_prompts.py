@@ -1,0 +1,80 @@
+"""Answers that go to an agent's own server."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+import trio
+import trio.testing
+
+from node.base.agents.parts.prompts import ServedPrompt
+from node.base.agents.transcript import Kind
+from node.base.messages.inbox import THERE
+from node.inbox.sources import plans, served_prompts
+from node.inbox.sources.served_prompts import ServedPrompts, shows
+from tests.fakes.inbox_machine import Laptop
+
+
+def prompt_of(laptop: Laptop, command: str) -> ServedPrompt:
+    async def send(decision: object) -> str:
+        return ""
+
+    return ServedPrompt("s", "", laptop.call.cwd, "1", "Bash", {"command": command}, send)
+
+
+def test_an_item_stands_for_a_prompt_only_if_it_shows_the_whole_call_in_the_same_folder(laptop: Laptop) -> None:
+    prompt = prompt_of(laptop, "make")
+    assert shows(laptop.call, prompt)
+    assert not shows(replace(laptop.call, complete=False), prompt)
+    assert not shows(replace(laptop.call, cwd="/"), prompt)
+
+
+async def test_the_servers_own_words_replace_an_item_that_says_something_else(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(served_prompts, "check_event", lambda *_: {"verdict": "ask", "reason": "it is dangerous"})
+    laptop.items.add(await laptop.items.read(replace(laptop.call, agent="codex", call_id="1"), THERE, 0))
+    watcher: Any = SimpleNamespace(announce=bool)
+    server = served_prompts._Server(ServedPrompts(laptop.items, watcher, {}, laptop.gate_dir), "codex")
+    await server.opened(prompt_of(laptop, "git push --force"))
+    shown = [(one.item.body.command, one.item.request.why) for one in laptop.items]
+    assert shown == [("git push --force", "it is dangerous")]
+
+
+@pytest.mark.parametrize(("turn_ms", "started"), [(1, ["s"]), (2, [])])
+async def test_a_yes_to_a_plan_does_not_start_a_later_plan(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch, turn_ms: int, started: list[str]
+) -> None:
+    seen = SimpleNamespace(cwd=laptop.call.cwd, has_plan=True, event=Kind.ENDED, turn_ms=1)
+    carried_out = []
+
+    async def scan_once() -> None:
+        seen.turn_ms = turn_ms
+
+    async def carry_out_plan(folder: object, session: str) -> None:
+        carried_out.append(session)
+
+    agent = SimpleNamespace(prompts=SimpleNamespace(carry_out_plan=carry_out_plan))
+    monkeypatch.setattr(plans, "get_agent", lambda name: agent)
+    monkeypatch.setattr(plans, "folder_of", lambda *_: laptop.project)
+    monkeypatch.setattr(laptop.items, "is_served", bool)
+    sender, changes = trio.open_memory_channel[None](0)
+    watcher: Any = SimpleNamespace(
+        changes=lambda: changes,
+        running=lambda: [SimpleNamespace(key=("codex", "s"), in_turn=False)],
+        evidence=lambda *key: SimpleNamespace(seen=seen),
+        process_of=lambda *key: SimpleNamespace(path=""),
+        scan_once=scan_once,
+    )
+    conversations = AsyncMock(**{"last_plan.return_value": "Rename it.", "recent_plans.return_value": ["Rename it."]})
+    async with sender, trio.open_nursery() as nursery:
+        nursery.start_soon(plans.Plans(laptop.items, watcher, conversations, {}, AsyncMock(), laptop.gate_dir).run)
+        await laptop.items.changed.wait()
+        assert await laptop.answer(laptop.me) == "forbidden"
+        await laptop.answer(laptop.me, wakes=True)
+        nursery.cancel_scope.cancel()
+    assert carried_out == started

@@ -1,0 +1,10 @@
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.web_routes import Web
+
+
+@pytest.fixture
+def web(tmp_path: Path) -> Web:
+    return Web(tmp_path)
