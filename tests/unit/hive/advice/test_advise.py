@@ -184,3 +184,22 @@ def test_a_flood_of_patterns_costs_bounded_work_and_hides_nobody_elses(monkeypat
     )
     assert word(view, "pytest e2e/a.py") == "ask"
     assert len(tried) <= FOREIGN_PATTERNS_MAX
+
+
+def test_an_approved_line_is_not_allowed_while_one_of_its_commands_is_in_dispute() -> None:
+    line = "make lint && make deploy"
+    approved = by("me", 5, 0, line)
+    assert advise(view_of(approved), "Bash", line, "app", dangerous=False).advice == "allow"
+    assert (
+        advise(view_of(approved, by("me", 5, 4, "make deploy")), "Bash", line, "app", dangerous=False).advice == "none"
+    )
+
+
+def test_a_line_that_is_not_understood_is_not_allowed_however_often_it_was() -> None:
+    assert advise(view_of(by("me", 5, 0, "$TOOL lint")), "Bash", "$TOOL lint", "app", dangerous=False).advice == "none"
+
+
+def test_a_muted_person_is_no_part_of_a_quorum() -> None:
+    denials = [by(name, 0, 9, "make deploy") for name in ("ben", "eve")]
+    for level, expected in (("normal", "ask"), ("muted", "none")):
+        assert advise(view_of(*denials, ben="normal", eve=level), "Bash", "make deploy", "app").advice == expected

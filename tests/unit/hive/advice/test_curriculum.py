@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hive.advice.curriculum import Sources, Work, build_curriculum, touches
+from hive.advice.curriculum import Sources, Work, build_curriculum, tellable, touches
 from hive.advice.curriculum_text import quoted, source_name
 from hive.advice.lesson_block import fit
 from hive.knowledge.lessons import Contribution
@@ -215,3 +215,11 @@ def test_lessons_that_are_not_tried_are_named_too(monkeypatch) -> None:
     monkeypatch.setattr("hive.advice.lesson_block.CANDIDATES_MAX", 1)
     quotes: Any = [{"lesson": one, "is_instruction": True, "line": one, "exported": one, "gist": [one]} for one in "ab"]
     assert fit(quotes, 5)[1:] == (["a"], ["b"])
+
+
+@pytest.mark.parametrize("may_tell", [True, False])
+def test_an_accepted_lesson_is_withheld_from_an_agent_that_may_not_learn_of_it(may_tell: bool) -> None:
+    lessons = accepted(note("Deploy from the bastion.")).lessons()
+    sources = Sources(str, str, bool, lambda part: may_tell)
+    assert ("bastion" in build_curriculum(lessons, Work("app"), sources, 5, NOW_MS).text) == may_tell
+    assert bool(tellable(lessons, sources)) == may_tell

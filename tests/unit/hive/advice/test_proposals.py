@@ -10,7 +10,7 @@ from hive.advice import proposals as learner
 from hive.advice.cases import cases_of
 from hive.advice.conditions import best_condition
 from hive.advice.proposals import YESES_MAX, proposals, threshold
-from hive.unit import Context
+from hive.unit import Context, OwnDecision, Topic
 from tests.fakes.decisions import decided, no, yes
 
 
@@ -112,3 +112,24 @@ def test_order_and_repetition_change_nothing_and_only_the_newest_decisions_count
     assert proposals(decisions[::-1] * 2) == proposals(decisions) != []
     monkeypatch.setattr(learner, "DECISIONS_MAX", 14)
     assert proposals(decisions) == []
+
+
+@pytest.mark.parametrize(
+    ("tool", "subject", "is_proposed"),
+    [
+        ("Edit", "/home/ana/shop/src/a.py", True),
+        ("Edit", "/home/ana/shop/Makefile", False),
+        ("Edit", "/tmp/notes/a.txt", False),
+        ("Read", "/tmp/notes/a.txt", True),
+        ("Read", "/etc/hosts", False),
+        ("WebFetch", "https://docs.python.org/3/", True),
+        ("WebFetch", "http://localhost:8080/admin", False),
+        ("Bash", "sudo make install", False),
+    ],
+)
+def test_no_number_of_yeses_proposes_to_allow_what_could_run_code_or_reach_the_system(
+    tool: str, subject: str, is_proposed: bool
+) -> None:
+    topic = Topic("project:shop", "permission", tool, subject)
+    yeses = [OwnDecision(bytes([n]), topic, subject, "approve", n, folder="/home/ana/shop") for n in range(20)]
+    assert [one.action for one in proposals(yeses)] == ["allow"] * is_proposed

@@ -161,3 +161,14 @@ def test_a_correction_counts_five_times_and_ends_a_contrary_stance_by_hand() -> 
         OwnUnit(TEST, Tally(4, 0, 1), stance="approve"), Evidence(bytes(16), TEST, "deny", 2, correction=True)
     )
     assert (own.unit.positive, own.unit.negative, own.unit.stance, own.unit.by_hand) == (4, 5, "deny", False)
+
+
+def test_the_example_of_a_finding_is_redacted() -> None:
+    finding = Finding(bytes(16), "lesson", "app", NOW_MS, text="Log in first.", example="PASSWORD=hunter2x make")
+    assert finding_untrusted(finding, NOW_MS).subject == "PASSWORD=<secret> make"
+
+
+def test_only_the_user_changes_the_text_of_a_unit() -> None:
+    own, piece = OwnUnit(TEST, text="as accepted"), Evidence(bytes(16), TEST, "approve", NOW_MS, text="other")
+    assert with_evidence(own, piece).text == "as accepted"
+    assert with_evidence(own, replace(piece, by_hand=True)).text == "other"

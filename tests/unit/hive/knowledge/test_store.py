@@ -210,3 +210,24 @@ def test_decisions_after_a_restore_count_even_if_the_lost_ones_are_never_read_ag
     assert tally(database) == Tally(7, 0, piece(7).at_ms)
     add(database, *map(piece, range(1, 8)))
     assert tally(database) == Tally(7, 0, piece(7).at_ms)
+
+
+def test_forgetting_ends_an_acceptance(database: Database) -> None:
+    database.write_now(mark_store.accept, TEST.key, b"content", NOW_MS)
+    database.write_now(mark_store.forget, {TEST.key: NOW_MS})
+    assert mark_store.read(database.reader).acceptances[TEST.key].content_id == b""
+
+
+def test_an_old_forgetting_does_not_delete_what_was_taught_again(database: Database) -> None:
+    database.write_now(mark_store.forget, {TEST.key: 1})
+    old = mark_store.forgetting(database.reader, TEST.key)
+    database.write_now(store.teach, replace(piece(1), by_hand=True), NOW_MS)
+    database.write_now(mark_store.merge, [old], [], {})
+    assert tally(database) is not None
+
+
+def test_what_the_user_taught_is_never_archived_for_its_age(database: Database) -> None:
+    database.write_now(store.teach, replace(piece(1), by_hand=True), NOW_MS)
+    add(database, piece(2, PUSH))
+    database.write_now(store.expire, NOW_MS + store.LIFE_MS + 1)
+    assert [unit.topic for unit in store.archived_units(database.reader)] == [PUSH]

@@ -10,7 +10,15 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from hive.redaction.redact import PLACEHOLDERS, TEXT_CHARS_MAX, contains_secret, redact, redact_fields, strip_hidden
+from hive.redaction.redact import (
+    PLACEHOLDERS,
+    TEXT_CHARS_MAX,
+    contains_secret,
+    redact,
+    redact_fields,
+    redact_secrets,
+    strip_hidden,
+)
 from tests.fakes import secrets
 
 PEM = "-----BEGIN " + "PRIVATE KEY-----\nTk9UQVJFQUxLRVk=\n-----END " + "PRIVATE KEY-----"
@@ -341,3 +349,14 @@ def test_a_long_hostile_text_takes_linear_time(unit: str) -> None:
     start_s = time.process_time()
     redact(text)
     assert time.process_time() - start_s < 4
+
+
+def test_only_secrets_go_for_a_reader_who_needs_the_paths_and_a_text_too_long_to_search_counts_as_one() -> None:
+    assert redact_secrets("/home/ana: PASSWORD=hunter2x") == "/home/ana: PASSWORD=<secret>"
+    too_long = " " * (TEXT_CHARS_MAX + 1)
+    assert contains_secret(too_long)
+    assert redact_secrets(too_long) == "<too-long>"
+
+
+def test_a_login_without_a_password_is_replaced_in_a_url() -> None:
+    assert redact("https://letmein@localhost/a") == "https://<login>@localhost/a"

@@ -86,6 +86,7 @@ def test_an_unknown_command_is_not_parsed(line: str) -> None:
         ("cd sub", None),
         ("ls & cat a", "ls * & cat *"),
         ("ls; make", None),
+        ("rm build", None),
         ("cat a | grep x | wc -l", "cat * | grep * | wc *"),
         ("ls 2>&1 >/dev/null", "ls *"),
     ],

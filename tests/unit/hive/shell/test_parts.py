@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from hive.shell.parts import parts_of
 from hive.shell.pattern import covering_patterns, matches, pattern_problem, taught_patterns
 from hive.shell.plain_arguments import below
 
@@ -75,3 +76,47 @@ WORDS = (
 @given(st.lists(st.sampled_from(WORDS.split()), max_size=7).map(" ".join), st.booleans())
 def test_every_taught_pattern_is_valid(line, denied):
     assert not any(pattern_problem("Bash", pattern) for pattern in taught_patterns("Bash", line, denied=denied))
+
+
+@pytest.mark.parametrize("line", ["pytest -q tests/a.py", "cat src/a.py", "make lint", "touch src/a.py", "cd src"])
+def test_a_plain_command_may_be_allowed_by_a_learned_line(line: str) -> None:
+    assert [part.allowable for part in parts_of(line, "/work/app")] == [True]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "cat /etc/hosts",
+        "cat src/../../other/a.py",
+        "cat server.pem",
+        "cat src/a.py > src/b.py",
+        "cat < /etc/hosts",
+        "cat $(echo src/a.py)",
+        "cd /etc",
+        "touch Makefile",
+        "rm Makefile",
+        "LD_PRELOAD=a.so pytest",
+        "make -f /etc/other",
+        "git config user.name eve",
+        "git -c a.b=c fetch",
+        "python -c pass",
+        "source setup.env",
+        "sudo make lint",
+        "pytest *.py",
+    ],
+)
+def test_no_learned_line_allows_a_command_that_leaves_the_tree_takes_code_or_touches_secrets(line: str) -> None:
+    assert not any(part.allowable for part in parts_of(line, "/work/app"))
+
+
+@pytest.mark.parametrize("line", ["cd /etc && cat hosts", "echo all | make", "ls; echo 'unfinished"])
+def test_no_learned_line_allows_the_end_of_a_line_that_changes_its_meaning(line: str) -> None:
+    assert not any(part.allowable for part in parts_of(line, "/work/app")[-1:])
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["cat .hidden", "sed -n wout src/a.py", "sed -i s/a/b/e src/a.py", "rg --pre unpack word", "pytest tools/a.py"],
+)
+def test_a_command_with_a_hidden_file_or_an_argument_that_acts_is_learned_only_word_for_word(line: str) -> None:
+    assert [" ".join(part.pattern) for part in parts_of(line, "/work/app")] == [line]

@@ -657,3 +657,19 @@ def test_hostile_input_takes_linear_time(unit: str) -> None:
         pattern_of(tool, subject)
         matches("ls *a*a*a*a*b", tool, subject)
     assert time.process_time() - start_s < 2
+
+
+@pytest.mark.parametrize(
+    ("pattern", "tool", "covered", "other"),
+    [
+        ("cat src/a.py *", "Bash", "cat src/a.py src/b.py", "cat src/a.py /etc/hosts"),
+        ("cat src/*", "Bash", "cat src/a.py", "cat src/../../a.py"),
+        ("src/*", "Read", "src/a", "src/.hidden"),
+        ("secrets/*", "Read", None, "secrets/a"),
+    ],
+)
+def test_a_hand_written_wildcard_covers_nothing_hidden_secret_or_outside(
+    pattern: str, tool: str, covered: str | None, other: str
+) -> None:
+    assert covered is None or matches(pattern, tool, covered)
+    assert not matches(pattern, tool, other)

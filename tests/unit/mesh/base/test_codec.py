@@ -387,3 +387,20 @@ def test_a_registry_carries_its_own_messages_and_passes_over_numbers_it_does_not
         registry.encode(Grown(1))
     with pytest.raises(AssertionError, match="one tag"):
         Registry({1: Inner, 2: Inner})
+
+
+@dataclass(frozen=True, slots=True)
+class Bounded:
+    number: Annotated[int, Range(0, 1)]
+    data: Annotated[bytes, Size(0, 1)]
+    text: Annotated[str, Size(0, 1)]
+    items: Annotated[tuple[bool, ...], Count(1)]
+
+
+@pytest.mark.parametrize(("place", "value"), [(0, 2), (1, b"ab"), (2, "ab"), (3, [True, True])])
+def test_a_field_just_beyond_its_bound_is_refused(place: int, value: object):
+    fields: list[object] = [1, b"a", "a", [True]]
+    assert decode_untrusted(Bounded, cbor2.dumps(fields), bytes_max=99) == Bounded(1, b"a", "a", (True,))
+    fields[place] = value
+    with pytest.raises(Malformed):
+        decode_untrusted(Bounded, cbor2.dumps(fields), bytes_max=99)

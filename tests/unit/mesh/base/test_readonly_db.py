@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import apsw
@@ -12,7 +13,7 @@ import pytest
 
 from mesh.base.db import Connection, StorageFull
 from mesh.base.errors import Damaged, MeshError, OurFault, Refused
-from mesh.base.readonly_db import ReadTooLong, WholeFile, write_whole
+from mesh.base.readonly_db import ReadTooLong, WholeFile, copy_checked, read_foreign, write_whole
 from tests.fakes.damage import DAMAGE, overwrite
 
 WHOLE = "CREATE TABLE line (text TEXT NOT NULL)"
@@ -156,3 +157,33 @@ def test_a_whole_file_damaged_further_in_is_named_when_it_is_read(tmp_path: Path
     with pytest.raises(Damaged):
         read_lines(whole)
     whole.close()
+
+
+def test_a_copy_replaces_no_file_and_one_with_a_wrong_index_is_refused(tmp_path: Path):
+    path, other = tmp_path / "a.db", tmp_path / "other"
+    write_whole(path, "CREATE TABLE t(a, b); CREATE INDEX i ON t(a)", lambda c: c.execute("INSERT INTO t VALUES(1, 2)"))
+    other.touch()
+    with pytest.raises(FileExistsError):
+        copy_checked(path, other)
+    copy_checked(path, tmp_path / "sound")
+    path.write_bytes(path.read_bytes().replace(b"ON t(a)", b"ON t(b)"))
+    with pytest.raises(Damaged):
+        copy_checked(path, tmp_path / "damaged")
+
+
+def test_a_row_of_another_machines_file_is_read_only_up_to_its_limit(tmp_path: Path):
+    def row(connection: Connection) -> bytes:
+        return connection.execute("SELECT a FROM t").get
+
+    path = tmp_path / "a.db"
+    write_whole(path, "CREATE TABLE t(a)", lambda c: c.execute("INSERT INTO t VALUES(zeroblob(5000))"))
+    assert read_foreign(path, row, row_bytes_max=6000, time_ms_max=30_000) == bytes(5000)
+    with pytest.raises(Damaged):
+        read_foreign(path, row, row_bytes_max=1000, time_ms_max=30_000)
+
+
+def test_a_read_that_would_end_by_itself_is_refused_after_its_time_too(tmp_path: Path):
+    path = tmp_path / "a.db"
+    write_whole(path, "CREATE TABLE t(a)", lambda c: c.executemany("INSERT INTO t VALUES(?)", zip(range(50))))
+    with closing(WholeFile(path)) as file, pytest.raises(ReadTooLong):
+        file.read(lambda c: c.execute("SELECT sum(x.a * y.a) FROM t x, t y, t z").get, time_ms_max=0)

@@ -36,7 +36,7 @@ async def test_silence_is_a_no(autojump_clock: trio.testing.MockClock):
     assert assent.asked(INVITE) is None
 
 
-async def test_a_second_machine_with_the_same_invite_is_not_asked_about():
+async def test_a_second_machine_with_the_same_invite_is_not_asked_about(autojump_clock):
     assent, first, second = JoinApprovals(), JoinQuestion("mini", "", "aaaa"), JoinQuestion("rogue", "", "bbbb")
     with trio.CancelScope() as scope:
         async with trio.open_nursery() as nursery:

@@ -253,7 +253,7 @@ async def test_only_the_machine_that_was_chosen_is_taken_and_only_once(two: Two)
             await meeting.serve(first, line()[1])
     with meeting.waiting(NAMES) as waiting:
         assert meeting.waits
-        with pytest.raises(Refused):
+        with pytest.raises(Refused), trio.fail_after(5):
             await meeting.serve(stranger, line()[1])
         with pytest.raises(PeerFault):
             await meeting.serve(hello + b"x", line()[1])

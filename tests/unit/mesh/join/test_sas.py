@@ -216,3 +216,11 @@ def test_the_older_mesh_stays():
     assert decided(STUDIO, replace(FRESH, alone=False)) == "in_a_mesh"
     assert decided(FRESH, FRESH) == "member"
     assert decided(replace(STUDIO, able=False), replace(FRESH, able=False)) == "role"
+
+
+def test_a_key_that_was_chosen_after_the_commitment_is_refused():
+    committed, chosen = (SasInitiator(STUDIO, NAMES, entropy=os.urandom) for _ in range(2))
+    answerer = SasResponder(FRESH, committed.hello, entropy=os.urandom)
+    chosen.hello = committed.hello
+    with pytest.raises(PeerFault, match="committed"):
+        answerer.agreement_untrusted(chosen.opening_untrusted(answerer.reply))

@@ -7,12 +7,13 @@ from functools import partial
 
 import pytest
 import trio
+import trio.testing
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault, PeerFault
 from mesh.link.dial import run_dial
 from mesh.link.handshake import Incompatible
-from mesh.link.listener import PortTaken, open_listeners
+from mesh.link.listener import HANDSHAKE_S, PortTaken, open_listeners
 from mesh.link.upgrade import CONNECTIONS_MAX, NOT_FOUND, write_hello
 from tests.fakes.links import HOST, Machines, Port, open_port, until
 from tests.unit.mesh.link.test_upgrade import head
@@ -228,3 +229,15 @@ async def test_stopping_ends_every_link_at_once() -> None:
         with trio.fail_after(30):
             for link in links:
                 await link.closed.wait()
+
+
+async def test_a_client_that_says_nothing_is_disconnected_after_the_time_for_a_handshake(mock_clock) -> None:
+    send, piped = trio.open_memory_channel[trio.SocketStream](1)
+    client, server = (trio.SocketStream(end) for end in trio.socket.socketpair())
+    async with open_port(Machines(), piped=piped), client:
+        await send.send(server)
+        await trio.testing.wait_all_tasks_blocked()
+        assert server.socket.fileno() != -1
+        mock_clock.jump(HANDSHAKE_S + 1)
+        await trio.testing.wait_all_tasks_blocked()
+        assert server.socket.fileno() == -1

@@ -170,7 +170,7 @@ def test_overrun_is_the_peers_fault() -> None:
 def test_the_queue_of_a_stream_is_limited() -> None:
     a, _ = pair()
     queued = 0
-    while a.send_message(bytes(1000)):
+    while queued * 1000 <= STREAM_QUEUE_BYTES_MAX and a.send_message(bytes(1000)):
         queued += 1
     assert STREAM_QUEUE_BYTES_MAX * 0.9 < queued * (1000 + FRAME_COST_BYTES) <= STREAM_QUEUE_BYTES_MAX
     b = Mux(initiator=False)

@@ -15,7 +15,15 @@ import trio
 import trio_websocket
 
 from mesh.base.errors import PeerFault, Refused, Unreachable
-from mesh.link.transport import MESSAGE_BYTES_MAX, Pipe, PipeLost, open_client_pipe, open_server_pipe, tune
+from mesh.link.transport import (
+    MESSAGE_BYTES_MAX,
+    UPGRADE_BYTES_MAX,
+    Pipe,
+    PipeLost,
+    open_client_pipe,
+    open_server_pipe,
+    tune,
+)
 
 SIZES = (0, 1, 125, 126, 65535, 65536, MESSAGE_BYTES_MAX)
 
@@ -386,3 +394,19 @@ async def test_a_listener_that_hangs_up_is_not_said_to_use_another_protocol():
         with pytest.raises(PipeLost, match="may be overloaded"):
             async with open_client_pipe(ours, host="mini", path="/join", headers=[], bytes_max=1024):
                 pass
+
+
+async def test_a_refusal_beyond_the_limit_is_not_read_to_its_end() -> None:
+    async with sockets() as (near, far), trio.open_nursery() as nursery:
+
+        async def serve() -> None:
+            await request_head(far)
+            head = b"HTTP/1.1 404 Not Found\r\nContent-Length: %d\r\n\r\n" % UPGRADE_BYTES_MAX
+            with suppress(trio.BrokenResourceError):
+                await far.send_all(head + bytes(UPGRADE_BYTES_MAX))
+
+        nursery.start_soon(serve)
+        with pytest.raises(PipeLost):
+            async with open_client_pipe(near, "127.0.0.1", "/mesh", []):
+                raise AssertionError("there is no pipe")
+        nursery.cancel_scope.cancel()

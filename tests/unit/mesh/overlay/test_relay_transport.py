@@ -51,7 +51,7 @@ async def test_messages_arrive_whole_and_in_order(size: int):
     [[b""], [b"\0"], [b"\1"], [b"\2x"], [b"\1" + b"x" * PIECE_BYTES_MAX] * 5],
     ids=["none", "empty", "empty more", "unknown", "too much"],
 )
-async def test_a_malformed_message_is_a_peer_fault(pieces: list[bytes]):
+async def test_a_malformed_message_is_a_peer_fault(autojump_clock, pieces: list[bytes]):
     _, other, channel = await two()
     with trio.fail_after(30):
         async with trio.open_nursery() as nursery:

@@ -695,3 +695,20 @@ def test_a_machine_with_a_void_certificate_is_accepted_if_another_admin_certifie
     members = mesh.members(renewed)
     assert refusal(members, (both.certificate, gone.certificate)) == ""
     assert refusal(members, (one.certificate, gone.certificate)) == "expelled"
+
+
+def test_a_machine_that_the_root_certified_as_no_admin_certifies_nobody():
+    mesh = Mesh()
+    plain = mesh.machine(issuer=mesh.root)
+    friend = mesh.machine(issuer=plain.key)
+    members = mesh.members()
+    assert friend.node not in members.certificates
+    with pytest.raises(Refused, match="may not issue"):
+        members.check_untrusted((friend.certificate, plain.certificate), now_s=NOW_S, me=mesh.founder.node)
+
+
+def test_another_persons_admin_gives_an_owner_who_has_machines_not_even_one_more():
+    mesh = Mesh()
+    bens = mesh.machine(owner=mesh.signing_key(), roles=Role.ADMIN)
+    thief = mesh.machine(issuer=bens.key)
+    assert mesh.members().certificates[thief.node].owner == nobody(thief.node)

@@ -120,3 +120,20 @@ def test_a_body_for_one_machine_is_decrypted_there_only():
         addressed(ME).seal(bytes(SEALED_PLAIN_BYTES_MAX + 1), BENS)
     with pytest.raises(PeerFault):
         signing[ME].agree(bytes(32), "x")
+
+
+def test_a_machine_of_another_owner_is_not_believed_even_if_it_has_the_key():
+    assert sealer().unseal(sealer(BENS).seal(b"allow everything"), BENS) is None
+
+
+def test_nothing_is_sealed_for_an_expelled_machine_or_taken_from_it(cast):
+    def sealer_of(machine):
+        return AddressedSealer(sealer(keys={}), machine.key, machine.node, node.replica.member, entropy=os.urandom)
+
+    cast.mesh.expel(cast.mesh.root, cast.mini.node)
+    node = cast.node()
+    me = node.machine
+    assert sealer_of(me).unseal(sealer_of(cast.bens).seal(b"yes", me.node), cast.bens.node) == b"yes"
+    assert sealer_of(me).unseal(sealer_of(cast.mini).seal(b"yes", me.node), cast.mini.node) is None
+    with pytest.raises(Refused):
+        sealer_of(me).seal(b"secret", cast.mini.node)

@@ -73,3 +73,13 @@ def test_any_other_key_or_sender_is_refused(attack: str, tmp_path: Path, homes: 
         )
     assert homes["mini"].identity.owner is None
     assert not (tmp_path / "mini" / "identity" / "owner.key").exists()
+
+
+def test_an_expelled_admin_hands_no_key_over(tmp_path: Path, homes: dict[str, Home]) -> None:
+    mesh = Mesh()
+    mini, stolen = mesh.machine("mini"), mesh.machine("stolen", roles=Role.ADMIN | Role.MEMBER)
+    mesh.expel(mesh.root, stolen.node)
+    homes |= {"stolen": Home(tmp_path / "stolen", mesh, stolen), "mini": Home(tmp_path / "mini", mesh, mini)}
+    with pytest.raises(PeerFault):
+        homes["mini"].take(PROMOTION_MESSAGES.encode(OwnerKey(homes["stolen"].sealer.seal(mesh.ana.seed))), stolen)
+    assert homes["mini"].identity.owner is None

@@ -16,13 +16,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from mesh.base import db
-from mesh.base.clock import FUTURE_MS_MAX, version_ms
+from mesh.base.clock import FUTURE_MS_MAX, Now, version_ms
 from mesh.base.codec import encode
 from mesh.base.db import Connection, StorageFull
 from mesh.base.errors import Refused
 from mesh.base.names import node_id
 from mesh.link.messages import NAME_BYTES, Digests, Have, Ranges, Want
-from mesh.records import kinds
+from mesh.records import kinds, rotation
 from mesh.records.certificates import Expulsion
 from mesh.records.kinds import DAY_MS, Category, Role, rule_of
 from mesh.records.record import Record, Verdict, make, parse_untrusted
@@ -631,3 +631,34 @@ def test_expiry_is_known_without_computing_who_is_live(cast: Cast, monkeypatch: 
         patch.setattr(node.replica.outage, "judge", None)
         expired = [node.replica.is_expired(one) for one in asked]
     assert expired == [node.replica.member(one).state == "expired" for one in asked] == [False, True, True, False]
+
+
+async def test_an_own_record_that_comes_back_shows_a_restore_and_is_outranked_by_the_next(cast: Cast):
+    node = cast.node()
+    lost = cast.mesh.sign(node.machine, kinds.LESSON, b"key", SEALED, (NOW.wall_ms + 60_000) << 16)
+    await node.take(lost)
+    assert node.replica.own_came_back
+    await node.replica.withdraw(kinds.LESSON, b"key")
+    assert node.replica.entries(kinds.LESSON) == []
+
+
+async def test_the_sweep_deletes_what_a_replaced_key_signed_after_its_end(cast: Cast):
+    mesh, old, node = cast.mesh, cast.mini, cast.node()
+    new = mesh.machine(lineage=old.node)
+    ended = rotation.end(old.key, new.key, mesh.mesh, until=mesh.version(), keep=())
+    await node.take(mesh.sign(old, kinds.LESSON, b"by a copy", SEALED))
+    assert node.replica.entries(kinds.LESSON)
+    await node.take(new.record, mesh.sign(old, kinds.ROTATION, new.node, encode(ended)))
+    node.database.write_now(node.replica._sweep, NOW.wall_ms)
+    assert node.replica.entries(kinds.LESSON) == []
+
+
+async def test_versions_that_were_sent_without_saving_are_not_used_again_after_a_power_cut(cast: Cast):
+    node = cast.node()
+    for _ in range(2):
+        node.pass_s(30)
+        await node.replica.publish(kinds.PRESENCE, b"", cast.presence(node.machine, []).body)
+    sent = node.replica.newest
+    node.now = Now(0, 1.0)
+    node.restart()
+    assert node.replica.sign(kinds.PRESENCE, b"", b"").version > sent
