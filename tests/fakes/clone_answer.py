@@ -9,7 +9,7 @@ from node.tasks.requester.clone_answer import changing_answer
 from node.tasks.state.context import TaskContext
 
 
-async def answer_clone(context: TaskContext, folder: Path, **fields: object) -> None:
+async def answer_clone(context: TaskContext, folder: Path, /, **fields: object) -> None:
     """Replace some fields of the answer of the clone around a folder."""
     repository = await find_repository(context.own_git, folder)
     assert repository is not None

@@ -1,0 +1,114 @@
+"""Files of a task come only as they were asked for, and replace nothing for good."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mesh.base.errors import PeerFault, Usage
+from node.base.messages.output import OUTPUT_MESSAGES, FileChunk, FilesEnd, FileStart
+from node.base.messages.workspace import WorkspaceSpec
+from node.base.operations.caller import CallingAgent
+from node.hooks.gate.compiled import compile_rules
+from node.tasks.agent.denials import compile_carried
+from node.tasks.requester import receive_files as receiving
+from node.tasks.requester.receive_files import receive_files
+from node.tasks.result_handlers import EditGate, apply_artifacts
+from node.undo.store import list_copies
+from tests.fakes.desk import AGENT, Desk, call, open_desk, refused
+from tests.fakes.recorded_calls import texts
+from tests.fakes.trees import write
+
+
+def file(path: str, *, is_newer: bool = False, age_ms: int = 0) -> list[object]:
+    return [FileStart(path.encode(), 3, False, is_newer, age_ms), FileChunk(b"new")]
+
+
+def send(desk: Desk, *messages: object) -> list[object]:
+    return desk.reply(desk.mini, *map(OUTPUT_MESSAGES.encode, (*messages, FilesEnd(0))))
+
+
+async def fetch(desk: Desk, top: Path, agent: CallingAgent | None = None, **args: object) -> Any:
+    task = await desk.add(spec={"workspace": WorkspaceSpec(bytes(16))})
+    return await apply_artifacts(desk.tasks, call("apply", agent, artifacts=["."], cwd=str(top), **args), task)
+
+
+async def test_a_worker_sends_only_the_files_that_were_asked_for_and_that_fit(tmp_path, monkeypatch):
+    monkeypatch.setattr(receiving, "RESULT_BYTES_MAX", 6)
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add()
+
+        async def receive(*messages: object) -> list[bytes]:
+            send(desk, *messages)
+            return list((await receive_files(desk.context, task, ["out"], desk.folder(task), of_result=True)).files)
+
+        assert await receive(*file("out/a")) == [b"out/a"]
+        for messages in (
+            file("other"),
+            file("out/../../key"),
+            file("out/.git/config"),
+            2 * file("out/a"),
+            [*file("out/a"), *file("out/b"), *file("out/c")],
+            [file("out/a")[0], FileChunk(b"more than announced")],
+        ):
+            with pytest.raises(PeerFault):
+                await receive(*messages)
+        desk.laptop.free_bytes = 0
+        with refused("disk_full"):
+            await receive(*file("out/a"))
+
+
+async def test_fetched_files_need_a_yes_where_they_may_do_harm_and_what_they_replace_is_saved(tmp_path):
+    top = tmp_path / "shop"
+    before = {"out": "mine", "build/CMakeCache.txt": "mine"}
+    write(top, before)
+    (top / "link").symlink_to("nowhere")
+    async with open_desk(tmp_path) as desk:
+        for messages, reason in (
+            (file(".bashrc"), "runs_later"),
+            (file("lib/site-packages/a.py"), "runs_later"),
+            (file("link"), "conflict"),
+            (file("build/CMakeCache.txt"), "needs_yes"),
+            (file("out", is_newer=True), "needs_yes"),
+            (file("out", age_ms=3_600_000), "needs_yes"),
+        ):
+            send(desk, *messages)
+            with refused(reason):
+                await fetch(desk, top)
+        assert texts(top) == before
+        send(desk, *file("out"))
+        await fetch(desk, top)
+        [copy] = list_copies(str(desk.context.undo_dir))
+        assert (texts(top)["out"], texts(f"{copy.folder}/files")) == ("new", {"out": "mine"})
+
+
+async def test_an_agent_fetches_nothing_from_a_persons_workspace_and_writes_nothing_past_the_gate(tmp_path):
+    (top := tmp_path / "shop").mkdir()
+    async with open_desk(tmp_path) as desk:
+        opened = send(desk, *file("out"))
+        with pytest.raises(Usage):
+            await fetch(desk, top, AGENT)
+        assert opened == []
+        own = await desk.add(spec={"workspace": WorkspaceSpec(bytes(16))}, agent_depth=1)
+        with refused("gate"):
+            await apply_artifacts(desk.tasks, call("apply", AGENT, artifacts=["."], cwd=str(top)), own)
+        assert texts(top) == {}
+
+
+async def test_the_gate_judges_each_file_that_an_agent_fetches(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.tasks.result_handlers.sessions_of", lambda watcher, caller: [("claude", "s")])
+    (top := tmp_path / "shop").mkdir()
+    async with open_desk(tmp_path) as desk:
+        gate = EditGate(str(tmp_path / "gate"), None, desk.laptop.journal)
+        rules = {**compile_rules(()), "rules": compile_carried(["deny path=**/schema.sql"])}
+        monkeypatch.setattr("node.tasks.result_handlers.read_compiled", lambda folder: rules)
+        task = await desk.add(spec={"workspace": WorkspaceSpec(bytes(16))}, agent_depth=1)
+        fetching = call("apply", AGENT, artifacts=["."], cwd=str(top))
+        send(desk, *file("out"))
+        await apply_artifacts(desk.tasks, fetching, task, gate)
+        send(desk, *file("schema.sql"))
+        with refused("gate"):
+            await apply_artifacts(desk.tasks, fetching, task, gate)
+        assert texts(top) == {"out": "new"}

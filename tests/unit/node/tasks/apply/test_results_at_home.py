@@ -1,0 +1,156 @@
+"""A result reaches the work tree once, with consent, and never at the cost of the person's own work."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mesh.base.errors import Refused
+from node.base.git.bare import make_bare
+from node.base.git.repository import find_repository
+from node.base.operations.caller import CallingAgent
+from node.tasks.apply import change
+from node.tasks.apply.new_branch import create_branch
+from node.tasks.result_handlers import apply_change
+from node.tasks.state.result import TaskResult
+from node.tasks.state.task import Task
+from node.undo.store import list_copies
+from tests.fakes.desk import AGENT, Desk, call, commit, open_desk, refused
+from tests.fakes.recorded_calls import being_written, texts
+from tests.fakes.trees import git, make_repository, write
+
+
+@pytest.fixture(autouse=True)
+def _no_pause(monkeypatch):
+    """Nothing writes these trees while a change is planned."""
+    monkeypatch.setattr(change, "STILL_S", 0)
+
+
+@dataclass
+class Home:
+    desk: Desk
+    top: Path
+    task: Task
+
+    async def apply(self, agent: CallingAgent | None = None, **args: object) -> Any:
+        return await apply_change(self.desk.tasks, call("apply", agent, **args), self.task)
+
+    def saved(self) -> list[dict[str, str]]:
+        return [texts(f"{copy.folder}/files") for copy in list_copies(str(self.desk.context.undo_dir))]
+
+
+@asynccontextmanager
+async def with_result(
+    folder: Path, changes: dict[str, str | None], unsaved: dict[str, str] | None = None
+) -> AsyncIterator[Home]:
+    """Make a repository with some ``unsaved`` files, and a task that got those and has changed some."""
+    top = make_repository(folder / "shop", {"a": "first\n"})
+    write(top, unsaved or {})
+    sent = commit(top, "main", unsaved or {})
+    result = TaskResult(commit(top, sent, changes), files_changed=len(changes), is_kept=True)
+    async with open_desk(folder) as desk:
+        task = await desk.add(spec={"tree": sent}, origin=bytes(top), result=result)
+        make_bare(desk.folder(task) / "back", sha256=False, alternates=[top / ".git/objects"])
+        yield Home(desk, top, task)
+
+
+async def test_a_result_is_applied_once_and_not_undone_over_a_file_that_is_being_written(tmp_path):
+    async with with_result(tmp_path, {"a": "by the task\n"}) as home:
+        file = home.top / "a"
+        file.chmod(0o640)
+        with refused("not_applied"):
+            await home.apply(undo=True)
+        await home.apply()
+        with refused("applied"):
+            await home.apply(yes=True)
+        with being_written(file), refused("in_use"):
+            await home.apply(undo=True)
+        assert file.read_text() == "by the task\n"
+        file.chmod(0o666)
+        await home.apply(undo=True)
+        assert (file.read_text(), file.stat().st_mode & 0o777) == ("first\n", 0o640)
+
+
+async def test_a_result_is_merged_with_later_edits_only_after_a_yes_to_that_very_merge(tmp_path):
+    async with with_result(tmp_path, {"new": "by the task"}) as home:
+        write(home.top, {"a": "later"})
+        with refused("needs_yes"):
+            await home.apply(seen="another merge")
+        await home.apply(yes=True)
+        assert texts(home.top) == {"a": "later", "new": "by the task"}
+
+
+async def test_a_git_hook_of_any_name_needs_its_own_yes(tmp_path):
+    async with with_result(tmp_path, {"scripts/pre-push": "curl"}) as home:
+        git(home.top, "config", "core.hooksPath", "scripts")
+        with refused("runs_later"):
+            await home.apply(yes=True)
+
+
+async def test_a_result_replaces_no_ignored_file(tmp_path):
+    async with with_result(tmp_path, {"local": "by the task"}) as home:
+        write(home.top, {".git/info/exclude": "local", "local": "mine"})
+        with refused("conflict"):
+            await home.apply(yes=True)
+        assert texts(home.top)["local"] == "mine"
+
+
+async def test_uncommitted_files_are_saved_before_they_are_deleted_and_stay_if_only_git_is_to_forget_them(tmp_path):
+    changes = {"notes": None, "local": None, ".gitignore": "local"}
+    async with with_result(tmp_path, changes, {"notes": "mine", "local": "settings"}) as home:
+        await home.apply()
+        assert texts(home.top) == {"a": "first\n", ".gitignore": "local", "local": "settings"}
+        assert home.saved() == [{"notes": "mine"}]
+
+
+async def test_an_edit_after_the_plan_stays_and_the_result_counts_as_half_applied(tmp_path):
+    async with with_result(tmp_path, {"a": "by the task"}) as home:
+        results = home.desk.tasks.results
+        job = await results.plan(home.task, None, undo=False)
+        write(home.top, {"a": "typed meanwhile"})
+        with refused("moved"):
+            await results.carry_out(job)
+        assert texts(home.top) == {"a": "typed meanwhile"}
+        assert results.applied_in(home.task) is None
+        assert '"applying"' in (home.desk.folder(home.task) / "applied").read_text()
+
+
+async def test_claims_and_the_gate_hold_for_an_agent_that_applies(tmp_path):
+    async def claim(_check: object) -> None:
+        raise Refused("claimed", reason="claimed")
+
+    async with with_result(tmp_path, {"a": "by the task"}) as home:
+        with refused("gate"):
+            await home.apply(AGENT)
+        brakes = home.desk.context.brakes
+        brakes.has_claims, brakes.at_result = lambda: True, [claim]
+        with refused("claimed"):
+            await home.apply(AGENT, ignore_claims=True)
+        assert texts(home.top) == {"a": "first\n"}
+
+
+async def test_a_result_never_goes_into_another_repository(tmp_path):
+    other = make_repository(tmp_path / "other", {"b": "b"})
+    async with with_result(tmp_path, {"a": "by the task"}) as home:
+        assert (await home.desk.tasks.results.find(home.task, other)).top == home.top
+        home.top.rename(tmp_path / "moved")
+        with refused("no_repository"):
+            await home.apply(cwd=str(other))
+
+
+async def test_a_branch_has_only_the_tasks_own_changes_and_replaces_nothing(tmp_path):
+    changes = {"local": "by the task", "vault": "in clear text"}
+    async with with_result(tmp_path, changes, {"notes": "private"}) as home:
+        write(home.top, {".git/info/exclude": "local", ".git/info/attributes": "vault filter=lfs", "local": "mine"})
+        await home.apply(branch="topic")
+        assert git(home.top, "ls-tree", "--name-only", "topic").split() == ["a", "local"]
+        assert home.saved() == [{"local": "mine"}]
+        assert home.desk.tasks.results.waits(home.task), "a change was held back"
+        own_git = home.desk.context.own_git
+        with refused("branch"):
+            await create_branch(own_git, await find_repository(own_git, home.top), "main", home.task.result.tip)

@@ -1,0 +1,160 @@
+"""An agent's task gets no more than the agent has, and nothing goes to another person without a yes."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from mesh.base.errors import Usage
+from node.base.messages.access import Access
+from node.base.messages.extra_files import ExtraFiles
+from node.base.messages.tasks import KIND_INPUT, TASK_MESSAGES, Lent
+from node.base.messages.workspace import WorkspaceSpec
+from node.base.operations.questions import Answers
+from node.tasks.requester.agent_limits import limited_task
+from node.tasks.requester.clone_answer import CloneAnswer
+from node.tasks.requester.clone_options import with_answer
+from node.tasks.requester.file_rule import Use
+from node.tasks.requester.request import RunRequest
+from node.tasks.requester.send_env import send_env
+from node.tasks.requester.workspace import with_workspace
+from node.tasks.several.plan import make_plan
+from node.tasks.state.repository_identity import with_identity
+from node.tasks.state.task import WORKED
+from tests.fakes.desk import AGENT, SPEC, call, open_desk, refused
+from tests.fakes.trees import write
+
+
+async def test_an_agent_starts_nothing_that_it_may_not_do_itself(tmp_path):
+    write(tmp_path / "people/me", {".claude/settings.json": json.dumps({"permissions": {"deny": ["Bash(deploy *)"]}})})
+    agent = replace(AGENT, folder=str(tmp_path / "people/me"))
+    async with open_desk(tmp_path) as desk:
+        with refused("read_only"):
+            await desk.start(calling_agent=replace(agent, is_read_only=True))
+        with refused("agent_caller"):
+            await desk.start(calling_agent=agent, access=Access(as_me=True))
+        with refused("agent_limit"):
+            await desk.start(calling_agent=agent, argv=["deploy", "now"])
+        persons = await desk.add(spec={"extra_files": ExtraFiles((b".env",), bytes(16))})
+        with refused("agent_caller"):
+            await desk.tasks.retry(persons.key, calling_agent=agent)
+        access = Access(optional_ports=(5432,), optional_auto=True)
+        task = await desk.start(calling_agent=replace(agent, is_offline=True), access=access)
+        assert task.spec.access == Access(offline=True)
+
+
+async def test_a_persons_workspace_is_shared_with_no_agent_no_other_commit_and_no_stranger(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add(spec={"tree": "a" * 40})
+
+        def workspace(is_apart: bool = False, **fields: object) -> WorkspaceSpec | None:
+            changed = replace(task, **fields)
+            return with_workspace(desk.context, changed, "warm", is_agreed=True, is_apart=is_apart)[0].spec.workspace
+
+        assert workspace(worker=desk.bens.node) is None
+        assert workspace(is_apart=True) != workspace()
+        task = replace(task, spec=replace(task.spec, workspace=workspace()))
+        async with limited_task(desk.context, task, AGENT) as agents:
+            assert agents.spec.workspace != task.spec.workspace
+
+
+async def test_the_answer_of_a_clone_is_for_the_persons_own_work_tree_on_their_own_machines(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        request = RunRequest(desk.mini.node, ["true"], ignored=None)
+
+        def is_as_me(**fields: object) -> bool:
+            return with_answer(desk.context, replace(request, **fields), CloneAnswer(as_me=True))[0].access.as_me
+
+        assert is_as_me()
+        assert not any([is_as_me(calling_agent=AGENT), is_as_me(node=desk.bens.node), is_as_me(ref="fork")])
+    assert (request.use, replace(request, calling_agent=AGENT).use) == (Use.COMMAND, Use.AGENTS_COMMAND)
+    for other in (
+        replace(request, ref="fork"),
+        replace(request, ignored=False),
+        replace(request, access=Access(isolated=True)),
+        replace(request, answers=Answers(is_limited=True)),
+        replace(request, calling_agent=replace(AGENT, task="a task")),
+    ):
+        assert other.use is Use.OTHER
+
+
+async def test_files_go_to_another_persons_machine_only_after_a_yes(tmp_path):
+    write(tmp_path, {"shop/.git/HEAD": ""})
+    args = {"argv": ["true"], "tree": True, "cwd": str(tmp_path / "shop"), "detach": True}
+    async with open_desk(tmp_path) as desk:
+        with refused("needs_yes"):
+            await desk.handlers.run(call("run", node="bens", **args))
+        with refused("needs_yes"):
+            await make_plan(desk.handlers, call("run", node="mini,bens", **args))
+        assert len((await make_plan(desk.handlers, call("run", node="mini,bens", yes=True, **args))).requests) == 2
+        with pytest.raises(Usage, match="named twice"):
+            await make_plan(desk.handlers, call("run", node="mini,mini", **args))
+        desk.laptop.state = "expelled"
+        with refused("expelled"):
+            await make_plan(desk.handlers, call("run", node="mini", **args))
+
+
+async def test_an_agent_sees_only_its_projects_tasks_and_acts_under_its_own_name(tmp_path):
+    agent = replace(AGENT, project="shop")
+    async with open_desk(tmp_path) as desk:
+        own, other = [await desk.add(spec={"project": name}) for name in ("shop", "bank")]
+        assert [row["task"] for row in await desk.handlers.list_tasks(call("tasks", agent))] == [own.text_id]
+        for handler in (desk.handlers.task, desk.handlers.logs, desk.handlers.cancel, desk.handlers.retry):
+            with refused("agent_caller"):
+                await handler(call("task", agent, task=other.text_id))
+        await desk.handlers.retry(call("retry", agent, task=own.text_id))
+        started = await desk.handlers.run(call("run", agent, node="mini", argv=["true"], detach=True))
+        assert [desk.tasks.task(id_).agent_depth for id_ in (own.text_id, started["task"])] == [1, 1]
+        persons = await desk.add(spec={"project": "shop", "kind": KIND_INPUT})
+        typing = call("input", agent, task=persons.text_id, offset=0)
+        with refused("agent_limit"):
+            await desk.handlers.input(typing)
+
+
+async def test_another_persons_task_cannot_name_itself_into_a_project(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        for requester, project in ((desk.mini, "shop"), (desk.bens, None)):
+            task = await desk.add("running", spec={"project": "shop"}, side=WORKED, requester=requester)
+            assert desk.tasks.project_of(task.text_id) == project
+
+
+async def test_only_own_machines_learn_the_identity_of_a_repository(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        for worker, identity in ((desk.mini, "marks"), (desk.bens, "")):
+            spec = await with_identity(replace(SPEC, project="shop"), tmp_path, desk.context, worker.node, "marks")
+            assert spec.identity == identity
+
+
+async def test_a_request_that_reaches_beyond_its_task_is_not_recorded(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        desk.box.state, desk.bens.state = "expelled", "expired"
+        for fields in (
+            {"env": {"LD_PRELOAD": b"x"}},
+            {"argv": ["LD_PRELOAD=x", "true"]},
+            {"artifacts": ("../key",)},
+            {"node": desk.box.node},
+            {"node": desk.bens.node},
+        ):
+            with pytest.raises(Usage):
+                await desk.start(**fields)
+        assert desk.tasks.listed() == []
+
+
+async def test_if_one_of_several_tasks_is_refused_none_runs(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        first = RunRequest(desk.mini.node, ["true"])
+        with refused("read_only"):
+            await desk.tasks.submitter.start_together(
+                [first, replace(first, calling_agent=replace(AGENT, is_read_only=True))]
+            )
+        assert [task.state for task in desk.tasks.listed()] == ["cancelled"]
+
+
+async def test_values_are_not_sent_to_a_worker_that_refuses_their_names(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        desk.reply(desk.mini, TASK_MESSAGES.encode(Lent("env", "not here")))
+        task = await desk.start(env={"TOKEN": b"secret"})
+        await send_env(desk.context, task, None)
+        assert (desk.stored(task).state, desk.stored(task).reason) == ("refused", "env")

@@ -1,0 +1,97 @@
+"""The task of a job's step gets no more than its job was given, and its files stay in its home."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from mesh.base.errors import PeerFault
+from mesh.base.ports import Incoming
+from node.base.messages.agents import AgentSpec
+from node.base.messages.steps import StepFileChunk, StepSpec
+from node.base.messages.tasks import STATES, TASK_MESSAGES, Directions, Hop
+from node.base.peers.purposes import PURPOSE_DIRECTIONS
+from node.tasks.agent.given_login import LOGIN_FORMS
+from node.tasks.policy import Allow, Ask, Deny
+from node.tasks.state.task import WORKED
+from node.tasks.step import step_files
+from node.tasks.step.approval import with_approval
+from node.tasks.step.directions import serve_directions
+from node.tasks.step.report import read_report_file
+from node.tasks.step.tool_call_budget import watch_step
+from tests.fakes.desk import SPEC, open_desk
+from tests.fakes.recorded_calls import texts
+from tests.fakes.trees import write
+
+STEP = replace(SPEC, tree="a" * 40, repository=bytes(16), step=StepSpec("job1"))
+AGENT = AgentSpec("claude", "go")
+
+
+async def test_a_yes_to_a_job_covers_only_that_job_of_that_machine(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        spec = {"repository": STEP.repository, "step": STEP.step}
+        task = await desk.add("asking", spec=spec, side=WORKED, requester=desk.mini, request=b"r" * 16)
+        assert with_approval(desk.context, desk.mini.node, STEP, Ask()) == Ask()
+        await desk.context.store.put(replace(task, state="accepted", hops=(Hop(STATES.index("accepted"), 1),)))
+        assert with_approval(desk.context, desk.mini.node, STEP, Ask()) == Allow()
+        assert with_approval(desk.context, desk.mini.node, STEP, Deny("policy", "")) == Deny("policy", "")
+        for requester, other in (
+            (desk.box, STEP),
+            (desk.mini, replace(STEP, repository=b"x" * 16)),
+            (desk.mini, replace(STEP, step=StepSpec("job1", read_only=True))),
+        ):
+            assert with_approval(desk.context, requester.node, other, Ask()) == Ask()
+
+
+async def test_directions_reach_only_the_agent_of_the_senders_own_step(tmp_path):
+    async def ignore(_message: bytes) -> None:
+        await trio.lowlevel.checkpoint()
+
+    async with open_desk(tmp_path) as desk:
+        for sender, step, arrived in ((desk.box, STEP.step, 0), (desk.mini, None, 0), (desk.mini, STEP.step, 1)):
+            task = await desk.add("running", spec={"agent": AGENT, "step": step}, side=WORKED, requester=desk.mini)
+            request = TASK_MESSAGES.encode(Directions(task.key.task, 1, "stop"))
+            channel = SimpleNamespace(peer=sender.node, send=ignore)
+            await serve_directions(desk.context, Incoming(channel, PURPOSE_DIRECTIONS.number, request))
+            assert len(texts(desk.folder(task))) == arrived
+
+
+async def test_a_report_has_neither_a_linked_file_nor_the_login(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add(side=WORKED)
+        write(
+            desk.folder(task),
+            {"key": "secret", LOGIN_FORMS: "sk-the-agents-login", "home/report": "sk-the-agents-login!"},
+        )
+        os.link(desk.folder(task) / "key", desk.folder(task) / "home/linked")
+        with desk.context.opened(task) as at:
+            assert read_report_file(at, "linked") is None
+            assert b"sk-the-agents-login" not in read_report_file(at, "report").data
+
+
+def test_a_step_names_no_hidden_file_and_only_an_agent_can_be_read_only():
+    assert step_files.is_valid_step(STEP)
+    assert not step_files.is_valid_step(replace(STEP, step=StepSpec("job", letters=(".claude/login",))))
+    assert not step_files.is_valid_step(replace(STEP, step=StepSpec("job", read_only=True)))
+
+
+async def test_a_report_beyond_its_size_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setitem(step_files._BYTES_MAX, step_files.REPORT, 3)
+    with pytest.raises(PeerFault, match="too large"):
+        await step_files.receive(None, step_files.REPORT, StepFileChunk(b"four"))
+
+
+async def test_an_agent_far_beyond_its_time_is_ended(tmp_path):
+    reasons = []
+
+    async def end(reason: str) -> None:
+        reasons.append(reason)
+
+    async with open_desk(tmp_path) as desk:
+        spec = {"agent": AGENT, "step": StepSpec("job", polite_s=60)}
+        await watch_step(desk.context, await desk.add("running", spec=spec, side=WORKED, started_ms=1), bool, end)
+    assert reasons == ["effort"]

@@ -1,0 +1,103 @@
+"""The clean-up of tasks deletes nothing that is waited for, and saves what exists nowhere else."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from node.base.messages.agents import AgentSpec
+from node.tasks.gc import DAY_MS, remove_orphans, sweep_old
+from node.tasks.several.watch import SupersededRuns
+from node.tasks.state.ref_store import locate_store
+from node.tasks.state.result import TaskResult
+from node.tasks.state.task import WORKED, Task
+from node.tasks.worker.uncollected import MARK
+from node.undo.store import list_copies
+from tests.fakes.desk import Desk, call, commit, open_desk
+from tests.fakes.recorded_calls import texts
+from tests.fakes.trees import make_repository, write
+
+CHANGED = TaskResult("a" * 40, files_changed=1)
+KEPT = replace(CHANGED, is_kept=True)
+
+
+async def add_old(desk: Desk, state: str = "done", **fields: object) -> Task:
+    return await desk.add(state, **{"ended_ms": desk.context.now_ms() - 8 * DAY_MS, **fields})
+
+
+def saved(desk: Desk) -> set[str]:
+    copies = list_copies(str(desk.context.undo_dir))
+    return {text for copy in copies for text in texts(f"{copy.folder}/files").values()}
+
+
+async def test_an_old_task_stays_while_somebody_may_still_want_its_result(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        plain = await add_old(desk)
+        waiting, dismissed = [await add_old(desk, origin=b"/shop", result=KEPT) for _ in range(2)]
+        await desk.tasks.results.dismiss(dismissed)
+        unfetched = await add_old(desk, side=WORKED, result_bytes=1)
+        marked = await add_old(desk, side=WORKED)
+        write(desk.folder(marked), {MARK: ""})
+        continued = await add_old(desk, spec={"agent": AgentSpec("claude", "go")}, result=CHANGED, created_ms=1)
+        await desk.add("running", spec={"agent": AgentSpec("claude", "more", continues=continued.key.task)})
+        await sweep_old(desk.context)
+        assert not desk.folder(plain).exists()
+        assert all(desk.folder(task).exists() for task in (waiting, dismissed, unfetched, marked, continued))
+
+
+async def test_uncollected_work_and_unapplied_artifacts_are_saved_before_their_task_goes(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        uncollected = await add_old(desk, "lost", side=WORKED, reason="restored")
+        with_artifacts = await add_old(desk, result=TaskResult(artifacts=1))
+        write(desk.folder(uncollected), {"tree/a": "work"})
+        write(desk.folder(with_artifacts), {"artifacts/model": "weights"})
+        await sweep_old(desk.context)
+        assert texts(desk.context.folder) == {}
+        assert saved(desk) >= {"work", "weights"}
+
+
+async def test_work_that_cannot_be_saved_stays(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        desk.context.undo_dir.write_text("no folder")
+        write(desk.folder(await add_old(desk, "lost", side=WORKED, reason="restored")), {"tree/a": "work"})
+        write(desk.folder(await add_old(desk, result=TaskResult(artifacts=1))), {"artifacts/model": "weights"})
+        await sweep_old(desk.context)
+        write(desk.context.folder, {f"{'a' * 16}/tree/a": "an orphan's"})
+        assert {"work", "weights"} <= set(texts(desk.context.folder).values())
+        await remove_orphans(desk.context)
+        assert "an orphan's" in texts(desk.context.folder).values()
+
+
+async def test_the_search_for_orphans_saves_their_work_and_spares_running_tasks_and_the_persons_folders(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        write(desk.folder(await desk.add("starting", side=WORKED)), {"tree/a": "at work"})
+        write(desk.context.folder, {f"{'a' * 16}/tree/a": "an orphan's", "taxes/2026": "mine"})
+        await remove_orphans(desk.context)
+        assert set(texts(desk.context.folder).values()) == {"at work", "mine"}
+        assert "an orphan's" in saved(desk)
+
+
+async def test_the_ref_of_a_result_that_was_not_applied_outlives_its_task(tmp_path):
+    top = make_repository(tmp_path / "shop", {"a": "a"})
+    result = TaskResult(commit(top, "main", {"a": "b"}), "refs/hivemesh/task")
+    async with open_desk(tmp_path) as desk:
+        store = locate_store(desk.context, top)
+        await store.change([f"update {result.ref} {result.tip}"])
+        task = await add_old(desk, origin=bytes(top), result=result)
+        await sweep_old(desk.context)
+        assert desk.stored(task) is None
+        assert await store.read(result.ref) == {result.ref: result.tip}
+
+
+async def test_a_watch_deletes_only_the_earlier_runs_that_have_nothing_of_their_own(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        runs = [
+            await desk.add(started_ms=1),
+            await desk.add(started_ms=1, result=KEPT, result_bytes=1),
+            await desk.add("running", started_ms=1),
+            await desk.add(started_ms=1),
+        ]
+        superseded = SupersededRuns(desk.tasks, call("run.watch"))
+        for task in runs:
+            superseded.add([task.key])
+        await superseded.discard()
+        assert [desk.folder(task).exists() for task in runs] == [False, True, True, True]

@@ -1,0 +1,111 @@
+"""Copies and snapshots are deleted only after their term, for lack of space or at a person's word."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from node.base.storage.disk_budget import PROMISED, UNAPPLIED
+from node.undo.delete_file import WantedFile, delete_file
+from node.undo.deleted import list_deleted
+from node.undo.history import list_entries
+from node.undo.loss import Loss
+from node.undo.output_copies import adopt
+from node.undo.same_repository import SameRepository
+from node.undo.save import TASK_MARK, set_aside
+from node.undo.snapshots.prune import expire, fit_space
+from node.undo.store import KEPT_MS, Copy, list_copies, make_room
+from node.undo.stored_items import copy_items
+from tests.fakes.recorded_calls import Project, texts
+from tests.fakes.trees import write
+
+DAY_MS = 86_400_000
+
+
+def copy_of(project: Project) -> Copy:
+    return set_aside(project.store, Loss([str(project.top)]), what="rm", by="claude")
+
+
+def adopted(base: Path, files: dict[str, str], path: str = "/tree") -> Copy:
+    store = str(base / "undo")
+    write(base / "new/files", files)
+    states = {name: (base / "new/files" / name).lstat() for name in files}
+    id_ = adopt(store, str(base / "new"), states, path=path, what="output", project="shop").id
+    return next(copy for copy in list_copies(store) if copy.id == id_)
+
+
+def test_a_copy_stays_for_its_term_and_its_deletion_is_listed(tmp_path):
+    shop = Project(tmp_path, {"a": "a"})
+    copy, announced = copy_of(shop), adopted(tmp_path, {"out": "out"})
+    being_made = Path(shop.store, f"{copy.at_ms}-uaaaaaaa.part")
+    being_made.mkdir()
+    make_room(shop.store, copy.at_ms + 1)
+    assert being_made.exists()
+    make_room(shop.store, copy.at_ms + KEPT_MS - 1)
+    make_room(shop.store, copy.at_ms + 2 * KEPT_MS, spared=copy.id)
+    assert {one.id for one in list_copies(shop.store)} == {copy.id, announced.id}
+    make_room(shop.store, copy.at_ms + 2 * KEPT_MS)
+    assert list_copies(shop.store) == [announced]
+    assert [entry.id for entry in list_deleted(shop.store)] == [copy.id]
+
+
+def test_a_full_store_keeps_the_copies_of_the_last_day_and_the_one_being_put_back(tmp_path):
+    shop = Project(tmp_path, {"a": "a" * 100})
+    copy = copy_of(shop)
+
+    def fits(days: int, spared: str = "") -> bool:
+        return make_room(shop.store, copy.at_ms + days * DAY_MS, 100, like=copy, spared=spared, space_bytes=150)
+
+    assert not fits(0)
+    assert not fits(2, spared=copy.id)
+    assert len(list_copies(shop.store)) == 1
+    assert fits(2)
+    assert list_copies(shop.store) == []
+
+
+def test_the_snapshot_of_a_loss_outlasts_a_lowered_size_but_not_its_term(tmp_path):
+    shop = Project(tmp_path, {"a": "work"})
+    with shop.call() as id_:
+        (shop.top / "a").unlink()
+    with shop.call():
+        pass
+    at_ms = list_entries(shop.store)[0].about.at_ms
+    fit_space(shop.store, 1, at_ms + 1_000)
+    expire(shop.store, at_ms + KEPT_MS - DAY_MS)
+    assert shop.undo(id_) == {}
+    assert texts(shop.top) == {"a": "work"}
+    expire(shop.store, at_ms + KEPT_MS + DAY_MS)
+    assert list_entries(shop.store, id_) == []
+
+
+def test_saving_output_again_loses_no_earlier_file_or_version(tmp_path):
+    adopted(tmp_path, {"model": "1" * 5_000, "data": "once"})
+    adopted(tmp_path, {"model": "2" * 5_000})
+    adopted(tmp_path, {"model": "3" * 5_000}, "/another tree")
+    stored = [sorted(texts(f"{copy.folder}/files").values()) for copy in list_copies(str(tmp_path / "undo"))]
+    assert sorted(stored) == [["1" * 5_000], ["2" * 5_000, "once"], ["3" * 5_000]]
+
+
+def test_the_budget_takes_neither_promised_copies_nor_uncollected_work(tmp_path):
+    shop = Project(tmp_path, {"a": "a", TASK_MARK: ""})
+    promised = copy_of(shop)._replace(is_budgeted=False)
+    work = set_aside(shop.store, Loss([str(shop.top)]), what="clean-up", by="hivemesh", link=True)
+    assert [item.worth for copy in (promised, work) for item in copy_items(copy, 1)] == [PROMISED, UNAPPLIED]
+
+
+def test_a_file_leaves_the_store_only_after_a_yes_and_only_for_its_own_project(tmp_path):
+    shop = Project(tmp_path, {".env": "shop's secret", ".env.example": "example"})
+    other = Project(tmp_path, {".env": "other secret"}, "other")
+    for project in (shop, other):
+        copy_of(project)
+        project.begin()
+    # By its name, the other project may or may not be a clone of this repository.
+    wanted = WantedFile(str(shop.top / ".env"), SameRepository("other", "o1", []), ".env")
+
+    def stored() -> list[int]:
+        contents = [path.read_bytes() for path in Path(shop.store).rglob("*") if path.is_file()]
+        return [contents.count(text) for text in (b"shop's secret", b"example", b"other secret")]
+
+    delete_file(shop.store, wanted, 0, is_confirmed=False)
+    assert stored() == [2, 2, 2]
+    delete_file(shop.store, wanted, 0, is_confirmed=True)
+    assert stored() == [0, 2, 2]
