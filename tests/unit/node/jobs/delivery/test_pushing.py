@@ -1,0 +1,183 @@
+"""What a job pushes and fixes without a question, with a remote and a forge in memory."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from node.jobs.delivery import fixes, layers, watcher
+from node.jobs.delivery.find_forge import ForgeSettings
+from node.jobs.delivery.forge import Check
+from node.jobs.delivery.poll_context import Look
+from node.jobs.delivery.questions import Questions
+from node.jobs.delivery.stacks import Stacks, _set_status
+from node.jobs.delivery.watcher import Watcher
+from node.jobs.plan.profile import Profile
+from node.jobs.state.events import Order
+from node.jobs.state.job import Landing
+from node.jobs.state.stack import Fix, Layer, Site, Stack
+from tests.fakes.job_home import JOB, refused, returning
+from tests.fakes.job_lines import JobLine
+from tests.fakes.trees import git, make_repository
+
+SITE = Site("github", "https://github.com", "ana/shop", "origin", "main", "old")
+
+
+class Remote:
+    """The branch of one stage. A commit is named by the letters of all commits that it contains."""
+
+    def __init__(self) -> None:
+        self.head, self.has_hook = "", False
+        self.must_run_hook = lambda: returning(self.has_hook)()
+        self.signer = SimpleNamespace(newest=self._same, is_wanted=returning(False), rewrite=returning("SIGNED"))
+        self.messages, self.rewritten, self.others = returning(""), returning([]), returning([])
+        self.check_storable, self.fork_point = returning(), returning("m")
+
+    async def _same(self, commit):
+        return commit
+
+    async def fetch(self, branch):
+        return self.head
+
+    async def contains(self, tip, commit):
+        return set(commit) <= set(tip)
+
+    async def merge(self, ours, theirs, since, message):
+        return "".join(dict.fromkeys(ours + theirs))
+
+    async def push(self, commit, branch):
+        self.head = commit
+
+
+@pytest.fixture
+async def look(home):
+    run, stack = await home.add(), Stack(SITE, layers=[Layer("Title", ("one",), 0, "stage", "ma", "m", "main")])
+    branch = SimpleNamespace(base=home.base, changes=returning([]), diff_text=returning("+new"))
+    nothing = returning([])
+    forge = SimpleNamespace(
+        open=returning(SimpleNamespace(number=1)), checks=nothing, failures=nothing, comments=nothing
+    )
+    questions = Questions(run, home.inbox, returning())
+    return Look(home.jobs, run, stack, ForgeSettings(), branch, forge, Remote(), questions, returning())
+
+
+async def advance(home, look, answer: str = "") -> str:
+    """Answer the open question, look again, and return the remote's commit."""
+    if answer:
+        await home.inbox.open.popitem()[1].settle(answer, "")
+    look.stack.layers[0].number = 0  # The forge's part is left out.
+    await layers.advance(look)
+    return look.branches.head
+
+
+async def test_only_the_very_commit_to_which_a_person_has_said_yes_is_pushed(home, look):
+    assert (await advance(home, look), await advance(home, look, "skip")) == ("", "")
+    look.stack.layers[0].head = "mb"
+    assert (await advance(home, look), await advance(home, look, "push")) == ("", "mb")
+    look.stack.layers[0].head = "mbc"
+    assert await advance(home, look) == "mb"
+    (question,) = home.inbox.open.values()
+    assert question.effect(None, None).words == "pushes with your credentials"
+
+
+async def test_a_job_does_not_push_past_a_pre_push_hook(home, look):
+    look.branches.has_hook = True
+    assert (await advance(home, look), await advance(home, look, "push")) == ("", "")
+
+
+async def test_a_yes_that_did_not_name_the_persons_key_signs_nothing(home, look):
+    await advance(home, look)
+    look.branches.signer.is_wanted = returning(True)
+    assert (await advance(home, look, "push"), await advance(home, look, "push")) == ("", "SIGNED")
+
+
+async def test_the_branch_of_somebody_else_is_not_taken_over(home, look):
+    look.branches.head = "mx"
+    await advance(home, look)
+    with refused("taken"):
+        await advance(home, look, "push")
+
+
+async def test_commits_that_somebody_removed_do_not_come_back_with_a_fix(home, look):
+    layer, look.branches.head = look.stack.layers[0], "mx"
+    layer.pushed, layer.head, layer.answers = "ma", "mab", {"push mab": "push"}
+    await advance(home, look)
+    assert layer.head == "mx"
+
+
+async def test_the_merge_of_the_stage_below_does_not_clear_a_first_push(home, look):
+    look.stack.layers.insert(0, Layer("Below", (), 0, "below", "mx", "m", "main", pushed="mx"))
+    assert (await advance(home, look), look.stack.layers[1].head) == ("", "max")
+
+
+@pytest.mark.parametrize("limit", ["", "count", "tried", "money", "another fix"])
+async def test_a_red_ci_gets_a_fix_job_unasked_only_within_the_limits(home, look, limit):
+    layer = look.stack.layers[0]
+    layer.ci, layer.pushed, look.run.job.budget_usd = "red", "ma", 5
+    layer.fixes, layer.marks = {"ci": 2 * (limit == "count")}, ["ma"] * (limit == "tried")
+    look.stack.fixes_usd = 5 * (limit == "money")
+    if limit == "another fix":
+        look.stack.layers.append(replace(layer, fix=Fix("job", "ci", "", ())))
+    home.jobs.prepare = returning(("fix", replace(home.base, commit="ma"), ()))
+    await fixes.start(look, layer, [Check("tests", "failure")])
+    assert home.store.find("fix") == ([] if limit else ["fix"])
+    if not limit:
+        job = home.run("fix").job
+        assert (job.settings.is_reviewed, job.budget_usd) == (True, 5)
+
+
+async def test_no_yes_holds_for_a_new_address_of_the_remote(home, look, monkeypatch):
+    monkeypatch.setattr(watcher.RemoteGit, "locate", returning(replace(SITE, address="new")))
+    monkeypatch.setattr(layers, "advance", returning())
+    look.stack.layers[0].cleared, look.stack.layers[0].answers = "ma", {"push ma": "push"}
+    watching = Watcher(home.jobs, await home.add(id_="stacked", stack=look.stack), ForgeSettings)
+    await watching.look(may_move=True)
+    assert (watching.stack.site.address, watching.stack.layers[0].cleared) == ("new", "")
+    assert watching.stack.layers[0].answers == {}
+
+
+@pytest.mark.parametrize("why_not", ["", "copied", "cancelled"])
+async def test_nothing_is_pushed_from_a_copy_of_the_home_or_for_a_job_that_was_given_up(
+    home, look, monkeypatch, why_not
+):
+    monkeypatch.setattr(watcher, "Branches", lambda *_: look.branches)
+    monkeypatch.setattr(watcher, "open_forge", lambda *_: look.forge)
+    look.stack.layers[0].cleared = "ma"
+    run = await home.add(id_="stacked", stack=look.stack)
+    if why_not == "copied":
+        home.jobs.anchor = "of the copy"
+    elif why_not:
+        await run.apply(Order(verb="cancel"))
+    await Watcher(home.jobs, run, ForgeSettings).look()
+    assert look.branches.head == ("" if why_not else "ma")
+
+
+async def test_pull_requests_publish_neither_uncommitted_work_nor_commits_that_were_not_pushed(home, monkeypatch):
+    remote = Remote()
+    remote.head = "m"
+    monkeypatch.setattr("node.jobs.delivery.stacks.Branches", lambda *_: remote)
+    monkeypatch.setattr(Stacks, "_site", returning(SITE))
+    monkeypatch.setattr(Stacks, "_forge", lambda *_: SimpleNamespace(check=returning([])))
+    stacks = Stacks(home.jobs, ForgeSettings, SimpleNamespace(start=returning()))
+    for commit, head, reason in (("mu", "m", "uncommitted"), ("mp", "mp", "not_pushed")):
+        home.base = replace(home.base, commit=commit, head=head)
+        job = (await home.add(id_=reason)).job
+        job.state, job.line, job.landings = "ready", "new", [Landing("one", "new")]
+        with refused(reason):
+            await stacks.deliver(reason)
+
+
+async def test_a_verdict_is_given_only_to_a_commit_with_the_files_that_were_checked(home):
+    async def set_status(commit, state, words):
+        statuses[commit] = state
+
+    top, statuses = make_repository(home.folder / "shop", {"a": ""}), {}
+    home.base = replace(home.base, commit=git(top, "rev-parse", "HEAD"))
+    line, job = JobLine(watcher.JobBranch(home.context, JOB, home.base)), (await home.add()).job
+    job.is_planned, job.profile, job.landings = True, Profile("make"), [Landing("one", line.end)]
+    job.steps["one"].state = "done"
+    for commit in (line.end, line.result({"a": "other"})):
+        await _set_status(SimpleNamespace(set_status=set_status), line.line, job, 1, commit)
+    assert statuses == {line.end: "success"}

@@ -1,0 +1,65 @@
+"""Who may read, detect and set a profile, and what a yes to one covers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from node.base.operations.call import Call
+from node.jobs.plan.profile import Profile
+from node.jobs.profile import handlers
+from node.jobs.profile.detect.ci import commands_of
+from node.jobs.profile.detect.ci_script import Shell
+from node.jobs.profile.handlers import ProfileHandlers
+from node.jobs.profile.record import Checked, Version
+from tests.fakes.job_home import AGENT, LAPTOP, MINI, refused, returning
+from tests.fakes.trees import write
+from tests.unit.node.jobs.profile.test_profiles import opened
+
+
+async def test_an_agent_reads_only_the_profile_of_its_project_and_a_read_only_one_detects_none(tmp_path, nursery):
+    served = ProfileHandlers(opened(tmp_path, nursery)[0], None, list, None)
+    args = {"cwd": str(tmp_path), "detach": True}
+    with refused("agent_caller"):
+        await served.show(Call("profile.show", args, agent=replace(AGENT, project="blog")))
+    with refused("read_only"):
+        await served.detect(Call("profile.detect", args, agent=replace(AGENT, is_read_only=True)))
+    assert (await served.show(Call("profile.show", args, agent=AGENT)))["state"] == "none"
+
+
+async def test_a_check_that_fails_is_not_stored(tmp_path, nursery):
+    profiles, _ = opened(tmp_path, nursery)
+    profiles.prove_edit = returning(Checked(failed_on=("tower",)))
+    call = Call("profile.edit", {"cwd": str(tmp_path), "key": "check", "value": "mkae"})
+    assert not (await ProfileHandlers(profiles, None, list, None).edit(call))["in_use"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_trusted"), [({}, True), ({"runs": "ask"}, False), ({"answer_from": (MINI.node,)}, False)]
+)
+async def test_a_copy_counts_without_a_yes_only_if_its_machine_may_answer_and_give_commands_here(
+    home, monkeypatch, settings, is_trusted
+):
+    version = Version(Profile("make"))
+    monkeypatch.setattr(handlers, "ask_for_copies", returning([(LAPTOP, version)]))
+    home.set(**settings)
+    assert await handlers._Surroundings(home.node, home.context, None).copy(bytes(16)) == (version, is_trusted)
+
+
+async def test_a_setup_script_that_a_job_or_anybody_else_wrote_is_not_agreed_to_unseen(tmp_path, nursery):
+    async def agree_setup(repository, script):
+        agreed.append(script)
+
+    (profiles, around), agreed = opened(tmp_path, nursery), []
+    around.agree_setup = agree_setup
+    await profiles.edit(repository := await profiles.find(tmp_path), "check", "make", None)
+    async with profiles.accepting(tmp_path):
+        write(tmp_path, {".hivemesh/setup": "by the job"})
+    assert (await profiles.show(repository))["state"] == "stale"
+    await profiles.use(repository)
+    assert agreed == []
+
+
+def test_no_line_of_ci_that_publishes_becomes_a_check():
+    assert [one.command for one in commands_of("npm test && npm publish", Shell(), "test")] == ["npm test"]
