@@ -177,3 +177,20 @@ def test_a_text_that_is_too_long_to_be_sent_is_withheld(laptop: Laptop, monkeypa
     request = SessionRequest("pass", "claude")
     items = [laptop.items.make("permission", "s", CallText("runs", "text", "a " * size), request) for size in (9, 99)]
     assert [item.request.withheld for item in items] == ["", "size"]
+
+
+async def test_a_row_says_what_a_phone_behind_a_relay_must_not_allow(laptop: Laptop) -> None:
+    asks = {"verdict": "ask", "reason": "it forces a push"}
+    for session, decision in (("a", None), ("b", asks), ("c", asks | {"by_own_rules": True})):
+        await laptop.ask(session=session, decision=decision)
+    of_stranger = replace(laptop.sessions.waiting()[-1], request=b"r" * 16, dangerous=True)
+    await publish(laptop.fleet.machine("ben", "ben"), laptop.machine, of_stranger)
+    marks = [(row["dangerous"], row["by_own_rules"]) for row in await listed(laptop)]
+    assert marks == [(False, False), (True, False), (True, True), (True, False)]
+
+
+async def test_an_agent_sees_the_request_of_a_task_only_if_it_may_read_the_task(laptop: Laptop) -> None:
+    body = WaitingBody("task", b"r" * 16, None, b"t" * 16, None, "a task", "make", True, b"d" * 32, 5)
+    await publish(laptop.fleet.machine("mini"), laptop.machine, body)
+    laptop.core.may_read_task = lambda call, task: call.may_read("shop")
+    assert [(await listed(laptop, project))[0]["command"] for project in ("shop", "blog")] == ["make", ""]

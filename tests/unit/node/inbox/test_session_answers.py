@@ -249,3 +249,38 @@ async def test_only_the_file_that_was_sent_is_read_without_a_prompt(laptop: Lapt
     sent.unlink()
     sent.symlink_to(laptop.project / ".git/HEAD")
     assert await verdict() == "none"
+
+
+async def test_a_prompt_that_is_too_large_to_be_shown_cannot_be_allowed(laptop: Laptop) -> None:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(laptop.sessions.permission_request, replace(laptop.call, complete=False))
+        await laptop.items.changed.wait()
+        assert [one.mode for one in laptop.items] == [THERE]
+        assert await laptop.answer(laptop.me) == "answer_there"
+
+
+async def test_a_call_whose_limit_was_not_counted_is_judged_anew_before_a_yes_passes_it(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await laptop.ask()
+    await laptop.answer(laptop.me)
+    monkeypatch.setattr("node.inbox.sources.recovery.check_event", lambda *_: {"verdict": "deny", "reason": "a limit"})
+    assert (await laptop.ask(decision={"uncounted": True})).text == "a limit"
+
+
+async def test_a_lasting_choice_is_offered_only_if_its_label_can_be_shown(laptop: Laptop) -> None:
+    one, _ = await open_dialog(laptop)
+    labels = {"edits": "accept edits", "rule": f"allow {SECRET}", "folder": "allow\x1b[2K", "session": "a " * 500}
+    one.offer([LastingChoice(name, label, None) for name, label in labels.items()])
+    assert list(one.lasting) == ["edits"]
+
+
+async def test_a_yes_to_a_form_that_the_inbox_cannot_show_is_refused(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(laptop.items, "is_attended", lambda call: False)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(laptop.sessions.server_question, laptop.call)
+        await laptop.items.changed.wait()
+        assert await laptop.answer(laptop.me) == "answer_there"
+        assert await laptop.answer(laptop.me, decision=DENY) == "taken"

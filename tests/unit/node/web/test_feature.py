@@ -19,9 +19,11 @@ from node.base.operations.caller import CallingAgent, ProcessKey
 from node.web import feature, feed, work_views
 from node.web.feed import Feed
 from node.web.metrics.feature import MetricHandlers
+from node.web.phone_access.setup import Setup
 from node.web.push import feature as push_feature
 from node.web.route import Request
 from node.web.tokens import Ticket
+from tests.fakes.machines import Fleet
 from tests.fakes.web_routes import AGENT, Web, token_of
 
 OF_AGENT = Call("any", {}, agent=CallingAgent(ProcessKey(7, 7), project="shop"))
@@ -111,3 +113,19 @@ async def test_a_page_that_does_not_read_is_dropped_and_none_gets_the_rows_of_ot
                     pages.start_soon(events.listen, ["inbox"], partial(send, kind), token_of(kind).rights)
             nursery.cancel_scope.cancel()
     assert {kind: b"private words" in event for kind, event in got.items()} == {"page": True, "device": False}
+
+
+async def test_a_phone_is_paired_only_through_an_own_relay_and_an_encrypted_authority(tmp_path: Path) -> None:
+    fleet = Fleet(tmp_path)
+    fleet.machine("bens", "ben", roles=("relay",))
+    fleet.machine("relay", roles=("relay",))
+    node: Any = SimpleNamespace(
+        replica=fleet.machine("laptop").directory,
+        live=SimpleNamespace(current=SimpleNamespace(phone_acme_directory="http://authority.test")),
+        refuse_on_relay=bool,
+    )
+    setup = Setup(node, node, node, node, node)
+    with pytest.raises(Refused, match="no relay of yours"):
+        await setup.offer(Call("phone.way", {"via": "bens"}))
+    with pytest.raises(Usage, match="must begin with https"):
+        await setup.offer(Call("phone.way", {"via": "relay", "host": "relay.test"}))

@@ -234,3 +234,32 @@ def test_a_request_from_another_site_or_over_a_limit_is_refused() -> None:
     assert outcome(own, "Origin: http://localhost:8") == outcome(own, "Sec-Fetch-Site: same-site") == "origin"
     assert outcome(own, "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: document") == "origin"
     assert outcome(own, f"Content-Length: {BODY_BYTES_MAX + 1}") == outcome(own, "A: " + "a" * 20_000) == "limit"
+
+
+async def test_each_post_is_checked_anew_and_no_other_page_may_frame_a_reply(client: Client) -> None:
+    head = (
+        f"POST /api/answer HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {await client.secret('page')}\r\n\r\n"
+    )
+    async with client.served(), await trio.open_tcp_stream("127.0.0.1", client.port) as stream:
+        for client.peer in (Peer("own", (PERSON,)), Peer("own", (PERSON, AGENT))):
+            await stream.send_all(head.encode())
+            reply = b""
+            while not reply.endswith(b"{}"):
+                reply += await stream.receive_some()
+            assert b"frame-ancestors 'none'" in reply
+    assert [call.agent is not None for call in client.web.calls["yes"]] == [False, True]
+
+
+async def test_a_request_that_never_ends_is_closed(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connections, "REQUEST_S", 0.01)
+    async with client.served(), await trio.open_tcp_stream("127.0.0.1", client.port) as stream:
+        await stream.send_all(b"GET /api/read")
+        with trio.fail_after(5):
+            assert await stream.receive_some() == b""
+
+
+async def test_a_connection_from_a_relay_is_not_one_of_this_machine(client: Client) -> None:
+    inner, outer = map(trio.SocketStream, trio.socket.socketpair())
+    async with inner, outer:
+        connection = connections.Connection(inner, ENTRANCE, trio.CapacityLimiter(1), "192.0.2.1")
+        assert await connection.peer(fresh=True) == Peer("remote")

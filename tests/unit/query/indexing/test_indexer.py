@@ -187,3 +187,17 @@ def test_a_forged_citation_does_not_verify(project: Project) -> None:
     changes: dict[str, Any] = {"blob": "b" * 40, "sha256": "0" * 64, "lines": (7, 7), "text": "Other words."}
     forged = [sound._replace(**{name: value}) for name, value in changes.items()]
     assert [problem for _, problem in verify(project.root / ".git", [sound, *forged])] == [None, *changes]
+
+
+def test_an_index_has_the_commits_own_files_within_the_limit_and_is_private(
+    project: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(git_source, "FILE_BYTES_MAX", 100)
+    commit(project.root, {"guide.md": PAGE, "large.md": PAGE * 9, "drafts/a.md": PRIVATE})
+    other = git(project.root, "hash-object", "-w", "--stdin", stdin=PRIVATE.encode())
+    git(project.root, "replace", "HEAD:guide.md", other)
+    (project.root / "drafts/.queryignore").mkdir()  # It cannot be read.
+    project.index()
+    assert project.paths() == {"guide.md"}
+    assert b"Private words" not in project.files.index.read_bytes()
+    assert project.files.index_dir.stat().st_mode & 0o077 == 0

@@ -172,3 +172,26 @@ def test_the_server_reads_no_file_beside_the_indexes(tmp_path: Path, monkeypatch
         options = EndpointOptions("127.0.0.1:0")
         thread.submit(serve.run_serve, tmp_path / "index", tmp_path / "grants.db", options, on_ready=id).result()
     assert readable == files[:1]
+
+
+async def test_a_request_that_never_ends_gets_no_reply(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("query.server.connections.REQUEST_TIME_S", 0.01)
+    assert await served.exchange(b"GET /v1/grant") == b""
+
+
+async def test_a_question_and_a_quote_stay_text_on_the_page(served: Served) -> None:
+    served.index({"guide.md": "# Guide\n\nDescale the kettle with `<img src=x>`.\n"})
+    form = {"token": served.token("query"), "question": 'descale the kettle "><img src=x>'}
+    client = make_app(served.service, RefusalLog()).test_client()
+    reply = await client.post("/p/kettle", form=form)
+    text = (await reply.get_data()).decode()
+    assert ("guide.md" in text, "<img" in text) == (True, False)
+    assert "default-src 'none'" in reply.headers["content-security-policy"]
+
+
+async def test_a_document_comes_in_pages_within_the_limit(served: Served) -> None:
+    served.index({"guide.md": "".join(f"# Part {number}\n\nFill the kettle.\n\n" for number in range(9))})
+    client = Client(f"Bearer {served.token()}", "10.0.0.1")
+    outcome: Any = await served.service.run_untrusted(client, None, "doc", {"path": "guide.md"}, bytes_max=2_000)
+    assert outcome.body["next_cursor"]
+    assert len(json.dumps(outcome.body)) <= 2_000
