@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from mesh.base.errors import Refused
 from node.base.git.repository import find_repository
 from node.jobs.branch.accept import accept, apply
-from node.jobs.branch.base import Base
+from node.jobs.branch.base import Base, retake_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.target import find_target
 from node.jobs.state.update import Update
@@ -122,3 +122,8 @@ async def test_the_control_of_a_merge_has_the_old_tests_and_no_new_settings(job)
         {"a": "two\n", "tests/test_a.py": "pass\n", "conftest.py": ""}, commands=("pytest",), approved=("conftest.py",)
     )
     assert git(job.top, "diff", "--name-only", job.end, found.control) == "a"
+
+
+async def test_a_job_that_has_waited_does_not_take_the_files_of_another_branch(job):
+    git(job.top, "switch", "-qc", "other")
+    assert await retake_base(job.line.context, JOB, job.line.base, yes=True) == job.line.base

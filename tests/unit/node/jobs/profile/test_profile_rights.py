@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from node.base.operations.call import Call
+from node.jobs.branch.base import TakenBase
 from node.jobs.plan.profile import Profile
 from node.jobs.profile import handlers
 from node.jobs.profile.detect.ci import commands_of
 from node.jobs.profile.detect.ci_script import Shell
 from node.jobs.profile.handlers import ProfileHandlers
 from node.jobs.profile.record import Checked, Version
+from node.jobs.state.actions import RunAgent
+from node.jobs.work.ports import Machine
 from tests.fakes.job_home import AGENT, LAPTOP, MINI, refused, returning
 from tests.fakes.trees import write
 from tests.unit.node.jobs.profile.test_profiles import opened
@@ -63,3 +68,18 @@ async def test_a_setup_script_that_a_job_or_anybody_else_wrote_is_not_agreed_to_
 
 def test_no_line_of_ci_that_publishes_becomes_a_check():
     assert [one.command for one in commands_of("npm test && npm publish", Shell(), "test")] == ["npm test"]
+
+
+@pytest.mark.parametrize("by_agent", [False, True])
+async def test_a_proof_has_the_internet_only_for_the_commands_of_a_person(home, monkeypatch, by_agent):
+    monkeypatch.setattr(handlers, "take_base", returning(TakenBase(home.base, ())))
+    monkeypatch.setattr(handlers, "setup_in", returning(b""))
+    work, top = home.jobs.ports.work, home.folder / "shop"
+    work.machines, work.installs = returning([Machine("node", "tower", "linux", True)]), returning(())
+    work.perform = partial(work.perform, started=None)
+    around = handlers._Surroundings(home.node, home.context, work)
+    async with around.open_prover("proof", SimpleNamespace(top=top, git_dir=top, project="shop"), by_agent) as prover:
+        await prover.prove("check", Profile("make"), is_agreed=True)
+        await prover.run(RunAgent(id="agent", step="profile", role="helper", commit=prover.commit, prompt=()))
+        await prover.prove("check", Profile("what the agent named"), is_agreed=False)
+    assert [site.is_auto for _, site in home.performed] == [not by_agent, False, False]
