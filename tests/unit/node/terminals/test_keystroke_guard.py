@@ -126,3 +126,18 @@ async def test_viewers_are_limited_and_the_last_who_typed_sets_the_size(
 def test_a_text_is_split_between_characters() -> None:
     assert [piece.decode() for piece in pieces("a\u20ac\U0001f600b".encode(), 5)] == ["a\u20ac", "\U0001f600b"]
     assert list(pieces(b"\x80" * 9, 5)) == [b"\x80" * 5, b"\x80" * 4]
+
+
+async def test_a_text_waits_for_the_guard_and_a_line_that_the_kernel_would_cut_is_refused(
+    program: Program, autojump_clock: object
+):
+    written: list[bytes] = []
+
+    async def write(piece: bytes) -> None:
+        written.append(piece)
+
+    late = program.stamp()._replace(typed_ms=now_ms() - LATE_MS - 1)
+    assert await feed(program.keyboard, late, b"y", write, 512) == (0, "late")
+    assert await feed(program.keyboard, program.stamp(), b"x" * (LINE_BYTES_MAX + 1), write, 512) == (0, "long")
+    assert await program.keyboard.admit(program.stamp(), b"x" * (UNREAD_BYTES_MAX + 1)) == "unread"
+    assert written == []

@@ -78,3 +78,17 @@ async def test_after_a_restore_only_new_shares_are_served_until_an_own_machine_h
         assert shares.levels_for(BEN) == {"shop": "status"}
         await shares._check(True)
         assert shares.levels_for(BEN) == {"shop": "status", "vault": "cost"}
+
+
+async def test_no_share_is_served_to_a_relay_after_a_restore_under_another_key_or_after_an_expulsion(tmp_path):
+    async with open_machine(tmp_path / "one", founder()) as one:
+        shares = table_of(one)
+        share, _ = await shares.add("shop", BEN, "cost")
+        assert (shares.shares_for(BEN), shares.shares_for(replace(BEN, roles=frozenset({"relay"})))) == ([share], [])
+        assert ShareTable(one.database, one.replica, one.sealer, lambda: True).shares_for(BEN) == []
+        [record] = one.replica.entries(GRANT)
+        assert shares._unsealed(replace(record, key=bytes(len(record.key)))) is None
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(type(one.replica), "members", lambda _: [replace(BEN, state="expelled")])
+            await shares._check(False)
+        assert shares.shares() == []
