@@ -235,3 +235,12 @@ def test_invalid_settings_get_no_status_line_and_do_not_hinder_removal(tmp_path:
     with pytest.raises(Usage, match="cannot be edited"):
         one.set_status_line(wanted=True)
     assert one.set_status_line(wanted=False) == []
+
+
+def test_a_receipt_cannot_make_a_removal_delete_a_file_outside_the_plugin(tmp_path: Path):
+    installed = plugin(tmp_path, "claude")
+    installed.install(1)
+    (tmp_path / "claude/CLAUDE.md").write_text("mine")
+    installed.receipt.files.append("CLAUDE.md")
+    installed.remove()
+    assert (tmp_path / "claude/CLAUDE.md").read_text() == "mine"

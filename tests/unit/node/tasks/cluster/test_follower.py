@@ -276,3 +276,31 @@ async def test_a_step_that_only_a_person_can_start_leaves_the_queue_after_its_ti
     assert site.endings == {}
     ending = await site.ending()
     assert (ending.kind, "(JobHeldUser)" in ending.detail, len(site.listed)) == ("unstarted", True, 1)
+
+
+async def test_a_running_task_whose_job_is_requeued_is_lost_and_not_submitted_again(autojump_clock, site):
+    folder = await site.running()
+    site.change("waiting", "PENDING")
+    assert (await site.ending()).kind == "lost"
+    assert (site.listed, [call for call in site.calls if call != "jobs"]) == ({}, [1])
+    assert (folder / CANCEL).exists(), "a machine that the engine has given up may still run it"
+
+
+@pytest.mark.parametrize("kind", ["cancelled", "unstarted"])
+async def test_a_task_that_ends_before_it_began_leaves_no_ticket_for_a_late_job(autojump_clock, site, kind):
+    site.begin("a")
+    await trio.sleep(1)
+    site.tasks["a"].cancel_asked = kind == "cancelled"
+    site.listed.clear()
+    assert (await site.ending()).kind == kind
+    assert list((site.top / "a").glob("order.*")) == []
+
+
+async def test_a_task_that_a_job_has_taken_is_not_reported_as_cancelled_before_its_end(autojump_clock, site):
+    folder = await site.running()
+    site.tasks["a"].cancel_asked = True
+    await trio.sleep(5)
+    assert (site.endings, (folder / CANCEL).exists()) == ({}, True)
+    with opened_folder(folder) as at:
+        await site.gateway.submit(folder, at, 60)
+    assert len(site.listed) == 1

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from node.tasks.environment.registries import java_settings, read_registries
+from node.tasks.environment.registries import java_settings, read_registries, show_mirror
 
 LOGIN = "ana:CANARY@"
 SETTINGS = {
@@ -143,3 +143,15 @@ def test_of_the_links_in_a_mirror_only_those_to_packages_are_followed(tmp_path: 
         (tmp_path / "crates" / name).symlink_to(f"../{target}")
     shown = {bind.source for bind in read_registries(own).binds if not bind.link}
     assert shown == {str(tmp_path / name) for name in ("crates", "store/dep-1", "store/dep.whl")}
+
+
+def test_a_mirror_shows_no_credentials_and_no_hidden_file_behind_its_links(tmp_path: Path):
+    home = home_with(tmp_path := tmp_path.resolve(), {".aws/credentials": "", "node/a.whl": "", "dist/b.whl": ""})[
+        "HOME"
+    ]
+    (tmp_path / "wheels").mkdir()
+    for path in ("node/a.whl", "dist/b.whl"):
+        (tmp_path / "wheels" / Path(path).name).symlink_to(tmp_path / path)
+    binds, _ = show_mirror(f"{home}/wheels", home, [f"{home}/node"])
+    assert {bind.source for bind in binds if not bind.link} == {f"{home}/wheels", f"{home}/dist/b.whl"}
+    assert show_mirror(f"{home}/.aws", home, [])[0] == []

@@ -137,3 +137,9 @@ def test_path_contains_only_folders_that_exist_inside():
 def test_a_mount_at_another_path_is_not_a_root():
     assert "/tmp" not in roots_of(task_binds(FOLDER))
     assert f"{FOLDER}/tmp" in roots_of(task_binds(FOLDER))
+
+
+def test_a_task_has_namespaces_of_its_own_and_cannot_write_to_proc():
+    words = words_of(SandboxSpec((), {}, "/"))
+    assert {"--unshare-user", "--unshare-pid", "--unshare-ipc", "--new-session"} <= set(words)
+    assert "/proc" in [path for path, _ in pairs(words, "--remount-ro")]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from node.tasks.launcher.mounts import Bind, links_to, show, without_needless_links
+from node.tasks.launcher.mounts import Bind, links_to, show, show_without, without_needless_links
 from node.tasks.launcher.system_links import linked_binds, own_binds
 
 
@@ -101,3 +101,8 @@ def test_the_owners_commands_get_no_settings_of_servers_and_no_logins(tmp_path: 
     with (tmp_path / "etc/php/8/cli/php.ini").open("a") as settings:
         settings.write(logins[0])
     assert named(own_binds(str(tmp_path)), tmp_path) == {"etc/groff (link)"}
+
+
+def test_a_hidden_folder_is_left_out_with_all_that_it_holds(tmp_path: Path):
+    fill(tmp_path, {"a": "", "keys/id": ""})
+    assert named(show_without(str(tmp_path), [f"{tmp_path}/keys"]), tmp_path) == {"a"}

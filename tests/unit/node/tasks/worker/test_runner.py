@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import trio
+import trio.testing
 
 from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.state.artifact_folder import ARTIFACTS
@@ -96,15 +97,19 @@ async def test_the_processes_of_a_task_whose_executor_is_gone_are_killed(worker:
     assert process.returncode == -9
 
 
-async def test_no_folder_is_deleted_under_a_running_executor(worker: Worker, autojump_clock: object):
+async def test_no_folder_is_deleted_under_a_running_executor(worker: Worker):
     task = worker.task()
     folder = worker.folder(task)
     write(folder, WORK)
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         await worker.queue.runner.discard(task.key)
-        with trio.move_on_after(0.1):
-            await worker.queue.runner.clean_up(task.key)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(worker.queue.runner.clean_up, task.key)
+            for _ in range(20):
+                await trio.testing.wait_all_tasks_blocked()
+                await trio.testing.wait_all_threads_completed()
+            nursery.cancel_scope.cancel()
     assert files_in(folder / "tree") == {"out/model.bin": "trained"}
 
 

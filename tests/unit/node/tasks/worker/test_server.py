@@ -224,6 +224,7 @@ async def test_only_an_ended_run_of_the_owner_is_forgotten(worker: Worker):
         task = await worker.record(worker.task(sender, state))
         await ask(worker, PURPOSE_CANCEL, Cancel(task.key.task, 1, forget=True), sender=sender)
         assert (worker.context.store.get(task.key) is not None) == stays
+        assert state == "done" or worker.now(task).cancel_asked
 
 
 async def test_a_result_counts_as_fetched_only_when_its_requester_says_so(worker: Worker):

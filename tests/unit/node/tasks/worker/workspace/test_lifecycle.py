@@ -52,7 +52,7 @@ async def seen_by(worker: Worker, task: Task) -> dict[str, str]:
 async def test_the_next_run_gets_the_output_but_no_edit_no_login_and_no_carried_secret(worker: Worker):
     write(worker.top, {"carry/shop/out/.env": "KEY=1"})
     worker.set(carry=("out/.env",), carry_folder=str(worker.top / "carry"))
-    left = {"tree/a.txt": "edited", "tree/stray.py": "", "home/.netrc": "x", "home/.cache/pip/wheel": "cached"}
+    left = {"tree/a.txt": "edited", "tree/stray.py": "", "home/.ssh/id": "x", "home/.cache/pip/wheel": "cached"}
     await worker.run(warm(worker), lambda folder: write(folder / "tree", MODEL) or write(folder, left))
     (kept,) = worker.context.mirrors.folders(".ws")
     assert files_in(kept / "home") == {".cache/pip/wheel": "cached"}
