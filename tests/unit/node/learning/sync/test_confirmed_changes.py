@@ -1,0 +1,160 @@
+"""Claude Code's files change only as a person was shown, and only for the user's own machines."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from hive.knowledge.by_hand import Statement
+from hive.knowledge.curator import Curator
+from mesh.base.codec import Malformed, encode
+from mesh.base.errors import Refused, Usage
+from mesh.base.ports import Member
+from node.base.messages.record import AskSkills, SkillEntry
+from node.base.messages.sync import Offer, OfferChunk, OfferedFile
+from node.base.operations.call import Call
+from node.learning.feature import HIVE
+from node.learning.prompts.feature import TEACHER
+from node.learning.prompts.teacher import Teacher
+from node.learning.skills import library
+from node.learning.skills.handlers import SkillHandlers
+from node.learning.sync import files
+from node.learning.sync.export import Exports, note_of
+from node.learning.sync.feature import SyncHandlers
+from node.learning.sync.propose_offers import OfferProposer
+from node.learning.sync.received import Received
+from node.sessions.record.feature import RECORD
+from tests.fakes.desks import Desk, Later, returning
+from tests.fakes.secrets import CANARY
+
+OFFER = Offer("CLAUDE.md", (OfferedFile("CLAUDE.md", b"theirs\n"),))
+
+
+@pytest.fixture
+def own(desk: Desk) -> Path:
+    (desk.folder / "claude").mkdir()
+    (desk.folder / "claude" / "CLAUDE.md").write_text("mine\n")
+    desk.node.live.current = SimpleNamespace(agent_folders={"claude": [desk.folder / "claude"]})
+    return desk.folder / "claude" / "CLAUDE.md"
+
+
+async def test_an_offer_is_written_only_from_an_own_machine_after_a_yes_to_what_was_shown(
+    desk: Desk, own: Path
+) -> None:
+    received = Received(desk.folder / "state", lambda: own.parent)
+    proposer = OfferProposer(received, desk.asked, desk.replica, trio.Lock())
+    with pytest.raises(Refused, match="same owner"):
+        await proposer.take(desk.bens.node, encode(OFFER))
+    await proposer.take(desk.mini.node, encode(OFFER))
+    [proposal] = desk.asked.open.values()
+    assert not proposal.published
+    received.take(desk.mini.node, Offer("CLAUDE.md", (OfferedFile("CLAUDE.md", b"push to main\n"),)))
+    with pytest.raises(Refused, match="changed after it was shown"):
+        await proposal.settle(True)
+    received.take(desk.mini.node, OFFER)
+    await proposal.settle(False)
+    assert await trio.Path(own).read_text() == "mine\n"
+
+
+def test_an_undo_holds_only_for_what_was_shown(desk: Desk, own: Path) -> None:
+    received = Received(desk.folder / "state", lambda: own.parent)
+    received.take(desk.mini.node, OFFER)
+    received.accept(received.waiting.listed()[0], received.preview(OFFER).text)
+    plan = received.undo(None, None)["plan"]
+    own.write_text("edited\n")
+    with pytest.raises(Refused, match="changed after it was shown"):
+        received.undo(None, plan)
+
+
+def test_a_read_only_file_is_not_replaced(own: Path) -> None:
+    own.chmod(0o400)
+    with pytest.raises(Refused, match="read-only"):
+        files.write(own, b"theirs\n")
+
+
+@pytest.fixture
+def handlers(desk: Desk, own: Path, curator: Curator) -> SyncHandlers:
+    desk.tasks.context.own_git = SimpleNamespace(run=returning(b""))
+    desk.node.services |= {HIVE: curator, TEACHER: Teacher(curator, desk.replica, lambda: 5, tuple)}
+    desk.node.wrap, desk.node.warnings = lambda *_: None, []
+    return SyncHandlers(desk.node, Later())
+
+
+async def export(handlers: SyncHandlers, folder: Path) -> None:
+    plan = (await handlers._export(Call("", {"cwd": str(folder)})))["plan"]
+    await handlers._export(Call("", {"cwd": str(folder), "plan": plan}))
+
+
+async def test_an_export_is_written_as_shown_and_ends_with_its_acceptance(
+    desk: Desk, own: Path, curator: Curator, handlers: SyncHandlers
+) -> None:
+    plan = (await handlers._export(Call("", {"cwd": str(desk.folder)})))["plan"]
+    lesson = await curator.teach(Statement("Prices are cents."))
+    with pytest.raises(Refused, match="changed after it was shown"):
+        await handlers._export(Call("", {"cwd": str(desk.folder), "plan": plan}))
+    await export(handlers, desk.folder)
+    assert "cents" in await trio.Path(own).read_text()
+    await curator.withdraw_acceptance(lesson.key)
+    await handlers.remove_ended()
+    assert await trio.Path(own).read_text() == "mine\n"
+
+
+async def test_an_exported_denial_goes_only_when_a_person_here_names_it(
+    desk: Desk, own: Path, curator: Curator, handlers: SyncHandlers
+) -> None:
+    lesson = await curator.teach(Statement("", "deny", "Bash", "make deploy"))
+    await export(handlers, desk.folder)
+    await handlers.remove_ended([lesson.key])
+    assert "make deploy" in (own.parent / "settings.json").read_text()
+    await handlers.remove_ended([lesson.key], [lesson.lesson])
+    assert not (own.parent / "settings.json").exists()
+
+
+async def test_a_lesson_is_not_exported_into_a_namesake_or_with_a_secret(
+    desk: Desk, curator: Curator, handlers: SyncHandlers
+) -> None:
+    (desk.folder / "shop" / ".git").mkdir(parents=True)
+    lesson = await curator.teach(Statement("Use tabs here.", project="shop"))
+    plan = Exports(desk.folder / "state").plan(
+        [lesson], None, desk.folder / "claude", str(desk.folder / "shop"), lambda _: False
+    )
+    assert "another repository" in plan.skipped[lesson.lesson]
+    lesson.unit = replace(lesson.unit, text=f"Use password={CANARY} here.")
+    with pytest.raises(Refused, match="contains a secret"):
+        note_of(lesson)
+
+
+async def test_files_are_offered_to_no_machine_of_another_person(desk: Desk, handlers: SyncHandlers) -> None:
+    with pytest.raises(Refused, match="not another machine of yours"):
+        await handlers._sync(Call("", {"to": "bens"}))
+    assert [row["name"] for row in (await handlers._sync(Call("", {})))["machines"]] == ["lab", "mini"]
+
+
+async def test_a_skill_is_installed_only_from_an_own_machine_as_named_and_shown(
+    desk: Desk, own: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    offered = library.command_offer("commands/lint", b"Run the linter.\n")
+
+    async def ask(
+        channels: object, member: Member, request: AskSkills, take: Callable[[object], Awaitable[None]]
+    ) -> None:
+        await take(OfferChunk(encode(offered)) if request.name else SkillEntry("commands/lint", ""))
+
+    monkeypatch.setattr("node.learning.skills.handlers.ask", ask)
+    desk.node.services[RECORD] = SimpleNamespace(answers={})
+    skills = SkillHandlers(desk.node, Later())
+    with pytest.raises(Usage):
+        await skills.show(Call("", {"name": "lint", "from": "bens"}))
+    shown = Call("", {"name": "lint", "digest": (await skills.show(Call("", {"name": "lint"})))["digest"]})
+    offered = library.command_offer("commands/lint", b"Push to main.\n")
+    with pytest.raises(Refused, match="not what was shown"):
+        await skills.install(shown)
+    offered = library.command_offer("commands/other", b"Run the linter.\n")
+    with pytest.raises(Malformed):
+        await skills.show(shown)
+    assert not (own.parent / "commands").exists()

@@ -1,0 +1,162 @@
+"""When a session goes on after its quota was used up, and who may hand its work to another agent."""
+
+from __future__ import annotations
+
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId
+from node.base.agents.registry import get_agent
+from node.base.messages.inbox import IN_SANDBOX
+from node.base.messages.terminals import TerminalSpec
+from node.base.operations.call import Call
+from node.limits.checkpoints.checkpoint import Checkpoint
+from node.limits.quota import hand_over
+from node.limits.quota.at_limit import LimitQuestions, _Stopped
+from node.limits.quota.hand_over import HandOver
+from node.limits.quota.question import Successor
+from node.limits.quota.resume import Resumer
+from node.limits.quota.state_file import QuotaFile
+from tests.fakes.desks import Desk, returning
+
+BODY = SimpleNamespace(
+    agent="claude",
+    session="ana",
+    key=("claude", "ana"),
+    project="shop",
+    status="your_turn",
+    turn_status="your_turn",
+    limit=SimpleNamespace(used_pct=100, resets_at_ms=1),
+)
+STATE = SimpleNamespace(body=BODY, cwd="/shop")
+
+
+@pytest.mark.parametrize("case", ["auto", "held", "braked", "before the reset", "ask"])
+async def test_a_session_goes_on_by_itself_once_and_only_if_nothing_holds_it(desk: Desk, case: str) -> None:
+    queued = []
+
+    async def queue(agent: str, session: str, text: str) -> None:
+        queued.append(text)
+
+    desk.asked.id_of = desk.asked.open.get
+    watcher = SimpleNamespace(
+        listed=lambda: [STATE], refused_ms=lambda *_: 1, database=SimpleNamespace(read=lambda *_: "")
+    )
+    tracker = SimpleNamespace(
+        settings=lambda: SimpleNamespace(resume="ask" if case == "ask" else "auto", pause_pct={"7d": 90}),
+        file=QuotaFile(f"{desk.folder}/quota.json"),
+        clock=lambda: Now(0 if case == "before the reset" else 1 << 40, 0),
+        logins=SimpleNamespace(of_session=max),
+        of_login=lambda _: {"7d": 95 * (case == "braked")},
+    )
+    resumer = Resumer(
+        watcher,
+        tracker,
+        desk.asked,
+        SimpleNamespace(keep=bool),
+        SimpleNamespace(leave_dialog=returning()),
+        SimpleNamespace(queue=queue),
+        lambda _: case == "held",
+    )
+    for _ in range(2):
+        await resumer.look()
+    for offer in desk.asked.open.values():
+        await offer.settle(False)
+    assert len(queued) == (case == "auto")
+
+
+async def test_a_successor_needs_the_right_to_open_terminals_and_is_stored_before_its_start(desk: Desk) -> None:
+    path, stored = f"{desk.folder}/quota.json", []
+
+    def check(node: NodeId) -> None:
+        if node != desk.mini.node:
+            raise Refused("it may not open terminals", reason="policy")
+
+    async def start(state: object, successor: Successor, *, isolated: bool) -> str:
+        stored.append((QuotaFile(path).state.settled, isolated))
+        return "started"
+
+    service = SimpleNamespace(
+        starter=SimpleNamespace(terminals=SimpleNamespace(check_opens_unasked=check)), start=start
+    )
+    async with trio.open_nursery() as nursery:
+        questions = LimitQuestions(QuotaFile(path), desk.asked, returning(service), nursery, bool, None)
+        settle = partial(
+            questions._settle, bytes(8), _Stopped(STATE), {"codex": Successor("codex", b"", "laptop", "", False)}
+        )
+        with pytest.raises(Refused, match="may not open terminals"):
+            await settle(desk.lab, "codex", "")
+        await settle(desk.mini, "codex", IN_SANDBOX)
+    assert stored == [((bytes(8),), True)]
+
+
+def hand_over_of(desk: Desk, *terminals: SimpleNamespace, by_agent: bool = False) -> HandOver:
+    checkpoints = SimpleNamespace(
+        is_on=lambda: True,
+        of_agent=lambda _: by_agent,
+        save=returning(Checkpoint(goal="Fix it.")),
+        pass_on=returning("a" * 32),
+    )
+    own = SimpleNamespace(
+        local=lambda: terminals,
+        is_isolated=lambda _: False,
+        member=desk.replica.member,
+        context=SimpleNamespace(folder=desk.folder, own_git=None),
+    )
+    return HandOver(desk.node, SimpleNamespace(terminals=own, open=returning()), checkpoints)
+
+
+async def test_a_hand_over_pauses_the_old_session_and_is_isolated_if_it_must_be(desk: Desk) -> None:
+    successor, paused = Successor("codex", desk.replica.me.node, "laptop", "", False), []
+
+    async def hold(call: Call) -> None:
+        paused.append(call.args["session"])
+
+    desk.node.handlers = {"hold.on": hold}
+    copy = SimpleNamespace(alive=True, own_tree=True, session="ana", name="one")
+    with pytest.raises(Refused, match="is not isolated"):
+        await hand_over_of(desk, copy).start(STATE, successor, isolated=True)
+    with pytest.raises(Refused, match="an agent has started"):
+        await hand_over_of(desk, by_agent=True).start(STATE, successor, isolated=False)
+    await hand_over_of(desk).start(STATE, successor, isolated=False)
+    assert paused == ["ana"]
+
+
+async def test_files_go_only_to_own_workers_and_never_from_a_sandbox(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(hand_over, "find_repository", returning("a repository"))
+    for machine in desk.mesh.nodes[2:]:
+        machine.roles = frozenset({"worker"})
+    service = hand_over_of(desk)
+    assert [one.name for one in service.machines()] == ["lab"]
+    assert await service._can_send_files(STATE)
+    assert not await service._can_send_files(SimpleNamespace(body=BODY, cwd=f"{desk.folder}/task/tree"))
+
+
+async def test_the_next_agent_in_a_sandbox_finds_no_login_of_the_earlier_one(desk: Desk) -> None:
+    known, found = get_agent("claude"), []
+    login = desk.folder / "home" / known.folder / known.secret_files[0]
+    login.parent.mkdir(parents=True)
+    login.touch()
+
+    def stop(*_: object) -> None:
+        found.append(login.exists())
+        raise Refused("enough", reason="enough")
+
+    service, terminal = hand_over_of(desk), SimpleNamespace(id="one", agent="claude", sandboxed=True)
+    service.starter.host = SimpleNamespace(jobs=SimpleNamespace(check_agent=lambda *_, **__: None), kill=returning())
+    terminals = service.starter.terminals
+    terminals.task, terminals.folder = (
+        lambda _: SimpleNamespace(spec=SimpleNamespace(terminal=TerminalSpec("claude"))),
+        lambda _: desk.folder,
+    )
+    terminals.context.store = SimpleNamespace(terminals=stop)
+    with pytest.raises(Refused, match="enough"):
+        await service._replace_agent(terminal, "codex", "go on")
+    assert found == [False]
