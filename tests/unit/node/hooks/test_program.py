@@ -13,6 +13,7 @@ from unittest.mock import patch
 import pytest
 
 from node.base.storage.checksummed import store_object
+from node.base.system.processes import start_time
 from node.hooks import program, save_before_call
 from node.hooks.approved_plans import note_approval
 from node.hooks.gate.compiled import write_compiled
@@ -154,6 +155,14 @@ def test_a_session_that_has_moved_away_does_not_go_on_here(agent: Agent):
     store_object(record_path(agent.gate.dir, "claude", "s1"), {"refusal": "It has moved."}, durable=False)
     assert (agent.call("make test"), agent.is_refused("go on")) == ("deny", True)
     assert agent.call("make test", session_id="s2") == "none"
+
+
+def test_a_session_whose_exclusive_claim_has_run_out_does_not_write_that_file(agent: Agent):
+    process = [os.getpid(), start_time(os.getpid())]
+    row = {"claim": "c1", "until_ms": 0, "process": process, "top": str(agent.gate.shop), "paths": ["a.txt"]}
+    store_object(f"{agent.gate.dir}/exclusive.json", {"claude s1": [row]}, durable=False)
+    assert agent.call("echo >a.txt") == "deny"
+    assert agent.call("cat a.txt") == "none"
 
 
 def test_a_stopped_session_makes_no_call_and_takes_no_prompt(agent: Agent):

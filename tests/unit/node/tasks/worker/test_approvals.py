@@ -22,13 +22,16 @@ REQUEST = b"r" * 16
 
 async def asking(worker: Worker, **spec: Any) -> Task:
     worker.set(runs="ask")
-    return await worker.record(worker.task(state="asking", **spec), request=REQUEST)
+    task = worker.task(state="asking", **spec)
+    return await worker.record(task, request=task.key.task)
 
 
 async def allow(worker: Worker, task: Task, machine: Machine, **changes: Any) -> str:
     """Return the reason of the refusal; empty if the answer was taken."""
     approvals = worker.queue.approvals
-    answer = AnswerBody(worker.mini.node, REQUEST, approvals.body(task).digest, ALLOW, worker.context.now_ms() + 60_000)
+    answer = AnswerBody(
+        worker.mini.node, task.request, approvals.body(task).digest, ALLOW, worker.context.now_ms() + 60_000
+    )
     try:
         await approvals.answer(replace(answer, **changes), worker.member(machine))
     except Refused as refused:
@@ -52,7 +55,6 @@ async def test_only_a_machine_with_the_right_approves_what_it_has_seen_and_only_
 async def test_always_gives_no_shell_and_no_right_to_an_untrusted_machine_or_by_a_stranger(worker: Worker):
     task = await asking(worker, access=Access(as_me=True))
     assert await allow(worker, task, worker.mini, always=True) == "always"
-    await worker.context.store.forget([task.key])
     task = await asking(worker)
     worker.set(answer_from=(worker.stranger.node,))
     assert await allow(worker, task, worker.stranger, always=True) == "other_person"
