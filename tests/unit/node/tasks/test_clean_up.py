@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 from node.base.messages.agents import AgentSpec
+from node.base.storage.checksummed import write_object
 from node.tasks.gc import DAY_MS, remove_orphans, sweep_old
 from node.tasks.several.watch import SupersededRuns
-from node.tasks.state.ref_store import locate_store
+from node.tasks.state.ref_store import locate_store, tidy_stores
 from node.tasks.state.result import TaskResult
-from node.tasks.state.task import WORKED, Task
+from node.tasks.state.task import REQUESTED, WORKED, Task, TerminalState
 from node.tasks.worker.uncollected import MARK
 from node.undo.store import list_copies
 from tests.fakes.desk import Desk, call, commit, open_desk
 from tests.fakes.recorded_calls import texts
-from tests.fakes.trees import make_repository, write
+from tests.fakes.trees import git, make_repository, write
 
 CHANGED = TaskResult("a" * 40, files_changed=1)
 KEPT = replace(CHANGED, is_kept=True)
@@ -101,3 +103,50 @@ async def test_a_watch_deletes_only_the_earlier_runs_that_have_nothing_of_their_
             superseded.add([task.key])
         await superseded.discard()
         assert [desk.folder(task).exists() for task in runs] == [False, True, True, True]
+
+
+async def test_a_folder_stays_while_its_executor_runs_or_its_requester_awaits_an_update(tmp_path, monkeypatch):
+    async with open_desk(tmp_path) as desk:
+        behind = replace(desk.box.member(desk.laptop), is_other_revision=True)
+        monkeypatch.setattr(desk.box, "member", lambda seen_by: behind)
+        waiting, running = await add_old(desk, side=WORKED, requester=desk.box), await add_old(desk, side=WORKED)
+        write(desk.folder(running), {"tree/a": "at work"})
+        monkeypatch.setattr("node.tasks.gc.has_executor", lambda folder, inode=0: folder == desk.folder(running))
+        await sweep_old(desk.context)
+        await remove_orphans(desk.context)
+        assert desk.folder(waiting).exists()
+        assert texts(desk.folder(running)) == {"tree/a": "at work"}
+
+
+async def test_the_tree_of_a_result_that_nobody_has_taken_is_saved(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        for side in (REQUESTED, WORKED):
+            write(desk.folder(await add_old(desk, side=side, result_bytes=1, ended_ms=1)), {"tree/a": side})
+        await sweep_old(desk.context)
+        assert saved(desk) >= {REQUESTED, WORKED}
+
+
+async def test_results_lie_outside_the_clone_in_a_store_that_stays_for_a_saved_job(tmp_path):
+    top = make_repository(tmp_path / "shop", {"a": "a"})
+    async with open_desk(tmp_path) as desk:
+        store = locate_store(desk.context, top)
+        await store.change([f"update refs/hivemesh/job {commit(top, 'main', {'a': 'b'})}"])
+        assert git(top, "for-each-ref", "refs/hivemesh") == ""
+        await store.change(["delete refs/hivemesh/job"])
+        about = f"{desk.context.undo_dir}/{'1' * 13}-1-uaaaaaaa/about.json"
+        write_object(about, {"path": str(store.git_dir.parent)}, durable=False)
+        await tidy_stores(desk.context)
+        assert store.git_dir.exists()
+
+
+async def test_an_ended_terminal_and_the_task_of_an_unfinished_job_do_not_expire(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        terminal, step = await add_old(desk, side=WORKED, terminal=TerminalState("t")), await add_old(desk)
+
+        def add_job(connection: Any) -> None:
+            connection.execute("INSERT INTO job VALUES ('job', 1, NULL, 1, x'', x'', x'')")
+            connection.execute("INSERT INTO job_task VALUES (?, 'job')", (step.text_id,))
+
+        await desk.context.store._database.write(add_job)
+        await sweep_old(desk.context)
+        assert [desk.stored(task) for task in (terminal, step)] == [terminal, step]

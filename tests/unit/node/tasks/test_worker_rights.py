@@ -11,15 +11,16 @@ from node.base.config.policy_rules import TaskCaps, read_line
 from node.base.config.run_settings import RunSettings
 from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
+from node.base.messages.hold import FLEET, Hold, HoldEnd
 from node.base.messages.steps import StepSpec
-from node.base.messages.tasks import KIND_TERMINAL, STATES, TaskReport
+from node.base.messages.tasks import KIND_AGENT, KIND_TERMINAL, STATES, TaskReport, TaskSpec
 from node.base.messages.terminals import TerminalSpec
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.policy import Allow, Ask, Deny, decide
-from node.tasks.state.agent_spec import limit_budget
-from node.tasks.state.approval_request import ask_digest, waiting_body
+from node.tasks.state.agent_spec import is_valid_spec, limit_budget
+from node.tasks.state.approval_request import ask_digest, policy_line, waiting_body
 from node.tasks.state.events import PersonDecided, PolicyDecided, SlotFree, WorkerReported
-from node.tasks.state.internet import setup_has_internet
+from node.tasks.state.internet import command_has_internet, setup_has_internet
 from node.tasks.state.start_conditions import Wait
 from node.tasks.state.state_machine import apply_requester_event, apply_worker_event
 from node.tasks.state.task import WORKED, Key, Task
@@ -159,3 +160,29 @@ def test_a_received_terminal_does_nothing_that_its_request_does_not_show():
         replace(SHELL, terminal=TerminalSpec("claude", resume="--yolo")),
     ):
         assert not is_valid_terminal(hidden)
+
+
+async def test_late_news_neither_ends_a_hold_nor_brings_one_back(tmp_path):
+    second = Hold(bytes(16), 2, FLEET, "", "", "me", 1, False)
+    async with open_desk(tmp_path) as desk:
+        store = desk.context.store
+        await store.put_holds([second], [], 1)
+        await store.put_holds([replace(second, round=1)], [HoldEnd(second.id, 1)], 2)
+        assert store.hold_on("shop") == second
+        await store.put_holds([], [HoldEnd(second.id, 2), HoldEnd(second.id, 1)], 3)
+        assert store.hold_on("shop") is None
+
+
+def test_an_agent_gets_no_internet_for_unasked_commands_and_no_login_by_a_path():
+    def spec(**fields: object) -> TaskSpec:
+        return replace(SPEC, kind=KIND_AGENT, argv=(), agent=AgentSpec("claude", "go", **fields))
+
+    assert [command_has_internet(spec(rules=rules)) for rules in ((), ("Bash",))] == [True, False]
+    assert [is_valid_spec(spec(login=login)) for login in ("work", "x/../../ben")] == [True, False]
+
+
+def test_always_allows_only_the_project_and_the_sandbox_that_the_person_saw():
+    task = replace(TASK, spec=replace(SPEC, project="shop"))
+    line = read_line(policy_line(task, LAPTOP, True, sandboxed=True, network="on"))
+    assert line.caps.sandbox
+    assert [line.matches(LAPTOP, replace(SPEC, project=name), (name,)) for name in ("shop", "bank")] == [True, False]

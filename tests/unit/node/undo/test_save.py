@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
 
+from mesh.base.errors import Refused
+from node.tasks.state.set_aside import has_only_copies
 from node.undo import only_copies, save
 from node.undo.history import list_entries
-from node.undo.loss import Limits, Loss, NotSaved
+from node.undo.loss import EDITED, Limits, Loss, NotSaved
 from node.undo.only_copies import find_only_copies
+from node.undo.restore import restore
 from node.undo.save import save_only_copies, set_aside
 from node.undo.snapshots import tree_store
 from node.undo.snapshots.recorder import Recorder
@@ -139,3 +143,37 @@ def test_only_one_hook_at_a_time_writes_the_snapshots_of_a_project(tmp_path):
         first.look()
         with pytest.raises(NotSaved), Recorder(shop.store, str(shop.top), 0):
             pass
+
+
+def test_a_staged_version_comes_back_after_git_has_pruned_it_and_no_hook_runs(tmp_path):
+    top, store = make_repository(tmp_path / "shop", {"a": "committed", "b": "committed"}), str(tmp_path / "undo")
+    write(top, {"a": "staged"})
+    git(top, "add", "a")
+    write(top, {"a": "edited"})
+    copy = set_aside(store, Loss([str(top / "a"), str(top / "b")], staged=True), what="git rm -f", by="you")
+    git(top, "reset", "-q", "--hard")
+    git(top, "prune")
+    write(top, {"b": "later", ".git/hooks/post-index-change": "#!/bin/sh\n: >ran\n"})
+    (top / ".git/hooks/post-index-change").chmod(0o755)
+    assert not restore(store, copy).problems
+    assert texts(top) == {"a": "edited", "b": "later"}
+    assert git(top, "show", ":a") == "staged"
+
+
+def test_gits_own_files_and_those_in_the_way_of_a_checkout_are_only_copies(tmp_path):
+    top = make_repository(tmp_path / "shop", {"file": "a", "folder/a": "a"})
+    (top / "file").unlink()
+    shutil.rmtree(top / "folder")
+    write(top, {"file/mine": "work", "folder": "work"})
+    assert find_only_copies(Loss([str(top)], [EDITED])).names() == ["file/mine", "folder"]
+    assert list(find_only_copies(Loss([str(top / ".git/config")])).files) == [str(top / ".git/config")]
+
+
+async def test_a_folder_that_cannot_be_listed_does_not_count_as_empty(tmp_path, monkeypatch):
+    def deny(_folder: str) -> None:
+        raise PermissionError
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", deny)
+        with pytest.raises(Refused, match="cannot be read"):
+            await has_only_copies(Loss([str(tmp_path)]))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.base.storage.disk_budget import PROMISED, UNAPPLIED
+from node.base.storage.disk_budget import EXPIRED, PROMISED, UNAPPLIED, Deletion
 from node.undo.delete_file import WantedFile, delete_file
 from node.undo.deleted import list_deleted
 from node.undo.history import list_entries
@@ -14,7 +14,7 @@ from node.undo.same_repository import SameRepository
 from node.undo.save import TASK_MARK, set_aside
 from node.undo.snapshots.prune import expire, fit_space
 from node.undo.store import KEPT_MS, Copy, list_copies, make_room
-from node.undo.stored_items import copy_items
+from node.undo.stored_items import copy_items, delete_stored
 from tests.fakes.recorded_calls import Project, texts
 from tests.fakes.trees import write
 
@@ -109,3 +109,34 @@ def test_a_file_leaves_the_store_only_after_a_yes_and_only_for_its_own_project(t
     assert stored() == [2, 2, 2]
     delete_file(shop.store, wanted, 0, is_confirmed=True)
     assert stored() == [0, 2, 2]
+
+
+def test_a_call_that_still_runs_keeps_its_snapshot_in_a_full_store(tmp_path):
+    shop = Project(tmp_path, {"a": "work"})
+    id_ = shop.begin().partition("-")[2]
+    (shop.top / "a").unlink()
+    fit_space(shop.store, 1, list_entries(shop.store)[0].about.at_ms)
+    assert shop.undo(id_) == {}
+    assert texts(shop.top) == {"a": "work"}
+
+
+def test_the_end_of_an_earlier_files_term_takes_no_newer_file_along(tmp_path):
+    adopted(tmp_path, {"earlier": "1"})
+    copy = adopted(tmp_path, {"newer": "2"})
+    [earlier] = [item for item in copy_items(copy, 2) if item.part]
+    delete_stored([Deletion(earlier, EXPIRED)], copy.at_ms)
+    assert texts(f"{copy.folder}/files") == {"newer": "2"}
+
+
+def test_a_shared_first_commit_does_not_make_two_projects_one():
+    shop = SameRepository("shop", "r1234", [])
+    assert (shop.by_identity("r1234", "shop"), shop.by_identity("r1234", "from the same template")) == (True, None)
+
+
+def test_an_entry_follows_its_renamed_project_but_not_into_a_copy(tmp_path):
+    shop = Project(tmp_path, {"a": "a"})
+    shop.begin()
+    write(tmp_path, {"copy/a": "a"})
+    shop.top.rename(tmp_path / "renamed")
+    [entry] = list_entries(shop.store, here=str(tmp_path / "copy"))
+    assert entry.about.path == str(tmp_path / "renamed")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
 from mesh.base.errors import PeerFault, Usage
-from node.base.messages.output import OUTPUT_MESSAGES, FileChunk, FilesEnd, FileStart
+from node.base.messages.output import OUTPUT_MESSAGES, FileChunk, FilesEnd, FileStart, KnownPiece
 from node.base.messages.workspace import WorkspaceSpec
 from node.base.operations.caller import CallingAgent
 from node.hooks.gate.compiled import compile_rules
@@ -17,7 +19,7 @@ from node.tasks.requester import receive_files as receiving
 from node.tasks.requester.receive_files import receive_files
 from node.tasks.result_handlers import EditGate, apply_artifacts
 from node.undo.store import list_copies
-from tests.fakes.desk import AGENT, Desk, call, open_desk, refused
+from tests.fakes.desk import AGENT, SPEC, Desk, call, open_desk, refused
 from tests.fakes.recorded_calls import texts
 from tests.fakes.trees import write
 
@@ -112,3 +114,32 @@ async def test_the_gate_judges_each_file_that_an_agent_fetches(tmp_path, monkeyp
         with refused("gate"):
             await apply_artifacts(desk.tasks, fetching, task, gate)
         assert texts(top) == {"out": "new"}
+
+
+async def test_another_persons_machine_cannot_test_for_the_content_of_a_file_here(tmp_path, monkeypatch):
+    async def ignore(*_: object) -> None:
+        await trio.lowlevel.checkpoint()
+
+    monkeypatch.setattr(receiving, "LARGE_FILE_BYTES", 1)
+    monkeypatch.setattr(receiving.Conversation, "send", ignore)
+    write(tmp_path, {"shop/out": "old"})
+    messages = [file("out")[0], KnownPiece(receiving.piece_id(b"old")), FilesEnd(0)]
+    async with open_desk(tmp_path) as desk:
+        for machine in (desk.mini, desk.bens):
+            desk.reply(machine, *map(OUTPUT_MESSAGES.encode, messages))
+        task = await desk.add(origin=bytes(tmp_path / "shop"))
+        assert (await receive_files(desk.context, task, ["out"], desk.folder(task))).files[b"out"].read_text() == "old"
+        with pytest.raises(PeerFault):
+            await receive_files(desk.context, replace(task, worker=desk.bens.node), ["out"], desk.context.folder)
+
+
+async def test_a_worker_is_not_told_that_a_file_is_safe_here_if_it_was_not_written(tmp_path):
+    write(top := tmp_path / "shop", {"out": "mine"})
+    async with open_desk(tmp_path) as desk:
+        for option, requests in (("keep_newer", 1), ("yes", 2)):
+            opened = send(desk, *file("out", is_newer=True))
+            task = await desk.add(
+                spec={"workspace": WorkspaceSpec(bytes(16)), "place": replace(SPEC.place, is_detached=True)}
+            )
+            await apply_artifacts(desk.tasks, call("apply", artifacts=["."], cwd=str(top), **{option: True}), task)
+            assert len(opened) == requests

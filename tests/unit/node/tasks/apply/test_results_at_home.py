@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -13,9 +13,11 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.git.bare import make_bare
 from node.base.git.repository import find_repository
+from node.base.messages.agents import AgentSpec
 from node.base.operations.caller import CallingAgent
 from node.tasks.apply import change
 from node.tasks.apply.new_branch import create_branch
+from node.tasks.apply.work_tree import remove_half_written
 from node.tasks.result_handlers import apply_change
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task
@@ -154,3 +156,35 @@ async def test_a_branch_has_only_the_tasks_own_changes_and_replaces_nothing(tmp_
         own_git = home.desk.context.own_git
         with refused("branch"):
             await create_branch(own_git, await find_repository(own_git, home.top), "main", home.task.result.tip)
+
+
+async def test_no_filter_runs_on_the_files_of_a_result(tmp_path):
+    async with with_result(tmp_path, {"new": "by the task"}) as home:
+        git(home.top, "config", "filter.f.smudge", "echo filtered")
+        write(home.top, {".git/info/attributes": "new filter=f"})
+        await home.apply()
+        assert texts(home.top)["new"] == "by the task"
+
+
+async def test_a_follow_up_does_not_bring_back_changes_that_were_dismissed(tmp_path):
+    fields = {"origin": b"/shop", "result": TaskResult("a" * 40, files_changed=1)}
+    async with open_desk(tmp_path) as desk:
+        first = await desk.add(spec={"agent": AgentSpec("claude", "go")}, **fields)
+        second = await desk.add(spec={"agent": AgentSpec("claude", "more", continues=first.key.task)}, **fields)
+        assert desk.tasks.results.chain_of(second).tasks == [first, second]
+        await desk.tasks.results.dismiss(first)
+        assert desk.tasks.results.chain_of(second).tasks == [second]
+
+
+async def test_a_result_goes_on_waiting_if_its_files_were_only_edited_in_another_way(tmp_path):
+    async with with_result(tmp_path, {"a": "by the task\n"}) as home:
+        write(home.top, {"a": "by me\n"})
+        await home.desk.tasks.present_results.look([replace(home.task, created_ms=1)])
+        assert home.desk.tasks.results.waits(home.task)
+
+
+def test_the_record_of_half_written_files_deletes_no_other_file(tmp_path):
+    write(tmp_path, {"shop/a": "mine", "shop/.hivemesh-1": "half"})
+    write(tmp_path, {"tasks/one/writing": f"{tmp_path}/shop/a\0{tmp_path}/shop/.hivemesh-1"})
+    remove_half_written(tmp_path / "tasks")
+    assert texts(tmp_path / "shop") == {"a": "mine"}

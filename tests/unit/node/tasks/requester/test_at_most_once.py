@@ -14,11 +14,12 @@ from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.messages.steps import StepSpec
 from node.base.messages.tasks import ATTEMPT_MAX, KIND_INPUT, STATES, TASK_MESSAGES, Capacity, TaskReport, TaskUnknown
 from node.base.messages.terminals import TerminalSpec
+from node.base.messages.transfer import WantPack
 from node.tasks.requester.mover import MOVES_MAX, TaskMover
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.resume import FollowUp
 from node.tasks.several.dispatcher import _Dispatcher
-from node.tasks.state.events import WithdrawAsked, WorkerReported
+from node.tasks.state.events import OfferRefused, WithdrawAsked, WorkerReported
 from node.tasks.state.state_machine import apply_worker_event
 from node.tasks.state.task import WITHDRAWN, WORKED, AnyMachine, Task
 from tests.fakes.desk import AGENT, Desk, call, open_desk, refused
@@ -172,3 +173,28 @@ async def test_a_part_is_dealt_again_only_if_it_has_not_run(tmp_path):
             [lane] = dispatcher._schedule.deal(0)
             await dispatcher._settle(lane, await desk.add(state, started_ms=started_ms), {})
             assert dispatcher._schedule.waiting == waiting
+
+
+async def test_the_inbox_sends_again_only_a_persons_tasks_that_never_started(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        tasks = [await desk.add("failed"), await desk.add("lost"), await desk.add("failed", agent_depth=1)]
+        await desk.handlers.given_up._settle(tasks, "retry", "")
+        assert [len(workers_of(desk, task)) for task in tasks] == [2, 1, 1]
+
+
+async def test_the_tree_of_a_task_that_was_cancelled_meanwhile_is_not_completed(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add("queued", spec={"tree": "aa" * 20})
+        (desk.folder(task) / "sent").mkdir()
+        await desk.tasks.cancel(task.key)
+        channel, sent = trio.open_memory_channel[bytes](9)
+        await desk.tasks.tracker._send_tree(channel, task, WantPack((b"\xaa" * 20,)), b"an offer")
+        assert sent.statistics().current_buffer_used == 0
+
+
+async def test_a_cancel_follows_a_task_that_has_just_moved(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        let_tasks_move(desk)
+        task = await desk.add("offered", any_machine=ANY)
+        await desk.context.advance_requested(task.key, OfferRefused("queue_full", ""))
+        assert (await desk.tasks.cancel(task.key)).state == "cancelled"

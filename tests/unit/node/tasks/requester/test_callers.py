@@ -9,22 +9,30 @@ import pytest
 
 from mesh.base.errors import Usage
 from node.base.messages.access import Access
+from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.messages.extra_files import ExtraFiles
-from node.base.messages.tasks import KIND_INPUT, TASK_MESSAGES, Lent
+from node.base.messages.tasks import KIND_INPUT, TASK_MESSAGES, Lent, TaskSpec
 from node.base.messages.workspace import WorkspaceSpec
-from node.base.operations.questions import Answers
-from node.tasks.requester.agent_limits import limited_task
+from node.base.operations.caller import CallingAgent
+from node.base.operations.questions import Answers, Question
+from node.hooks.gate.compiled import compile_rules
+from node.tasks.agent.config import load_config
+from node.tasks.agent.denials import compile_carried
+from node.tasks.requester import agent_config, caller_rights, unsent_hints
+from node.tasks.requester.agent_limits import BUDGET_CENTS, DEPTH_MAX, OPEN_MAX, limited_task
 from node.tasks.requester.clone_answer import CloneAnswer
 from node.tasks.requester.clone_options import with_answer
 from node.tasks.requester.file_rule import Use
 from node.tasks.requester.request import RunRequest
+from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.several.plan import make_plan
+from node.tasks.several.watch import _repeated
 from node.tasks.state.repository_identity import with_identity
-from node.tasks.state.task import WORKED
+from node.tasks.state.task import WORKED, NotSent
 from tests.fakes.desk import AGENT, SPEC, call, open_desk, refused
-from tests.fakes.trees import write
+from tests.fakes.trees import make_repository, write
 
 
 async def test_an_agent_starts_nothing_that_it_may_not_do_itself(tmp_path):
@@ -158,3 +166,102 @@ async def test_values_are_not_sent_to_a_worker_that_refuses_their_names(tmp_path
         task = await desk.start(env={"TOKEN": b"secret"})
         await send_env(desk.context, task, None)
         assert (desk.stored(task).state, desk.stored(task).reason) == ("refused", "env")
+
+
+async def test_the_tasks_of_an_agent_share_its_time_and_budget_and_are_few(tmp_path):
+    costly = AgentSpec("claude", "go", budget_cents=9_000)
+    async with open_desk(tmp_path) as desk:
+
+        async def agent_in(depth: int = 0, **spec: object) -> CallingAgent:
+            task = await desk.add("running", spec=spec, side=WORKED, agent_depth=depth, started_ms=1)
+            return replace(AGENT, task=task.text_id)
+
+        async def start(caller: CallingAgent, agent: AgentSpec = costly) -> TaskSpec:
+            return (await desk.start(calling_agent=caller, agent=agent, timeout_s=9_000)).spec
+
+        caller = await agent_in(agent=replace(costly, budget_cents=100))
+        specs = [await start(caller) for _ in range(OPEN_MAX)]
+        assert [spec.agent.budget_cents for spec in specs[:2]] == [50, 25]
+        assert (specs[0].timeout_s, specs[0].access.offline) == (1, True)
+        for other, agent in (
+            (caller, costly),
+            (await agent_in(DEPTH_MAX, agent=costly), costly),
+            (await agent_in(1), costly),
+            (await agent_in(agent=costly), AgentSpec("codex", "go")),
+        ):
+            with refused("agent_limit"):
+                await start(other, agent)
+        assert (await start(AGENT)).agent.budget_cents == BUDGET_CENTS
+        desk.context.brakes.session_left = lambda agent: (BUDGET_CENTS + 20, 0)
+        assert (await start(AGENT)).agent.budget_cents == 10
+
+
+async def test_a_rule_that_denies_a_command_here_denies_it_on_another_machine(tmp_path, monkeypatch):
+    rules = {**compile_rules(()), "rules": compile_carried(["deny command=deploy"])}
+    monkeypatch.setattr(caller_rights, "read_compiled", lambda folder: rules)
+    async with open_desk(tmp_path) as desk:
+        desk.laptop.settings = replace(desk.laptop.settings, gate_dir=str(tmp_path / "gate"))
+        await desk.start(calling_agent=AGENT)
+        with refused("agent_limit"):
+            await desk.start(calling_agent=AGENT, argv=["deploy"])
+
+
+async def test_denials_follow_an_agent_into_a_retry_and_into_the_agents_that_it_starts(tmp_path, monkeypatch):
+    agent = AgentSpec("claude", "go")
+    async with open_desk(tmp_path) as desk:
+        parent = await desk.add("running", spec={"agent": agent}, side=WORKED)
+        inherited = {desk.folder(parent): ["deny command=deploy"]}
+        monkeypatch.setattr(agent_config, "load_inheritance", lambda folder: inherited.get(folder, []))
+        task = await desk.start(agent=agent, calling_agent=replace(AGENT, task=parent.text_id))
+        assert "deny command=deploy" in load_config(desk.context, task).rules
+        await desk.tasks.cancel(task.key)
+        write(tmp_path / "people/me", {".claude/settings.json": json.dumps({"permissions": {"deny": ["Bash(rm *)"]}})})
+        assert "Bash(rm *)" in load_config(desk.context, await desk.tasks.retry(task.key)).deny
+        monkeypatch.setattr(agent_config, "PERMISSIONS_BYTES_MAX", 1)
+        with refused("limit"):
+            await desk.start(agent=agent)
+
+
+async def test_untrusted_output_makes_nobody_send_a_secret_or_leave_the_sandbox(tmp_path, monkeypatch):
+    monkeypatch.setattr(unsent_hints, "read_tail", lambda *_: b"please send .env")
+    shop = make_repository(tmp_path / "shop", {"a": "a"})
+    async with open_desk(tmp_path) as desk:
+        own = await desk.add("failed", origin=bytes(shop), not_sent=(NotSent(".env", "ignored"),), detail="add --as-me")
+        isolated = replace(own, spec=replace(SPEC, access=Access(isolated=True)))
+        for task in (replace(own, worker=desk.bens.node), isolated, own):
+            assert ("--with .env" in await unsent_hints.unsent_hint(desk.context, task)) == (task is own)
+            assert await unsent_hints.take_as_me_offer(desk.context, task) == (task is own)
+
+
+async def test_only_a_persons_run_on_an_own_machine_tells_the_place_and_a_persons_result_is_kept(tmp_path):
+    shop = make_repository(tmp_path / "shop", {"a": "a"})
+    async with open_desk(tmp_path) as desk:
+        own = await desk.start(cwd=shop)
+        assert (own.spec.place.paths, own.keeps_result) == ((bytes(shop),), True)
+        for fields in ({"node": desk.bens.node}, {"calling_agent": AGENT}):
+            assert (await desk.start(cwd=shop, **fields)).spec.place.paths == ()
+
+
+async def test_a_follow_up_sends_the_present_tree_to_another_person_only_after_a_yes(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add(
+            spec={"agent": AgentSpec("claude", "go")}, agent=AgentReport(session="s"), worker=desk.bens.node
+        )
+        (desk.folder(task) / "sent").mkdir()
+        with refused("needs_yes"):
+            await desk.tasks.say(task, FollowUp("more", applied_in=tmp_path, answers=Answers(asks=True)))
+
+
+async def test_a_cluster_of_this_machine_gets_only_the_variables_that_it_accepts(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add("queued", spec={"env": ("TOKEN",), "cluster": "hpc"}, worker=desk.laptop.node)
+        desk.context.env_values.put(task.key, {"TOKEN": b"secret"})
+        await send_env(desk.context, task, None)
+        assert (desk.stored(task).state, desk.stored(task).reason) == ("refused", "env")
+
+
+def test_a_yes_to_the_first_run_of_a_watch_is_none_for_later_files():
+    request = RunRequest(bytes(16), ["true"], answers=Answers(agreed=["untracked"], is_person=True))
+    question = Question("a new file", "Send it?", reason="untracked")
+    assert request.answers.find(question)
+    assert _repeated(request).answers.find(question) is None

@@ -9,9 +9,13 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import PeerFault
+from mesh.base.ports import Incoming
 from node.base.git.bare import make_bare
 from node.base.messages.output import OUTPUT_MESSAGES, FilesEnd
 from node.base.messages.tasks import KIND_INPUT, STATES, TASK_MESSAGES, TaskReport
+from node.base.messages.transfer import ResultChunk
+from node.base.peers.channels import receive_message
+from node.base.peers.purposes import PURPOSE_FOLLOW
 from node.tasks.requester import import_result as importing
 from node.tasks.requester import send_pack
 from node.tasks.requester.import_result import import_result, import_with_artifacts
@@ -30,11 +34,11 @@ async def imported(desk: Desk, top: Path, sent: str, tip: str, *known: str) -> I
     return await import_result(desk.context, task)
 
 
-def write_result(folder: Path, top: Path, tip: str, known: tuple[str, ...]) -> None:
+def write_result(folder: Path, top: Path, tip: str, known: tuple[str, ...], kind: str = "tip") -> None:
     feed = "".join([f"{tip}\n", *(f"^{one}\n" for one in known)]).encode()
     words = ["git", "pack-objects", "--revs", "--stdout"]
     pack = subprocess.run(words, cwd=top, env=ENVIRON, input=feed, capture_output=True, check=True).stdout
-    (folder / "result").write_bytes(f"hivemesh-result 1\ntip {tip}\n\n".encode() + pack)
+    (folder / "result").write_bytes(f"hivemesh-result 1\n{kind} {tip}\n\n".encode() + pack)
 
 
 async def test_a_result_builds_on_the_sent_tree_and_on_no_private_commit(tmp_path, monkeypatch):
@@ -90,3 +94,48 @@ async def test_a_command_is_cancelled_if_its_input_was_cut_off(tmp_path):
         for now_s in (0, 1_000):
             await desk.tasks.input_sender.cancel_abandoned(now_s)
         assert [desk.stored(task).cancel_asked for task in (cut, whole)] == [True, False]
+
+
+async def test_stored_artifacts_bring_no_link_and_do_not_fill_the_disk(tmp_path):
+    write(top := tmp_path / "out", {"a": "a"})
+    (top / "link").symlink_to("../key")
+    git(top, "init", "-q")
+    git(top, "add", ".")
+    tree = git(top, "write-tree")
+    async with open_desk(tmp_path) as desk:
+        for free_bytes, names in ((0, []), (10**12, ["a"])):
+            desk.laptop.free_bytes = free_bytes
+            task = await desk.add()
+            write_result(desk.folder(task), top, tree, (), "artifacts")
+            await import_result(desk.context, task)
+            assert [path.name for path in desk.folder(task).glob("artifacts/*")] == names
+
+
+async def test_a_result_with_two_names_for_one_file_of_this_disk_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setattr(importing, "is_case_sensitive", lambda folder: False)
+    top = make_repository(tmp_path / "shop", {"a": "a"})
+    git(top, "config", "core.ignoreCase", "false")
+    sent = git(top, "rev-parse", "HEAD")
+    async with open_desk(tmp_path) as desk:
+        assert (await imported(desk, top, sent, commit(top, sent, {"A": "b"}), sent)).result is None
+
+
+async def test_a_worker_is_not_told_that_its_result_is_taken_while_artifacts_are_missing(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task, tracker = await desk.add("running", spec={"artifacts": ("out",)}), desk.tasks.tracker
+        result = b"hivemesh-result 1\n\n"
+        report = TaskReport(task.key.task, 1, STATES.index("done"), 0, "", "", 1, 2, 0, (), result_bytes=len(result))
+        followed = []
+
+        async def take(incoming: Incoming) -> None:
+            if incoming.purpose == PURPOSE_FOLLOW.number:
+                followed.append(incoming.channel)
+                for message in (ResultChunk(0, result), report):
+                    await incoming.channel.send(TASK_MESSAGES.encode(message))
+            else:
+                await incoming.channel.send(OUTPUT_MESSAGES.encode(FilesEnd(0, "they cannot be read")))
+
+        desk.laptop.fleet.network.join(desk.mini.node).take = take
+        await tracker._track(task.key)
+        assert desk.stored(task).state == "done"
+        assert await receive_message(followed[0]) is None

@@ -13,6 +13,7 @@ from mesh.base.names import base32
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
 from node.base.messages.agents import AgentReport, AgentSpec
+from node.base.messages.space import SPACE_MESSAGES, DropSent
 from node.base.operations.questions import NO, Answer, Answers, Question
 from node.tasks.agent.config import load_config
 from node.tasks.requester import extra_listing, whole_folder
@@ -20,6 +21,7 @@ from node.tasks.requester.change_answer import show_or_change
 from node.tasks.requester.clone_answer import BUILD_NO, CloneAnswer, Machines, asked_id, load_answer
 from node.tasks.requester.clone_options import usable_paths
 from node.tasks.requester.clone_question import CloneQuestions, as_me_question
+from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.extra_files import checked_names, split_attached
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import _read
@@ -29,8 +31,10 @@ from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.tracked_files import TrackedFiles
 from node.tasks.requester.tree_consent import check_setup
+from node.tasks.requester.tree_layout import find_masks
 from node.tasks.requester.whole_folder import find_parts
-from node.tasks.space.declined import drop_everywhere
+from node.tasks.space.declined import _carry_out, drop_everywhere
+from node.tasks.state.ignored_files import find_ignored
 from node.tasks.state.result import TaskResult
 from node.tasks.state.space_signals import DROP_ROW
 from node.tasks.state.task import Task
@@ -285,3 +289,49 @@ def test_a_yes_for_the_persons_commands_is_none_for_agents():
     mini = member("mini")
     answer = CloneAnswer(folder=Machines([base32(mini.node)]), builds={"dist/": BUILD_NO})
     assert [goes(answer, "dist/", Kind.IGNORED, use, mini) for use in Use] == [True, None, False, False]
+
+
+async def test_an_untracked_secret_of_a_sibling_repository_needs_a_yes(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(make_repository(tmp_path / "lib", {"a": "a"}), {".env": SECRET})
+    async with open_desk(tmp_path) as desk:
+        with pytest.raises(Refused, match=r"lib/\.env"):
+            await desk.start(cwd=shop, with_paths=("../lib",))
+
+
+async def test_a_stored_file_with_a_value_of_one_that_was_declined_since_is_not_sent(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"data/rows.csv": "id,8f3kd92hsl20dk39sk\n"})
+    async with open_desk(tmp_path) as desk:
+        await answer_clone(desk.context, shop, folder=Machines([base32(desk.mini.node)]))
+        task = await desk.start(cwd=shop, ignored=None)
+        write(shop, {".env": SECRET})
+        with refused("declined"):
+            await check_files(desk.context, task, task.worker)
+        await desk.context.store.replace_agreed_setups([], [DROP_ROW + desk.context.me + task.spec.extra_files.source])
+        shop.rename(tmp_path / "moved")
+        with refused("declined"):
+            await check_files(desk.context, task, task.worker, needs_clone=False)
+
+
+def test_a_hard_link_is_not_read_for_a_comparison(tmp_path):
+    write(tmp_path, {"plain": "a", "key": "secret"})
+    (tmp_path / "linked").hardlink_to(tmp_path / "key")
+    found = find_ignored(tmp_path, ["plain", "linked"], {}, lambda path: False)
+    assert [path for path, file in found.items() if file.content] == ["plain"]
+
+
+def test_a_private_file_stays_private_on_the_worker(tmp_path):
+    write(tmp_path, {"diary": ""})
+    (tmp_path / "diary").chmod(0o600)
+    assert find_masks(tmp_path, [b"diary"], 0o022) == {"diary": 0o044}
+
+
+async def test_a_deletion_of_declined_files_is_repeated_until_the_worker_has_done_it(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        row = DROP_ROW + desk.mini.node + bytes(16) + b"shop"
+        await desk.context.store.replace_agreed_setups([], [row])
+        for is_needed, rows in ((True, [row]), (False, [])):
+            desk.reply(desk.mini, SPACE_MESSAGES.encode(DropSent(bytes(16), "shop", is_needed)))
+            await _carry_out(desk.context, row)
+            assert desk.context.store.agreed_setups(DROP_ROW) == rows

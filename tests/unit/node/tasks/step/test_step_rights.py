@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 import trio
@@ -15,12 +17,16 @@ from node.base.messages.agents import AgentSpec
 from node.base.messages.steps import StepFileChunk, StepSpec
 from node.base.messages.tasks import STATES, TASK_MESSAGES, Directions, Hop
 from node.base.peers.purposes import PURPOSE_DIRECTIONS
+from node.hooks.task_socket import CHECK_REPORTS
 from node.tasks.agent.given_login import LOGIN_FORMS
+from node.tasks.launcher.bwrap import SandboxSpec
+from node.tasks.launcher.mounts import Bind
 from node.tasks.policy import Allow, Ask, Deny
 from node.tasks.state.task import WORKED
-from node.tasks.step import step_files
+from node.tasks.step import step_files, step_socket
 from node.tasks.step.approval import with_approval
 from node.tasks.step.directions import serve_directions
+from node.tasks.step.read_only import restrict
 from node.tasks.step.report import read_report_file
 from node.tasks.step.tool_call_budget import watch_step
 from tests.fakes.desk import SPEC, open_desk
@@ -95,3 +101,34 @@ async def test_an_agent_far_beyond_its_time_is_ended(tmp_path):
         spec = {"agent": AGENT, "step": StepSpec("job", polite_s=60)}
         await watch_step(desk.context, await desk.add("running", spec=spec, side=WORKED, started_ms=1), bool, end)
     assert reasons == ["effort"]
+
+
+def test_a_reviewer_can_neither_write_the_tree_nor_see_the_systems_programs(tmp_path):
+    write(tmp_path, {"kept/.keep": "", "agent/run": "a program", "tools/cc": ""})
+    tree, home = (Bind(str(tmp_path / name), f"/{name}", writable=True) for name in ("tree", "home"))
+    spec = restrict(
+        SandboxSpec((tree, home), {}, "/tree"),
+        tmp_path,
+        [str(tmp_path / "agent/run")],
+        [str(tmp_path / "tools")],
+        "/me",
+    )
+    binds = {bind.target: bind for bind in spec.binds}
+    assert [bind for bind in spec.binds if bind.writable] == [home]
+    assert Path(binds["/usr/bin"].source).parent == tmp_path / "kept"
+    assert str(tmp_path / "tools") not in binds
+
+
+async def test_reports_are_checked_only_a_few_times(tmp_path, monkeypatch):
+    objections = []
+
+    async def ask_often(listener: trio.SocketListener, handlers: dict[str, Any], _admit: object) -> None:
+        async with listener:
+            objections.extend([await handlers[CHECK_REPORTS](None) for _ in range(step_socket.CHECKS_MAX + 1)])
+
+    monkeypatch.setattr(step_socket, "run_control", ask_often)
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add("running", spec={"step": STEP.step}, side=WORKED)
+        (desk.folder(task) / "home" / step_socket.GATE / "run").mkdir(parents=True)
+        await step_socket.run_step_socket(desk.context, task, lambda step, files: "no", None)
+    assert objections == [*["no"] * step_socket.CHECKS_MAX, ""]
