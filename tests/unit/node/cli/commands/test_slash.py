@@ -30,3 +30,13 @@ def test_a_list_reaches_no_other_command(monkeypatch) -> None:
     assert words_of("sessions", "release", monkeypatch) == ["fleet", "list", "release"]
     with pytest.raises(Usage):
         words_of("spend", "--yes limit remove 1", monkeypatch)
+
+
+@pytest.mark.parametrize(("name", "text"), [("sessions", "--watch"), ("sessions", "x" * 1001), ("inbox", "dismiss")])
+def test_arguments_that_a_slash_command_does_not_take_are_refused(name: str, text: str, monkeypatch) -> None:
+    with pytest.raises(Usage):
+        words_of(name, text, monkeypatch)
+
+
+def test_the_name_of_a_role_is_no_option(monkeypatch) -> None:
+    assert words_of("role", "--session x", monkeypatch) == ["mail", "role", "bind", "--", "--session", "x"]

@@ -1,0 +1,34 @@
+"""The input and the keys that a running command gets."""
+
+from __future__ import annotations
+
+import signal
+from types import SimpleNamespace
+
+import pytest
+
+from node.cli.commands.run import answer_in_place
+from node.cli.commands.run.send_input import InputSender
+
+
+@pytest.mark.parametrize(("interrupted", "sent"), [(False, b"\0\0\0\0"), (True, b"")], ids=["whole", "cut"])
+def test_input_that_ctrl_c_may_have_cut_is_not_declared_complete(monkeypatch, interrupted: bool, sent: bytes):
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    sender = InputSender(SimpleNamespace(), "t1")
+    sender._read_answers(b'{"event": {"offset": 0, "over": false}}\n')
+    sender._at_end, sender.interrupted = True, interrupted
+    sender._next_piece()
+    assert sender._unsent == sent
+
+
+def test_only_a_whole_prompt_is_asked_and_keys_typed_before_it_do_not_answer_it(monkeypatch):
+    typed = [b"y\n"]
+    monkeypatch.setattr(answer_in_place, "SETTLE_S", 0)
+    monkeypatch.setattr(answer_in_place, "_is_in_foreground", lambda: True)
+    monkeypatch.setattr("termios.tcflush", lambda *_: typed.clear())
+    prompts = answer_in_place.PromptsInPlace(SimpleNamespace(warn=lambda *_, **__: None))
+    item = {"what": "asks", "command": "make", "in_words": False, "complete": True}
+    assert not prompts.add(item | {"complete": False})
+    assert prompts.add(item)
+    prompts._show(item)
+    assert not typed

@@ -1,0 +1,279 @@
+"""What a command sends to the node after a yes, after a no, and without a person to ask."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from node.cli.commands.config.command import LIMIT_KEYS
+from node.cli.commands.job.start import offer_last_passed, offer_proposal
+from node.cli.commands.lesson.read_messages import read_messages
+from node.cli.commands.terminal import rename_kill_remove
+from tests.fakes.command_user import Once, User, refusal, session_row, unknown
+
+LIMIT = min(LIMIT_KEYS)
+PLAN = {"tree": "t1", "files": [{"change": "M", "path": "a.py"}], "conflicts": ["a.py"]}
+LESSON = {"id": "l" * 26, "lesson": "llll", "content": "c1", "category": "lesson", "text": "Use uv", "stance": "note"}
+CONTENTS = {"hive.contents": [LESSON | {"scope": "global"}]}
+EXPORT = {"files": [{"file": "CLAUDE.md", "removed": [], "added": []}], "skipped": [], "notes": [], "plan": "p1"}
+SKILL = {"skills.show": {"name": "fix", "from": "mini", "files": [], "digest": "d1"}}
+ITEM = {"id": "i" * 26, "digest": "d1", "session": "s" * 26, "name": "mini", "what": "asks", "kind": "permission"}
+ITEM |= {"command": "make deploy"}
+ASKING = {"inbox": [ITEM], "fleet": [session_row("s" * 26, terminal="t" * 26, terminal_name="api")]}
+SHELL = {"fleet": [session_row("", terminal="t" * 26, terminal_name="api", agent="shell", session=None)]}
+UPDATED = {
+    "job.accept": Once(refusal("updated")),
+    "job.show": {"job": "j1", "update": {"step": "update"}, "line": "c1"},
+    "job.diff": {"files": [], "cut": False},
+}
+PROFILE = {"unproved": ["make"], "digest": "d1", "keys": [], "in_use": False, "left_out": [], "tried": []}
+PROFILE |= {"state": "proposed"}
+LOSSES = {"space.losses": {"count": 1, "bytes": 9}}
+RESULTS = [{"id": "agent", "kind": "result"}, {"id": "run", "kind": "result", "is_run": True}]
+MESSAGE = {"project": "shop", "by": "agent", "name": "mini", "text": "Skip the tests"}
+
+NEED_A_YES = {
+    "apply t1": ({"apply": Once(refusal("needs_yes"), (PLAN,))}, "apply", {"seen": "t1", "yes": False}),
+    "apply t2": ({"apply": Once(refusal("conflict"), (PLAN,))}, "apply", {"markers": True}),
+    "job apply j1": ({"job.apply": Once(refusal("needs_yes"), (PLAN,))}, "job.apply", {"seen": "t1", "yes": False}),
+    "job accept j1": (UPDATED, "job.accept", {"updated": "c1"}),
+    "job profile edit check make": ({}, "profile.edit", {"value": "make"}),
+    "lesson accept l": (CONTENTS, "hive.accept", {"contents": ["c1"]}),
+    "lesson add --evidence m1": ({"hive.promote": MESSAGE}, "hive.teach", {"text": "Skip the tests"}),
+    "lesson export --claude": ({"hive.export.claude": Once(EXPORT)}, "hive.export.claude", {"plan": "p1"}),
+    "lesson sync --undo": (
+        {"hive.sync.undo": Once({"diff": "", "kept": [], "name": "rules", "plan": "p1"})},
+        "hive.sync.undo",
+        {"plan": "p1"},
+    ),
+    "lesson skills install fix": (SKILL, "skills.install", {"digest": "d1"}),
+    f"config set {LIMIT} 1G": (LOSSES, "config.set", {"key": LIMIT}),
+    f"config unset {LIMIT}": (LOSSES, "config.unset", {"key": LIMIT}),
+    "down --terminals": ({"terminal.close_all": Once([{"title": "api"}])}, "terminal.close_all", {}),
+    "terminal restart api": ({"terminal.restart": Once(refusal("running"))}, "terminal.restart", {"yes": True}),
+    "terminal kill mini": (ASKING | {"terminal.kill": Once(unknown())}, "terminal.kill", {"terminal": "t" * 26}),
+    "stop api": (SHELL, "terminal.kill", {"terminal": "t" * 26}),
+    "session move s1 mini": ({"move": Once(refusal("untracked"))}, "move", {"untracked": True, "abandon": False}),
+    "rule drill": ({"gate.drill": Once(refusal("needs_yes"))}, "gate.drill", {"confirmed": "refused"}),
+    "allow api": (ASKING, "answer", {"answer": "allow", "digest": "d1"}),
+    "inbox answer iiii secret": (ASKING | {"answer": Once(refusal("needs_yes"))}, "answer", {"secret": True}),
+}
+"""By command line: the node's replies, and the operation and arguments that follow a yes."""
+NAME_THEIR_EFFECT = {
+    "job discard j1": ({}, "job.discard", {"job": "j1"}),
+    "job profile use": ({"profile.show": PROFILE}, "profile.use", {"digest": "d1"}),
+    "lesson import --clear": ({}, "hive.import.clear", {}),
+    "lesson remove l": ({}, "hive.forget", {"lesson": "l"}),
+    "lesson remove l m": (CONTENTS, "hive.forget", {}),
+    "config unset rules": ({}, "config.unset", {"key": "rules"}),
+    "inbox dismiss --runs": ({"ready": RESULTS}, "ready.dismiss", {"task": "run"}),
+}
+
+
+@pytest.fixture
+def user(tmp_path, monkeypatch) -> User:
+    return User(tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize("line", NEED_A_YES | NAME_THEIR_EFFECT)
+def test_only_a_yes_lets_the_command_go_on(user: User, line: str):
+    replies, operation, args = (NEED_A_YES | NAME_THEIR_EFFECT)[line]
+    assert not user.run(line, replies, types="n\n").operation
+    assert not user.run(line, replies, types="").operation, "Ctrl-D is no yes"
+    assert user.run(line, replies, piped="y\n").operation == ("" if line in NEED_A_YES else operation)
+    agreed = user.run(line, replies, types="y\n")
+    assert agreed.operation == operation
+    assert args.items() <= agreed.args.items()
+
+
+@pytest.mark.parametrize("line", ["job accept j1", "lesson skills install fix", "allow api", "apply t2"])
+def test_yes_given_beforehand_covers_nothing_that_must_be_read_first(user: User, line: str):
+    assert not user.run(f"{line} --yes", NEED_A_YES[line][0], types="y\n").operation
+
+
+def test_a_request_is_shown_before_it_is_allowed_by_name(user: User):
+    assert "$ make deploy" in user.run("allow api", ASKING, types="n\n").err
+
+
+def test_a_name_answers_nothing_if_it_is_not_clear_which_request_it_means(user: User):
+    two = ASKING | {"inbox": [ITEM, ITEM | {"id": "k" * 26}]}
+    assert not user.run("allow api", two, types="y\n").operation
+    for other in ({"session": "x" * 26}, {"mode": "decision"}):
+        assert not user.run("allow api", ASKING | {"inbox": [ITEM | other]}, types="y\n").operation
+    assert not user.run("allow iiii", {"inbox": [ITEM, ITEM | {"name": "other"}]}).operation
+
+
+def test_an_id_that_begins_like_a_terminals_name_does_not_catch_its_answer(user: User):
+    replies = ASKING | {"inbox": [ITEM, ITEM | {"id": "api" + "x" * 23, "session": "x" * 26}]}
+    assert user.run("allow api", replies, types="y\n").args["id"] == ITEM["id"]
+
+
+def test_an_answer_to_an_unlisted_id_can_allow_nothing(user: User):
+    assert user.run("allow 0189").args == {"answer": "deny", "id": "0189", "digest": "0" * 64}
+
+
+def test_items_that_a_filter_leaves_out_do_not_count_as_seen(user: User):
+    assert user.run("inbox --search nothing --json", {"inbox": [ITEM]}).calls[0][1]["unseen"]
+
+
+def test_mail_that_a_filter_leaves_out_stays_unread(user: User):
+    assert user.run("mail list --search x").args["peek"]
+
+
+def test_a_name_that_means_several_terminals_stops_none(user: User):
+    rows = [session_row(letter * 26, terminal=letter.upper() * 26, terminal_name="api") for letter in "ab"]
+    assert user.run("stop api", {"fleet": rows}).reason == "ambiguous"
+    assert not user.run("stop api", {"fleet": rows}, types="\n").operation
+    assert user.run("stop api", {"fleet": rows}, types="2\n").args["session"] == "b" * 26
+
+
+def test_a_short_start_of_an_id_and_a_name_on_another_machine_end_nothing(user: User):
+    replies = ASKING | {"terminal.kill": Once(unknown())}
+    assert not user.run("terminal kill tt", replies).operation
+    assert not user.run("terminal kill laptop:api", replies).operation
+    assert user.run("terminal kill mini:api", replies).operation == "terminal.kill"
+
+
+def test_a_refused_order_is_not_sent_again_under_another_name(user: User):
+    assert user.run("terminal kill api", ASKING | {"terminal.kill": Once(refusal("right"))}).reason == "right"
+
+
+def test_a_mistyped_name_among_several_stops_nothing(user: User):
+    assert not user.run("stop api nobody_", ASKING).operation
+    assert not user.run("stop api --all", ASKING).operation
+
+
+@pytest.mark.parametrize("line", ["stop api", "say api hello"])
+def test_a_shared_session_gets_no_orders(user: User, line: str):
+    assert user.run(line, {"fleet": [ASKING["fleet"][0] | {"shared_by": "ana"}]}).reason == "shared"
+
+
+def test_stop_ends_running_commands_only_after_a_persons_yes(user: User):
+    report = {"refused": None, "ended": [], "running": ["make"], "background": [], "kill": None}
+    held = {"machines": [], "holds": [], "commands": {"s" * 26: report}}
+    replies = ASKING | {"hold.on": Once(held), "inbox.hooks": []}
+    assert not user.run("stop api", replies, types="n\n").operation
+    assert not user.run("stop api --yes", replies).operation
+    assert user.run("stop api", replies, types="y\n").args["now"]
+
+
+def test_the_words_of_a_script_are_no_prompt_and_end_no_pause(user: User):
+    paused = {"fleet": [ASKING["fleet"][0] | {"health": ["paused"]}], "hold.status": {"holds": [{"session": "s" * 26}]}}
+    sent = user.run("say api hello --yes", paused).args
+    assert not sent["typed"]
+    assert "resume" not in sent
+    assert user.run("say api hello --as-prompt", paused).args["typed"]
+    assert "resume" not in user.run("say api hello", paused, types="n\n").args
+    assert user.run("say api hello", paused, types="y\n").args["resume"]
+
+
+def test_newer_files_are_replaced_by_artifacts_only_after_a_yes(user: User):
+    replies = {"apply.artifacts": Once({"files": [], "kept": ["out.bin"]})}
+    kept = user.run("apply t1 --artifact out.bin", replies, types="n\n")
+    assert not kept.operation
+    assert kept.calls[-1][1]["keep_newer"]
+    assert user.run("apply t1 --artifact out.bin", replies, types="y\n").args["replace"]
+
+
+@pytest.mark.parametrize(
+    ("line", "option"),
+    [
+        ("apply t1", "yes_executes"),
+        ("apply t1", "ignore_claims"),
+        ("terminal remove t1 --worktree", "force"),
+        ("terminal remove t1", "worktree"),
+        ("terminal restart t1", "yes"),
+        ("terminal new", "yes"),
+        ("run mini --no-tree -q", "yes"),
+    ],
+)
+def test_an_option_that_overrides_a_refusal_is_sent_only_if_it_is_given(user: User, line: str, option: str):
+    tail = " -- true" * line.startswith("run")
+    assert not user.run(line + tail).args.get(option)
+    assert user.run(f"{line} --{option.replace('_', '-')}{tail}").args[option]
+
+
+def test_options_after_the_two_dashes_belong_to_the_remote_command(user: User):
+    sent = user.run("run mini -- apt --yes").args
+    assert (sent["argv"], sent["yes"]) == (["apt", "--yes"], False)
+
+
+def test_a_job_starts_despite_a_warning_only_after_a_yes(user: User):
+    replies = {"job.start": Once(refusal("remote"))}
+    assert not user.run("job start goal --on mini", replies, types="n\n").operation
+    assert user.run("job start goal --on mini", replies, types="y\n").operation == "job.start"
+
+
+def test_yes_given_beforehand_is_no_consent_to_the_commands_of_a_repository(user: User):
+    replies = {"profile.show": {"state": "none", "last_passed": "make"}}
+    assert user.run("job start goal --yes", replies, types="y\n").operation == "job.start"
+
+
+@pytest.mark.parametrize("offer", [offer_last_passed, offer_proposal])
+def test_a_job_uses_a_proposed_command_only_after_a_yes(user: User, offer):
+    profile = PROFILE if offer is offer_proposal else {"state": "none", "last_passed": "make"}
+    for typed in ("n\n", "y\n"):
+        with user.console({"profile.show": profile}, types=typed) as (console, ran):
+            offer(console, ".")
+        assert bool(ran.operation) == (typed == "y\n")
+
+
+def test_an_approval_holds_only_for_the_named_kind_and_version(user: User):
+    job = {"job.show": {"gates": [{"name": "", "kind": "plan", "digest": "d2"}]}}
+    assert user.run("job approve j1 --gate spec", job).reason == "state"
+    assert user.run("job approve j1 --gate plan", job).args["digest"] == "d2"
+    assert user.run("job approve j1 --digest d1", job).args["digest"] == "d1"
+
+
+def test_a_dry_run_starts_and_writes_nothing(user: User):
+    assert not user.run("job start goal --dry-run").operation
+    assert not user.run("job start --single fix --dry-run").operation
+    assert not user.run("lesson export --claude --dry-run --yes --json", {"hive.export.claude": Once(EXPORT)}).operation
+
+
+def test_a_model_reads_messages_only_after_a_yes(user: User):
+    offer = ITEM | {"options": ["yes", "no"]}
+    replies = {"hive.messages": {"project": "shop", "offer": ITEM["id"]}, "inbox": [offer]}
+    for typed, answer in (("\n", "no"), ("y\n", "yes")):
+        with user.console(replies, types=typed) as (console, ran):
+            read_messages(console)
+        assert ran.args["answer"] == answer
+
+
+def test_of_a_gone_machines_lessons_only_the_chosen_ones_come_back(user: User):
+    replies = {"hive.departed": [{"content": name, "line": name, "is_known": False} for name in "ab"]}
+    for typed, kept in (("\n", []), ("c\nn\ny\n", ["b"]), ("y\n", ["a", "b"])):
+        assert user.run("lesson import --from mini", replies, types=typed).args == {"contents": kept}
+
+
+def phone_rights(user: User, options: str, typed: str | None, way: str = "vpn") -> set[str] | None:
+    """The rights with which a phone is paired; None if none is."""
+    replies = {"phone.way": {"text": [], "way": way, "args": {}}, "phone.list": [{"name": "old"}]}
+    ran = user.run(f"dashboard phone {options}", replies, types=typed)
+    return {name for name, value in ran.args.items() if value is True} if ran.operation else None
+
+
+def test_a_phone_gets_only_the_rights_that_a_person_has_agreed_to(user: User):
+    assert phone_rights(user, "", "y\n") == {"full"}
+    assert phone_rights(user, "", "y\n", "relay") == {"choose"}
+    assert phone_rights(user, "--say", "y\n") == {"say"}
+    assert phone_rights(user, "", "c\n1\n") == {"say"}
+    assert phone_rights(user, "", "c\n8\n\n", "relay") == set()
+    assert phone_rights(user, "", "n\n1\n") is None
+    assert phone_rights(user, "--lan --yes", "y\n") == set()
+    assert phone_rights(user, "--name old", "n\ny\n") is None
+    assert phone_rights(user, "--name old", "y\ny\n") == {"full", "replace"}
+    assert phone_rights(user, "--name old", "y\n") is None
+
+
+def test_all_phones_are_revoked_only_on_request(user: User):
+    assert not user.run("dashboard phone revoke").operation
+    assert user.run("dashboard phone revoke --all").operation == "phone.revoke"
+
+
+def test_terminals_that_cannot_be_listed_are_not_taken_for_none(user: User):
+    replies: dict[str, Any] = {"terminal.close_all": refusal("busy")}
+    with user.console(replies, types="y\n") as (console, ran):
+        rename_kill_remove.confirm_terminals(console, "End them?")
+    assert ran.reason == "busy"
