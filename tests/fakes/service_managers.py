@@ -16,6 +16,30 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 STOP_S = 20.0
 """A program that does not end within this is killed, as systemd does it."""
+SCRIPT = r"""#!/bin/sh
+folder=${0%/*} line="${0##*/} $*"
+printf '%s\n' "$line" >>"$folder/calls"
+[ -e "$folder/works" ] || { echo "Failed to connect to bus: No medium found" >&2; exit 1; }
+pid=0 stat=
+{ read -r pid <"$folder/pid"; read -r stat <"/proc/$pid/stat"; } 2>/dev/null
+case ${stat##*) } in "" | Z*) pid=0 ;; esac
+case $line in
+"loginctl show-user"*)
+    read -r linger <"$folder/linger"
+    echo "${linger:+Linger=$linger}" ;;
+"loginctl enable-linger") printf yes >"$folder/linger" ;;
+"systemctl --user enable "*)
+    [ ! -e "$folder/refuses" ] || { echo "Failed to enable unit: Read-only file system" >&2; exit 1; }
+    : >"$folder/enabled" ;;
+"systemctl --user show "*)
+    [ -e "$folder/enabled" ] && state=enabled || state=disabled
+    printf 'MainPID=%s\nUnitFileState=%s\n' "$pid" "$state" ;;
+"systemctl --user start "*) [ "$pid" != 0 ] || exec PYTHON "$folder" start "$3" ;;
+"systemctl --user stop "*) [ "$pid" = 0 ] || exec PYTHON "$folder" stop ;;
+"systemctl --user disable --now "*) exec PYTHON "$folder" disable ;;
+esac
+"""
+"""All three programs. Commands ask them ten times a second, so only starting and stopping pay for an interpreter."""
 
 
 class ServiceManagers:
@@ -37,7 +61,7 @@ class ServiceManagers:
         if refuses:
             (folder / "refuses").touch()
         for name in ("systemctl", "loginctl", "launchctl"):
-            (folder / name).write_text(f"#!/bin/sh\nexec '{sys.executable}' -S '{__file__}' \"$0\" \"$@\"\n")
+            (folder / name).write_text(SCRIPT.replace("PYTHON", f"'{sys.executable}' -S '{__file__}'"))
             (folder / name).chmod(0o755)
 
     @property
@@ -89,8 +113,6 @@ def _stop(folder: Path) -> None:
 def _start(folder: Path, unit: str) -> None:
     from node.base.system.systemd import parse_unit
 
-    if _running(folder):
-        return
     config = Path(os.environ.get("XDG_CONFIG_HOME") or Path(os.environ["HOME"], ".config"))
     command, environ = parse_unit((config / "systemd/user" / unit).read_bytes())
     poor = {"HOME": os.environ["HOME"], "PATH": "/usr/bin:/bin"}
@@ -101,40 +123,12 @@ def _start(folder: Path, unit: str) -> None:
     (folder / "pid").write_text(str(process.pid))
 
 
-def _answer(folder: Path, name: str, words: list[str]) -> int:
-    """Be one of the programs; returns its exit code."""
-    if not (folder / "works").exists():
-        print("Failed to connect to bus: No medium found", file=sys.stderr)
-        return 1
-    match name, *words:
-        case "loginctl", "show-user", *_:
-            linger = (folder / "linger").read_text()
-            print(f"Linger={linger}" if linger else "")
-        case "loginctl", "enable-linger":
-            (folder / "linger").write_text("yes")
-        case "systemctl", "--user", "start", unit:
-            _start(folder, unit)
-        case "systemctl", "--user", "enable", _ if (folder / "refuses").exists():
-            print("Failed to enable unit: Read-only file system", file=sys.stderr)
-            return 1
-        case "systemctl", "--user", "enable", _:
-            (folder / "enabled").touch()
-        case "systemctl", "--user", "stop", _:
-            _stop(folder)
-        case "systemctl", "--user", "disable", "--now", _:
-            (folder / "enabled").unlink(missing_ok=True)
-            _stop(folder)
-        case "systemctl", "--user", "show", *_:
-            print(
-                f"MainPID={_running(folder)}\nUnitFileState="
-                f"{'enabled' if (folder / 'enabled').exists() else 'disabled'}"
-            )
-    return 0
-
-
 if __name__ == "__main__":
     sys.path.insert(0, str(ROOT))
-    _program = Path(sys.argv[1])
-    with (_program.parent / "calls").open("a") as _record:
-        _record.write(" ".join([_program.name, *sys.argv[2:]]) + "\n")
-    sys.exit(_answer(_program.parent, _program.name, sys.argv[2:]))
+    _folder, _action = Path(sys.argv[1]), sys.argv[2]
+    if _action == "start":
+        _start(_folder, sys.argv[3])
+    else:
+        if _action == "disable":
+            (_folder / "enabled").unlink(missing_ok=True)
+        _stop(_folder)
