@@ -16,7 +16,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 VERSIONS = ("1.0.0", "2.0.0")
 
 
-def _wheel(version: str) -> bytes:
+def make_wheel(version: str) -> bytes:
     data, about = io.BytesIO(), f"dep-{version}.dist-info"
     with zipfile.ZipFile(data, "w") as wheel:
         wheel.writestr("dep.py", f"def main():\n    print('dep {version}')\n")
@@ -47,7 +47,7 @@ class Registry(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.host = f"127.0.0.1:{self.server_port}"
         self.logins: list[str] = []
-        self.files = {f"/dep-{one}-py3-none-any.whl": _wheel(one) for one in VERSIONS}
+        self.files = {f"/dep-{one}-py3-none-any.whl": make_wheel(one) for one in VERSIONS}
         self.files["/simple/dep/"] = "".join(f'<a href="{path}">{path[1:]}</a>' for path in self.files).encode()
         self.files |= {f"/dep/-/dep-{one}.tgz": _tarball(one) for one in VERSIONS}
 

@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -71,7 +72,8 @@ def test_a_tolerated_start_merges_good_work_and_no_new_failure(tmp_path, check, 
     good = StepPlan("good", "write it", owns=("good.txt",), test="check")
     bad = StepPlan("bad", "write it", owns=tuple(fault), test="check", after=("good",), max_retries=0)
     world = World(Plan(goal="a goal", steps=(good, bad)), profile=Profile(check=check), base=base, approves=False)
-    world.commands[""] = lambda call: run(tmp_path, call.action.command, call.tree)
+    run_once = cache(lambda command, files: run(tmp_path, command, dict(files)))
+    world.commands[""] = lambda call: run_once(call.action.command, frozenset(call.tree.items()))
     world.agents["bad"] = lambda call: Reply(files=fault)
 
     world.run().answer("tolerate").run()

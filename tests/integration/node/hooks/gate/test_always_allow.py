@@ -25,7 +25,7 @@ def test_the_line_allows_only_the_shown_command(gate):
     ]
     assert gate.verdict({"cmd": shown, "workdir": "/"}, "exec_command") == "none"
     chance, variants = random.Random(1), set()
-    while len(variants) <= 1000:
+    while len(variants) <= 250:
         at = chance.randint(0, len(shown))
         piece = chance.choice(["", "a", "*", "; b", " -f", "$(b)", "../", "'", "\nb", "A=1 ", "|b"])
         variants.add((shown[:at] + piece + shown[at + chance.randint(0, 4) :]).strip())

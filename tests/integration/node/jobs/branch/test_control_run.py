@@ -160,7 +160,7 @@ async def test_with_the_real_tools_an_evasion_is_green_and_its_control_red_and_h
     for files in (files for name, files, _ in HONEST if name == language):
         merged = await job.merge(files, commands=(command,))
         assert job.passes(merged.commit, command), files
-        assert job.passes(merged.control or merged.commit, command), files
+        assert not merged.control or job.passes(merged.control, command), files
 
 
 async def test_an_approved_plan_frees_plain_tests_from_the_control_and_nothing_else(tmp_path):

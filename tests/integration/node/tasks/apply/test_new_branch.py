@@ -22,17 +22,20 @@ def history(top: Path) -> str:
 @pytest.mark.parametrize(
     ("script", "held"),
     [
-        ("true", []),
-        ("echo own >> notes.txt", ["notes.txt"]),
+        (
+            "echo own | tee -a notes.txt private/pay.csv; sed -i s/of/in/ assumed.ini unfinished.py",
+            ["assumed.ini", "notes.txt", "private/pay.csv", "unfinished.py"],
+        ),
         ("mv notes.txt moved.txt", ["moved.txt", "notes.txt"]),
-        ("sed -i s/of/in/ assumed.ini unfinished.py", ["assumed.ini", "unfinished.py"]),
-        ("echo own >> private/pay.csv; cp notes.txt private/new", ["private/new", "private/pay.csv"]),
         ("mv private/pay.csv pay.csv", ["pay.csv", "private/pay.csv"]),
         (
             "mv private open; sed -i s/private/open/ .gitattributes",
             [".gitattributes", "open/pay.csv", "private/pay.csv"],
         ),
-        ("cp notes.txt library/new; rm library/source.c", ["library/new", "library/source.c"]),
+        (
+            "cp notes.txt library/new; cp notes.txt private/new; rm library/source.c",
+            ["library/new", "library/source.c", "private/new"],
+        ),
         (f"cp private/pay.csv copy; {COMMIT} -m copy; rm copy", []),
         (f"echo own > code.py; {COMMIT} --amend -m rewritten; echo '{LINES[:-1]}' > code.py", []),
     ],

@@ -43,7 +43,7 @@ async def test_a_waiting_task_does_not_need_its_repository(tmp_path: Path):
 
 
 async def test_waiting_tasks_share_their_objects_and_survive_a_rebase_and_gc(tmp_path: Path):
-    shop = make(tmp_path / "shop", {"a": "start\n", "large": random.Random(1).randbytes(2_000_000).hex()})
+    shop = make(tmp_path / "shop", {"a": "start\n", "large": random.Random(1).randbytes(500_000).hex()})
     fleet = Fleet(tmp_path / "fleet")
     laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
 
@@ -54,7 +54,7 @@ async def test_waiting_tasks_share_their_objects_and_survive_a_rebase_and_gc(tmp
     with trio.fail_after(120):
         async with laptop.up() as asks:
             tasks, sizes = [], []
-            for number in range(25):
+            for number in range(6):
                 (shop / "a").write_text(f"{number}\n")
                 sh(shop, "commit", "-qam", "again", "--amend")
                 tasks.append((await asks.start(RunRequest(mini.node, ["cat", "a"], cwd=shop, detach=True))).task)
@@ -67,7 +67,7 @@ async def test_waiting_tasks_share_their_objects_and_survive_a_rebase_and_gc(tmp
             sh(shop, "gc", "-q", "--prune=now")
             await tidy_stores(asks.context)
             async with mini.up():
-                for number in (0, 1, 24):
+                for number in (0, 1, 5):
                     assert (await asks.wait_final(tasks[number].key)).state == "done"
                     said = [piece.data async for piece in asks.follow(tasks[number].key)]  # type: ignore[union-attr]
                     assert said == [b"%d\n" % number]

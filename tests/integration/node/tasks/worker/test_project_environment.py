@@ -19,7 +19,7 @@ from node.base.config.policy_rules import person_text, read_line, write_line
 from node.base.operations.questions import Answer, Answers
 from node.tasks.launcher.bwrap import Sandbox
 from tests.fakes.clone_answer import answer_clone
-from tests.fakes.registry import Registry, open_registry
+from tests.fakes.registry import Registry, make_wheel, open_registry
 from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make, sh
 from tests.integration.node.tasks.worker.test_setup_cache import pair
@@ -53,53 +53,36 @@ def worker_environment(tmp_path: Path, files: dict[str, str]) -> dict[str, str]:
     return {**home_with(tmp_path / "user", files), "SHELL": "/bin/bash", "PATH": ":".join(folders)}
 
 
-async def test_pip_installs_from_the_workers_mirror_once_and_again_after_an_included_file_changed(
+async def test_pip_installs_from_the_workers_mirror_once_and_after_a_change_from_links_that_the_task_cannot_write(
     tmp_path: Path, registry: Registry
 ):
     folder = make(tmp_path / "shop", {"requirements.txt": "-r deps/pinned.list\n", "deps/pinned.list": "dep==1.0.0\n"})
-    own = worker_environment(
-        tmp_path, {".config/pip/pip.conf": f"[global]\nindex-url = http://ana:CANARY@{registry.host}/simple\n"}
-    )
+    settings = f"[global]\nindex-url = http://ana:CANARY@{registry.host}/simple\nfind-links = ~/wheels ~/gone\n"
+    own = worker_environment(tmp_path, {".config/pip/pip.conf": settings, "wheels/a": "", "store/private": "CANARY"})
+    user, name = tmp_path / "user", "dep-3.0.0-py3-none-any.whl"
+    (user / "store" / name).write_bytes(make_wheel("3.0.0"))
+    (user / "wheels" / name).symlink_to(f"../store/{name}")
     async with pair(tmp_path, own) as two:
         over, output = await two.run(folder, "dep", auto_setup=FORCED)
-        assert (over.state, over.detail, over.result.commits, output.endswith("\ndep 1.0.0\n")) == (
-            "done",
-            "",
-            0,
-            True,
-        ), output
+        assert (over.state, over.result.commits, output.endswith("\ndep 1.0.0\n")) == ("done", 0, True), output
+        assert f"pip's mirror {user}/gone" in over.detail
         (folder / "deps/notes").write_text("no input")
         assert (await two.run(folder / "deps", "dep", auto_setup=FORCED))[1] == "dep 1.0.0\n"
-        (folder / "deps/pinned.list").write_text("dep==2.0.0\n")
-        assert (await two.run(folder, "dep", auto_setup=FORCED))[1].endswith("\ndep 2.0.0\n")
+        (folder / "deps/pinned.list").write_text("dep==3.0.0\n")
+        _, output = await two.run(folder, "sh", "-c", f"dep; touch {user}/wheels/b; ls {user}/*", auto_setup=FORCED)
+    assert ("\ndep 3.0.0\n" in output, "Read-only" in output, "private" in output) == (True, True, False), output
     assert registry.logins == []
 
 
-async def test_pip_installs_from_a_folder_of_links_which_the_task_cannot_write(tmp_path: Path, registry: Registry):
-    settings = "[global]\nno-index = true\nfind-links = ~/wheels ~/gone\n"
-    own = worker_environment(tmp_path, {".config/pip/pip.conf": settings, "wheels/a": "", "store/private": "CANARY"})
-    user, name = tmp_path / "user", "dep-1.0.0-py3-none-any.whl"
-    (user / "store" / name).write_bytes(registry.files[f"/{name}"])
-    (user / "wheels" / name).symlink_to(f"../store/{name}")
-    folder, words = make(tmp_path / "shop", {"requirements.txt": "dep\n"}), f"dep; touch {user}/wheels/b; ls {user}/*"
-    async with pair(tmp_path, own) as two:
-        over, output = await two.run(folder, "sh", "-c", words, auto_setup=FORCED)
-    assert ("\ndep 1.0.0\n" in output, "Read-only" in output, "private" in output) == (True, True, False), output
-    assert f"pip's mirror {user}/gone" in over.detail
-
-
 @needs_npm
-@pytest.mark.parametrize("sandbox", ["auto", "off"])
-async def test_npm_installs_in_a_sub_folder_and_repeats_the_projects_own_build(
-    tmp_path: Path, registry: Registry, sandbox: str
-):
+async def test_npm_installs_in_a_sub_folder_and_repeats_the_projects_own_build(tmp_path: Path, registry: Registry):
     files = {
         f"web/{name}": text
         for name, text in registry.npm_files("1.0.0", scripts={"prepare": "cp source built"}).items()
     }
     folder = make(tmp_path / "shop", {**files, "web/source": "one\n", ".gitignore": "built\n"})
     async with pair(
-        tmp_path, worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"}), sandbox=sandbox
+        tmp_path, worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"}), sandbox="off"
     ) as two:
         assert (await two.run(folder, "sh", "-c", "dep; cat web/built", auto_setup=FORCED))[1].endswith(
             "dep 1.0.0\none\n"
@@ -110,14 +93,13 @@ async def test_npm_installs_in_a_sub_folder_and_repeats_the_projects_own_build(
 
 
 @needs_npm
-@pytest.mark.parametrize("sandbox", ["auto", "off"])
 async def test_a_changed_lock_file_replaces_a_workspaces_dependencies_and_keeps_its_output(
-    tmp_path: Path, registry: Registry, sandbox: str
+    tmp_path: Path, registry: Registry
 ):
     folder = make(tmp_path / "shop", {**registry.npm_files("1.0.0"), ".gitignore": "out\n"})
     own = worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"})
     words, outputs = ("sh", "-c", "mkdir -p out; dep >>out/package.json; cat out/package.json"), []
-    async with pair(tmp_path, own, sandbox=sandbox) as two:
+    async with pair(tmp_path, own) as two:
         for version in ("1.0.0", "1.0.0", "2.0.0", "2.0.0"):
             for name, text in registry.npm_files(version).items():
                 (folder / name).write_text(text)

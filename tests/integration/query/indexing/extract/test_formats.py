@@ -1,6 +1,7 @@
 """The time that the readers of formats take for huge hostile files."""
 
 import time
+import timeit
 from contextlib import suppress
 
 import pytest
@@ -44,13 +45,15 @@ FLOODS = {
 
 @pytest.mark.parametrize(("path", "unit"), [(path, unit) for path, units in FLOODS.items() for unit in units])
 def test_floods_take_linear_time(path, unit):
+    def read(text):
+        with suppress(Malformed):
+            spans = extract_untrusted(path, text.encode(), text) or []
+            assert all(span.end - span.start <= SPAN_BYTES_MAX for span in spans)
+
     def cpu_s(size):
         text = unit * (size // len(unit.encode()))
-        began = time.process_time()
-        with suppress(Malformed):
-            assert all(
-                span.end - span.start <= SPAN_BYTES_MAX for span in extract_untrusted(path, text.encode(), text) or []
-            )
-        return time.process_time() - began
+        return timeit.timeit(lambda: read(text), timer=time.thread_time, number=1)  # It pauses the garbage collector.
 
-    assert cpu_s(1 << 20) < 1 + 5 * 32 * cpu_s(1 << 15)
+    read(unit)  # The first call compiles patterns and imports modules.
+    # The constant allows a quadratic cost of one second for a file of 1 MiB, which is eight times as large.
+    assert cpu_s(1 << 17) < 1 / 64 + 5 * 32 * cpu_s(1 << 12)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -25,7 +26,9 @@ def test_a_folder_deeper_than_programs_can_count_is_measured(tmp_path: Path):
         (tmp_path / "above").mkdir()
         top.rename(tmp_path / "above" / "d")
         (tmp_path / "above").rename(top)
+    # Folders take no space on tmpfs. The file lies beyond Python's limit of recursion, but within a path's length.
+    (top / ("d/" * min(1_100, os.pathconf(top, "PC_PATH_MAX") // 2 - 200)) / "file").write_bytes(bytes(5_000))
     try:
-        assert measure(top).size_bytes > 0
+        assert measure(top).size_bytes >= 5_000
     finally:
         subprocess.run(["rm", "-r", str(top)], check=True)

@@ -309,8 +309,9 @@ def test_no_cut_of_an_output_leaves_a_piece_of_a_secret(colour: str):
         f"MIIEvQ{number:02}IBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8c\n" for number in range(48)
     )
     key = f"-----BEGIN RSA {'PRIVATE'} KEY-----\n{body}-----END RSA {'PRIVATE'} KEY-----"
-    for secret, mark in ((TOKEN, "D4e5F6"), (key, "BAQEFAASC")):
-        for shift in range(0, 2_100, 23):
+    # Each step is shorter than its secret, so that each cut falls into that.
+    for secret, mark, step in ((TOKEN, "D4e5F6", 23), (key, "BAQEFAASC", 293)):
+        for shift in range(0, 2_100, step):
             near, far = (f"{colour}passed\n" * 400)[:shift], "passed\n" * 3_000
             for output in (f"{near} {secret}\n{far}", f"{far}{secret} {near}"):
                 [part] = last_parts(_call_with(output), {}, redact, count=9, open_state="done")

@@ -15,7 +15,7 @@ import pytest
 from node.base.home.lock import lock_holder
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.commands import PYTHONPATH, ROOT, Ran
+from tests.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran, call_here
 from tests.process.nodes import until
 
 SMALL = [sys.executable, "-m", "tests.fakes.smallnode"]
@@ -26,8 +26,9 @@ def environ_of(home, **more: str) -> dict[str, str]:
 
 
 def small(home, *words: str, **more: str) -> Ran:
+    program = SMALL if "up" in words else PROGRAM  # Other commands need not load the node.
     done = subprocess.run(
-        [*SMALL, *words],
+        [*program, *words],
         env=environ_of(home, **more),
         stdin=subprocess.DEVNULL,
         capture_output=True,
@@ -84,7 +85,7 @@ def test_the_name_of_the_first_start_stays_and_a_later_one_holds_for_its_start(h
     for words, name in ((("--name", "mini"), "mini"), ((), "mini"), (("--name", "other"), "other"), ((), "mini")):
         assert small(home, "up", "-d", *words).code == 0
         assert call(find_home(str(home), {}), "status")["name"] == name
-        assert small(home, "down").code == 0
+        assert call_here(home, "down").code == 0
     assert (home / "config.toml").read_text() == 'name = "mini"\n'
 
 
@@ -100,7 +101,7 @@ def test_a_node_in_the_foreground_runs_on_where_nobody_reads_it(home, where):
     )
     assert process.stderr is not None
     assert any("the node keeps running" in line for line in process.stderr)
-    assert small(home, "status", "--json").code == 0
+    assert call_here(home, "status", "--json").code == 0
     process.send_signal(signal.SIGTERM)
     _, err = process.communicate(timeout=10)
     assert process.returncode == 0, err
@@ -112,8 +113,8 @@ def test_a_node_in_the_background_comes_up_though_its_command_was_killed(home):
     ) as command:
         until("the node has its home", lambda: lock_holder(find_home(str(home), {})))
         command.kill()
-    until("the node answers", lambda: small(home, "status", "--json").code == 0)
-    assert small(home, "down").code == 0
+    until("the node answers", lambda: call_here(home, "status", "--json").code == 0)
+    assert call_here(home, "down").code == 0
 
 
 def test_down_waits_until_the_home_is_free(home):
@@ -122,7 +123,7 @@ def test_down_waits_until_the_home_is_free(home):
     ran = small(home, "down", "--json")
     assert (ran.code, json.loads(ran.out)) == (0, {"stopped": True, "pid": pid})
     assert lock_holder(find_home(str(home), {})) is None
-    assert small(home, "down").code == 3
+    assert call_here(home, "down").code == 3
 
 
 def test_a_second_start_is_refused_while_the_first_runs_and_names_the_pid(home):
@@ -138,7 +139,7 @@ def test_a_second_start_is_refused_while_the_first_runs_and_names_the_pid(home):
         assert ran.out == ""
     os.kill(pid, signal.SIGKILL)
     assert small(home, "up", "-d").code == 0
-    assert small(home, "down").code == 0
+    assert call_here(home, "down").code == 0
 
 
 def test_as_json_a_start_is_one_document(home):
@@ -159,7 +160,7 @@ def test_the_foreground_says_the_same_and_ends_by_a_signal(home):
         cwd=ROOT,
     )
     assert process.stdout.readline() == "mini  aaaa-bbbb\n"
-    assert small(home, "status", "--json").code == 0
+    assert call_here(home, "status", "--json").code == 0
     process.send_signal(signal.SIGTERM)
     process.communicate(timeout=10)
     assert process.returncode == 0
@@ -201,7 +202,7 @@ def test_bad_settings_stop_before_anything_is_made(home):
         assert ran.code == 2
         assert "config.toml" in ran.err
     assert sorted(os.listdir(home)) == ["config.toml"]
-    assert small(home, "config", "set", "runs", "mine").code == 0, "the hint mends it"
+    assert call_here(home, "config", "set", "runs", "mine").code == 0, "the hint mends it"
     assert small(home, "up", "-d").code == 0
 
 
@@ -219,8 +220,8 @@ def test_node_and_command_talk_however_long_the_path(tmp_path, name):
     """Start, status, down."""
     home = tmp_path / name
     assert small(home, "up", "-d").code == 0
-    assert small(home, "status", "--json").code == 0
-    assert small(home, "down").code == 0
+    assert call_here(home, "status", "--json").code == 0
+    assert call_here(home, "down").code == 0
 
 
 def test_an_agent_is_obeyed_in_its_own_home_and_refused_in_a_person_s(home, tmp_path):
@@ -232,7 +233,7 @@ def test_an_agent_is_obeyed_in_its_own_home_and_refused_in_a_person_s(home, tmp_
     assert ran.code == 5
     assert json.loads(ran.out)["error"]["kind"] == "refused"
     assert small(home, "status", "--json", **agent).code == 0, "reading is free"
-    assert small(home, "down").code == 0
+    assert call_here(home, "down").code == 0
     assert small(home, "up", "-d", "--runs", "mine", **agent).code == 5
     assert small(home, "config", "set", "runs", "mine", **agent).code == 5
     assert small(home, "up", "-d", **agent).code == 0
