@@ -10,6 +10,7 @@ from node.cli.commands.config.command import LIMIT_KEYS
 from node.cli.commands.job.start import offer_last_passed, offer_proposal
 from node.cli.commands.lesson.read_messages import read_messages
 from node.cli.commands.terminal import rename_kill_remove
+from node.cli.compat import claudectl
 from tests.fakes.command_user import Once, User, refusal, session_row, unknown
 
 LIMIT = min(LIMIT_KEYS)
@@ -277,3 +278,18 @@ def test_terminals_that_cannot_be_listed_are_not_taken_for_none(user: User):
     with user.console(replies, types="y\n") as (console, ran):
         rename_kill_remove.confirm_terminals(console, "End them?")
     assert ran.reason == "busy"
+
+
+def test_a_running_node_is_stopped_for_other_options_only_after_a_yes(user: User):
+    with pytest.raises(SystemExit), user.console(types="n\n") as (console, ran):
+        claudectl._serve(["--listen", "127.0.0.1:0"], {}, console)
+    assert not ran.operation
+    with user.console(types="y\n") as (console, ran):
+        claudectl._serve(["--listen", "127.0.0.1:0"], {}, console)
+    assert ran.operation == "down"
+
+
+def test_a_script_must_name_the_task_that_it_applies(user: User):
+    replies = {"tasks": [{"task": "t1", "name": "mini", "kind": "run", "argv": ["make"]}]}
+    assert not user.run("apply", replies).operation
+    assert user.run("apply", replies, types="").args["task"] == "t1"

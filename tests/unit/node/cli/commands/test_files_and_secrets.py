@@ -17,7 +17,10 @@ import pytest
 from node.cli import entry
 from node.cli.commands import diff
 from node.cli.commands.dashboard import command as dashboard
+from node.cli.commands.demo.environment import base_environ
 from node.cli.commands.terminal import put
+from node.cli.compat.brain import model_lines
+from node.cli.compat.row import NewLine
 from node.cli.hidden_input import hidden_input
 from node.cli.shared.node import api_token, daemonize
 from tests.fakes.command_user import Once, Reached, User, refusal
@@ -202,3 +205,23 @@ def test_a_node_of_another_version_gets_no_command_that_it_could_misread(user: U
     with user.console({"status": {"node": {"version": "0.0.1"}}}) as (console, ran):
         entry._dispatch(entry.GlobalOptions(["job", "discard", "j1"]), console)
     assert (ran.reason, ran.operation) == ("version", "")
+
+
+def test_a_recording_of_the_screen_asks_before_it_replaces_a_file(user: User):
+    Path("out.svg").write_text("mine")
+    assert user.run("fleet tui --record out.svg", types="n\n").reason == "declined"
+
+
+def test_the_key_of_one_models_server_is_not_sent_to_another(user: User, monkeypatch):
+    user.home.config_file.write_text('[brain]\nkey_file = "/keys/old"\n')
+    chosen = SimpleNamespace(model="small", url="http://localhost:11434")
+    monkeypatch.setattr("node.cli.commands.init.choose_model.choose_model", lambda _: chosen)
+    with user.console(types="") as (console, _):
+        lines, _ = model_lines(console, answers=False)
+    assert lines[0] == NewLine(["config", "set", "brain.key_file", ""])
+
+
+def test_the_demo_is_not_led_to_the_users_home_or_repository(tmp_path, monkeypatch):
+    monkeypatch.setenv("HIVEMESH_HOME", "/home")
+    monkeypatch.setenv("GIT_DIR", "/repository")
+    assert {"HIVEMESH_HOME", "GIT_DIR"}.isdisjoint(base_environ(tmp_path))

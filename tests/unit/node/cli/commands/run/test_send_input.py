@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from types import SimpleNamespace
 
 import pytest
 
-from node.cli.commands.run import answer_in_place
+from node.cli.commands.run import answer_in_place, follow, remote_tty
 from node.cli.commands.run.send_input import InputSender
 
 
@@ -32,3 +33,31 @@ def test_only_a_whole_prompt_is_asked_and_keys_typed_before_it_do_not_answer_it(
     assert prompts.add(item)
     prompts._show(item)
     assert not typed
+
+
+def test_ctrl_c_reaches_the_sender_of_the_input(monkeypatch):
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    monkeypatch.setattr(InputSender, "start", lambda _: None)
+    early, late = (follow._Input(SimpleNamespace(), wanted=True) for _ in range(2))
+    early.interrupt()
+    for given in (early, late):
+        given.begin("t1")
+    late.interrupt()
+    assert early._sender.interrupted
+    assert late._sender.interrupted
+
+
+def test_keys_for_a_silent_machine_are_not_kept_for_later(monkeypatch):
+    now_ms = 100_000
+    monkeypatch.setattr(remote_tty, "steady_ms", lambda: now_ms)
+    terminal = SimpleNamespace(notice=lambda _: None, size_within=lambda _: (80, 24))
+    keys = remote_tty._Keys(SimpleNamespace(), terminal, "t1", "mini", 0)
+    os.close(keys._woken)
+    os.close(keys._wake)
+    keys._connection = object()
+    keys._hear({"at_ms": 1, "drops": 0})
+    keys._type(b"first", now_ms, 0)
+    now_ms += remote_tty.SILENT_MS + 1
+    keys._type(b"second", now_ms, 0)
+    assert b"first" in keys._unsent
+    assert b"second" not in keys._unsent
