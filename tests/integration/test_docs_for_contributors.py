@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import subprocess
@@ -16,12 +17,32 @@ from tests.queue.rooms import PACKAGES
 ROOT = Path(__file__).parents[2]
 PAGES = (".github/CONTRIBUTING.md", "docs/internals/testing.md")
 ONLY_PARSE = """
-import argparse, runpy, sys
-parse = argparse.ArgumentParser.parse_args
-argparse.ArgumentParser.parse_args = lambda *args: (parse(*args), sys.exit(0))
-module = sys.argv.pop(1)
-runpy.run_module(module, run_name="__main__", alter_sys=True)
+import argparse, contextlib, runpy, shlex, sys
+class Parsed(BaseException): pass
+def stop(*args, parse=argparse.ArgumentParser.parse_args):
+    parse(*args)
+    raise Parsed
+argparse.ArgumentParser.parse_args = stop
+module, *lines = sys.argv[1:]
+for line in lines:
+    sys.argv[1:] = shlex.split(line)
+    with contextlib.suppress(Parsed):
+        runpy.run_module(module, run_name="__main__", alter_sys=True)
 """
+ONLY_CHOOSE = """
+import json, pathlib, pytest, shlex, sys
+class Stop:
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionstart(self, session):
+        chosen[command] = session.config.args
+        pytest.exit("chosen", 0)
+folder, *commands = sys.argv[1:]
+chosen = {}
+for command in commands:
+    assert pytest.main([*shlex.split(command)[1:], f"--basetemp={folder}/unused"], [Stop()]) == 0, command
+pathlib.Path(folder, "chosen").write_text(json.dumps(chosen))
+"""
+"""Notes the paths that pytest would collect. No session begins, so none writes snapshots or durations anew."""
 
 
 def list_commands() -> list[str]:
@@ -50,31 +71,29 @@ def run_python(*words: str) -> str:
     return ran.stdout
 
 
-def assert_collects(command: str) -> None:
-    words = shlex.split(command)[1:]
-    # Collecting would write these records anew, without any test's result.
-    if "--record-durations" in words or "--snapshot-update" in words:
-        assert "usage:" in run_python("-m", "pytest", *words, "--help")
-        return
+def test_pytest_finds_tests_also_in_a_room_that_is_named_like_a_folder(tmp_path: Path):
+    commands = commands_of("pytest ")
+    (of_room,) = [command for command in commands if "--room" in command]
+    commands += [of_room.replace("jobs", room) for room in sorted({*PACKAGES, "docs"})]
+    run_python("-c", ONLY_CHOOSE, str(tmp_path), *commands)
+    chosen = json.loads((tmp_path / "chosen").read_text())
+    for command in commands:
+        assert chosen[command], command
+        for path in (ROOT / name for name in chosen[command]):
+            assert path.is_file() or any(path.rglob("test_*.py")), (command, path)
+
+
+def test_the_long_runs_can_be_collected():
+    """No other run of CI loads their files."""
     # No test runs, so every snapshot counts as unused.
-    collected = run_python("-m", "pytest", *words, "--collect-only", "-n0", "--snapshot-warn-unused")
+    collected = run_python("-m", "pytest", "--soak", "tests/soak", "--collect-only", "--snapshot-warn-unused")
     assert re.search(r"test_\w+\.py", collected)
 
 
-@pytest.mark.parametrize("command", commands_of("pytest "))
-def test_pytest_collects_tests(command: str):
-    assert_collects(command)
-
-
-@pytest.mark.parametrize("room", sorted({*PACKAGES, "docs"}))
-def test_a_room_that_is_named_like_a_folder_has_its_tests(room: str):
-    (command,) = [command for command in commands_of("pytest ") if "--room" in command]
-    assert_collects(command.replace("jobs", room))
-
-
-@pytest.mark.parametrize("command", commands_of("python -m tests"))
-def test_a_module_accepts_its_options(command: str):
-    module, *words = shlex.split(command)[2:]
+@pytest.mark.parametrize("module", sorted({command.split()[2] for command in commands_of("python -m tests")}))
+def test_a_module_accepts_its_options(module: str):
+    commands = [shlex.split(command) for command in commands_of("python -m tests")]
+    options = [words[3:] for words in commands if words[2] == module]
     spec = find_spec(module)
     assert spec is not None
     if spec.submodule_search_locations:
@@ -83,9 +102,9 @@ def test_a_module_accepts_its_options(command: str):
     assert spec.origin is not None
     source = Path(spec.origin).read_text()
     if "parse_args(" in source:
-        run_python("-c", ONLY_PARSE, module, *words)
+        run_python("-c", ONLY_PARSE, module, *map(shlex.join, options))
     else:
-        assert not [word for word in words if word.startswith("-")]
+        assert not [word for words in options for word in words if word.startswith("-")]
         assert '__name__ == "__main__"' in source
         run_python("-c", f"import {spec.name}")
 

@@ -18,7 +18,6 @@ from node.base.git import edits, mirror, unpack
 from node.base.git.bare import list_loose
 from node.base.messages.tasks import TASK_MESSAGES
 from node.base.messages.transfer import EDITS_MAX, PackChunk
-from node.base.pieces import LARGE_FILE_BYTES
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.requester import send_pack
 from node.tasks.requester.request import RunRequest
@@ -112,8 +111,13 @@ async def test_a_missing_or_damaged_mirror_is_not_needed(tmp_path: Path):
             assert two.packs()
 
 
+@pytest.fixture
+def lower_threshold(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(edits, "LARGE_FILE_BYTES", 100_000)
+
+
 def with_large_files(tmp_path: Path, count: int = 1) -> tuple[Path, bytes]:
-    folder, content = make(tmp_path / "shop", {"a": "1\n"}), random.Random(1).randbytes(LARGE_FILE_BYTES + 1000)
+    folder, content = make(tmp_path / "shop", {"a": "1\n"}), random.Random(1).randbytes(edits.LARGE_FILE_BYTES + 1000)
     for number in range(count):
         (folder / f"large{number}").write_bytes(content)
     sh(folder, "add", "-A")
@@ -142,10 +146,13 @@ async def test_an_edit_of_a_large_file_comes_without_a_copy_of_its_base(tmp_path
         assert len(await run_edited(two, folder, bytes(scattered))) == 2, "git's own delta is smaller"
 
 
+@pytest.mark.usefixtures("lower_threshold")
 @pytest.mark.parametrize("harm", ["lost base", "damaged", "other count", "too large"])
 async def test_after_an_edit_that_cannot_be_used_all_is_sent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, harm: str
 ):
+    if harm == "too large":  # The limit has a margin of 1 MiB.
+        monkeypatch.setattr(edits, "LARGE_FILE_BYTES", 3 << 20)
     folder, content = with_large_files(tmp_path)
     pack_edit = edits.pack_edit
     async with pair(tmp_path) as two:
@@ -162,6 +169,7 @@ async def test_after_an_edit_that_cannot_be_used_all_is_sent(
         assert set(await run_edited(two, folder, content + b"2")) <= {base}
 
 
+@pytest.mark.usefixtures("lower_threshold")
 @pytest.mark.parametrize("sent_max", [EDITS_MAX, EDITS_MAX + 1])
 async def test_the_edits_of_one_tree_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sent_max: int):
     folder, content = with_large_files(tmp_path, EDITS_MAX + 1)
@@ -178,6 +186,7 @@ async def test_the_edits_of_one_tree_are_bounded(tmp_path: Path, monkeypatch: py
             assert len(two.packs()) == 1
 
 
+@pytest.mark.usefixtures("lower_threshold")
 async def test_old_edits_go_when_the_packs_are_combined(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     folder, content = with_large_files(tmp_path)
     async with pair(tmp_path) as two:

@@ -56,6 +56,12 @@ class Machine:
         assert "Traceback" not in done.stderr
         return json.loads(done.stdout)
 
+    def ask_here(self, *words: str) -> Any:
+        """Run a command that starts no node, without the cost of an interpreter."""
+        ran = call_here("", "--json", *words, environ=self.environ)
+        assert ran.code == 0, ran
+        return json.loads(ran.out)
+
     def terminal(self, *words: str) -> Terminal:
         return Terminal([*PROGRAM, *words], self.environ)
 
@@ -72,7 +78,7 @@ def machine(tmp_path: Path) -> Iterator[Callable[..., Machine]]:
     for one in made:
         one.environ.pop("CLAUDECODE", None)
         if lock_holder(one.home) is not None:
-            one.ask("down")
+            one.ask_here("down")
         one.managers.close()
 
 
@@ -84,12 +90,12 @@ def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
     found = here.ask("self", "service", "install")
     assert found["pid"] == here.managers.pid() == lock_holder(here.home) != before
     assert (found["installed"], found["enabled"], found["linger"], found["missing"]) == (True, True, True, [])
-    assert here.ask("status")["node"]["fingerprint"] == by_hand["fingerprint"]
+    assert here.ask_here("status")["node"]["fingerprint"] == by_hand["fingerprint"]
     here.managers.calls()
     assert here.ask("self", "service", "install") == found, "a second time changes nothing"
     assert {call.split()[2] for call in here.managers.calls()} == {"daemon-reload", "enable"}
 
-    assert here.ask("down")["pid"] == found["pid"]
+    assert here.ask_here("down")["pid"] == found["pid"]
     assert here.ask("up", "-d")["fingerprint"] == by_hand["fingerprint"]
     assert lock_holder(here.home) == here.managers.pid() != 0, "`up -d` starts the service"
 
@@ -99,22 +105,23 @@ def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
     assert lock_holder(here.home), "the node goes on"
 
 
-def test_the_password_of_a_proxy_is_kept_where_only_the_user_reads_it(machine):
-    here = machine()
-    here.environ |= {"HTTPS_PROXY": "http://ana:sesame@127.0.0.1:1", "SSL_CERT_FILE": "/etc/own-ca.pem"}
-    here.ask("self", "service", "install")
-    (file,) = [path for path in here.user.rglob("*") if path.is_file() and b"sesame" in path.read_bytes()]
+def test_the_password_of_a_proxy_is_kept_where_only_the_user_reads_it(tmp_path, quick):
+    managers, user = ServiceManagers(tmp_path / "managers"), tmp_path / "user"
+    environ = {"HOME": str(user), "PATH": managers.path, "XDG_CONFIG_HOME": ""}
+    environ |= {"HTTPS_PROXY": "http://ana:sesame@127.0.0.1:1", "SSL_CERT_FILE": "/etc/own-ca.pem"}
+    assert call_here(user / "h", "self", "service", "install", environ=environ).code == 0
+    (file,) = [path for path in user.rglob("*") if path.is_file() and b"sesame" in path.read_bytes()]
     assert (file.name, file.stat().st_mode & 0o777) == ("proxy.env", 0o600)
-    assert "SSL_CERT_FILE=/etc/own-ca.pem" in (here.user / UNIT).read_text()
-    here.ask("down")
-    here.ask("self", "service", "remove")
+    (unit,) = (user / ".config/systemd/user").iterdir()
+    assert "SSL_CERT_FILE=/etc/own-ca.pem" in unit.read_text()
+    assert call_here(user / "h", "self", "service", "remove", environ=environ).code == 0
     assert not file.exists()
 
 
-def test_a_service_that_cannot_start_the_node_says_why_at_up(machine):
+def test_a_service_that_cannot_start_the_node_says_why_at_up(machine, quick):
     here = machine()
     (here.user / ".config/hivemesh/config.toml").write_text('discovery = false\nlisten = "192.0.2.1:1"\n')
-    assert here.ask("self", "service", "install")["pid"] is None
+    assert here.ask_here("self", "service", "install")["installed"]
     assert here.ask("up", "-d", code=1)["error"]["message"]
     assert lock_holder(here.home) is None
 
@@ -129,8 +136,8 @@ def test_up_on_a_terminal_offers_it_once(machine):
         assert screen.end() == 0
     assert lock_holder(here.home) == here.managers.pid() != 0
     assert "loginctl enable-linger" in here.managers.calls()
-    here.ask("self", "service", "remove")
-    here.ask("down")
+    here.ask_here("down")
+    here.ask_here("self", "service", "remove")
     with here.terminal("up", "-d") as screen:
         assert screen.end() == 0
         assert "?" not in screen.text
@@ -142,7 +149,7 @@ def test_a_no_is_kept_and_a_foreground_node_asks_too(machine):
         screen.until("[Y/n] ")
         screen.say("n\n")
         screen.until("reachable at")
-        here.ask("down")
+        here.ask_here("down")
         assert screen.end() == 0
     assert not (here.user / UNIT).exists()
 

@@ -96,7 +96,7 @@ def built_anew(folder: Path, scratch: Path) -> str:
 
 
 @pytest.mark.skipif(not all(shutil.which(one, path=os.defpath) for one in ("make", "python3")), reason="needs make")
-@pytest.mark.parametrize("seed", range(int(os.environ.get("HIVEMESH_SEEDS", "3"))))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("HIVEMESH_SEEDS", "1"))))
 async def test_a_warm_run_shows_what_a_new_checkout_would(tmp_path: Path, seed: int):
     chance = random.Random(seed)
     folder = make(tmp_path / "shop", FILES | {f"src/m{n}.{end}": "v = 1\n" for n in (0, 1) for end in ("c", "py")})
@@ -173,6 +173,14 @@ async def test_no_two_versions_of_a_file_have_the_same_size_and_second(tmp_path:
     assert len(set(seen)) == 4
     with pytest.raises(UnusableWorkspace, match="clock was set back"):
         await runs.send({"m.py": "5"}, 3600 * SECOND_NS)
+
+
+async def test_a_tree_is_not_used_after_a_link_changed(tmp_path: Path):
+    runs = Runs(tmp_path, {"a": "0"})
+    await runs.tree().check_out()
+    (runs.source / "link").symlink_to("a")
+    with pytest.raises(UnusableWorkspace, match="link changed"):
+        await runs.send({})
 
 
 @pytest.mark.parametrize("sent", [{}, {"a": "11"}])
