@@ -33,6 +33,11 @@ def _crash_at(place: str, moment: str, number: int) -> None:
         return found
 
     setattr(holder, last, act)
+    if not path and real.__module__ == module:
+        # In a forked process, other modules have imported the function already.
+        for other in list(sys.modules.values()):
+            if getattr(other, "__dict__", {}).get(last) is real:
+                setattr(other, last, act)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,11 @@ START_S, END_S = 120.0, 60.0
 NEAR_S = 60.0
 """Deadlines for what takes a moment: they are reached only where something is wrong, however busy the machine is."""
 
+FORKED_SCRIPTS = {
+    str(Path(__file__).with_name(f"{name}.py")) for name in ("crashing", "job_faults", "move_faults", "points")
+}
+"""Scripts for ``through`` that need no new interpreter, since they also work after the node's modules are loaded."""
+
 Process = subprocess.Popen[bytes] | preloaded.Forked
 RELEASED_FAULT = re.compile(
     r"Traceback((?!Traceback).)*?/packages/node/claims/exclusive/runner\.py((?!Traceback).)*?Nursery is closed",
@@ -181,12 +186,15 @@ class Node:
         )
         if crash is not None:
             through = (str(Path(__file__).with_name("crashing.py")), *map(str, crash))
-        if through:
-            words[1:3] = through
+        is_forked = self._can_fork(words) and (not through or through[0] in FORKED_SCRIPTS)
         with (self.network.folder / f"{self.name}.stderr").open("ab") as said:
-            if self._can_fork(words):
-                self.process = preloaded.Forked(words[3:], self.environ, self.user, said, self.namespace)
+            if is_forked:
+                self.process = preloaded.Forked(
+                    [*through[1:], *words[3:]], self.environ, self.user, said, self.namespace, *through[:1]
+                )
             else:
+                if through:
+                    words[1:3] = through
                 self.process = subprocess.Popen(
                     [*self._enter(), *words],
                     env=self.environ,

@@ -59,7 +59,8 @@ def start_variables(environ: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
 class Forked:
     """A forked ``hivemesh``, with the part of ``subprocess.Popen`` that tests use.
 
-    With a file as ``stderr`` it has no input; without, all three streams are pipes.
+    With a file as ``stderr`` it has no input; without, all three streams are pipes. A ``script`` runs in place of
+    ``hivemesh``, and finds the node's modules loaded.
     """
 
     def __init__(
@@ -69,6 +70,7 @@ class Forked:
         cwd: os.PathLike[str],
         stderr: BinaryIO | None = None,
         namespace: str = "",
+        script: str = "",
     ) -> None:
         self.args, self.returncode = words, None
         self.stdin = self.stderr = None
@@ -82,7 +84,7 @@ class Forked:
             source, errors = os.open(os.devnull, os.O_RDONLY), os.dup(stderr.fileno())
         self._received = {stream: bytearray() for stream in (self.stdout, self.stderr) if stream}
         descriptors = [theirs.detach(), source, output, errors]
-        request = json.dumps([list(words), dict(environ), os.path.abspath(cwd), namespace]).encode()
+        request = json.dumps([list(words), dict(environ), os.path.abspath(cwd), namespace, script]).encode()
         socket.send_fds(_server(start_variables(environ)), [request], descriptors)
         for descriptor in descriptors:
             os.close(descriptor)
@@ -154,7 +156,7 @@ def _server(variables: tuple[tuple[str, str], ...]) -> socket.socket:
     return ours
 
 
-def _fork_on_request() -> tuple[list[str], dict[str, str], str, str]:
+def _fork_on_request() -> tuple[list[str], dict[str, str], str, str, str]:
     """Serve until the tests end; returns in each new process. A process in between reports its pid and its
     exit code.
     """
@@ -193,9 +195,25 @@ def _preload() -> None:
 
     for module in sorted({module for module in COMMANDS.values() if not module.startswith(NOT_PRELOADED)}):
         importlib.import_module(f".{module.partition(':')[0]}", "node.cli.commands")
-    importlib.import_module("node.app")
+    _prepare_nodes()
     gc.freeze()
     gc.enable()
+
+
+def _prepare_nodes() -> None:
+    """Do once what is the same in each node: load the features that open late, and fill the caches of its start."""
+    from pkgutil import resolve_name
+
+    from node.app import FEATURES
+    from node.tasks.agent.task_gate import collect_hook_modules
+    from node.tasks.launcher.system_links import linked_binds
+
+    for feature in FEATURES:
+        for one in (feature, *feature.needs):
+            if isinstance(one.open, str):
+                resolve_name(one.open)
+    collect_hook_modules()
+    linked_binds()
 
 
 def _enter(namespace: str) -> None:
@@ -230,7 +248,7 @@ def _main() -> NoReturn:
     _preload()
     from node.cli.entry import main
 
-    words, environ, cwd, namespace = _fork_on_request()
+    words, environ, cwd, namespace, script = _fork_on_request()
     if namespace:
         _enter(namespace)
     sys.argv, sys.orig_argv = ["hivemesh", *words], [sys.executable, "-m", "node.cli.entry", *words]
@@ -240,7 +258,17 @@ def _main() -> NoReturn:
     os.environ.update(environ)
     time.tzset()
     os.chdir(cwd)
-    _exit(main())
+    _exit(_run_script(script) if script else main())
+
+
+def _run_script(script: str) -> int:
+    import runpy
+
+    try:
+        runpy.run_path(script, run_name="__main__")
+    except SystemExit as leaving:
+        return leaving.code or 0
+    return 0
 
 
 def _reopened(stream: io.TextIOWrapper) -> io.TextIOWrapper:

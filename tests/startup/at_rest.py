@@ -5,7 +5,7 @@ what they have begun, and replies with its records and with what is still busy.
 """
 
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio._core import wait_all_tasks_blocked  # trio.testing would load pytest into each node.
 
 from mesh.records.kinds import KINDS, SESSION, Role
 from node.sessions.feature import WATCHER
