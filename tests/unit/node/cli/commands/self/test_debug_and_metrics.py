@@ -1,0 +1,23 @@
+"""Where reports about the node may go."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import OurFault
+from tests.fakes.dialogue import Dialogue
+from tests.fakes.dialogue import cli as cli
+
+
+def test_a_debug_bundle_replaces_no_file(cli: Dialogue, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gc.disable", lambda: None)
+    monkeypatch.setattr("node.machines.debug.collect.collect", lambda *_: {})
+    (file := tmp_path / "notes").write_text("mine")
+    assert (cli.run("self", "debug", file).code, file.read_text()) == (5, "mine")
+
+
+def test_metrics_without_a_token_are_not_served_to_the_network(cli: Dialogue) -> None:
+    cli.replies["metrics"] = OurFault("the node ends the command before any port is opened")
+    assert "only on the loopback" in cli.run("self", "metrics", "--serve", "0.0.0.0:9464").err

@@ -1,0 +1,143 @@
+"""What has ended since a backup stays ended, and a restore that would do harm is refused."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from mesh.base.clock import read_clock
+from mesh.base.errors import Damaged, Refused
+from mesh.base.names import base32
+from mesh.join.invite_issuer import InviteIssuer
+from mesh.records.kinds import Role
+from mesh.replica import store
+from node.base.config.decided import open_decided
+from node.base.home.paths import Home
+from node.base.storage.restore_mark import RestoreMarkFile
+from node.machines.backup import create, merge
+from node.machines.backup import restore as restoring
+from node.machines.backup.copies import GENESIS_FACT, open_mesh
+from node.machines.backup.recovery import RestoreRecovery
+from node.machines.backup.rights import rights_of
+from node.machines.doctor.accept_loss import accept_loss
+from query.access.grant_store import Register
+from tests.fakes.bare_node import Fleet, call
+from tests.fakes.bare_node import fleet as fleet
+from tests.fakes.desk import refused
+from tests.fakes.grants import grant, outcome
+from tests.unit.node.machines.backup.homes import back_up, empty, founded, restore
+
+
+@pytest.fixture(scope="module")
+def first(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Make a folder with a home, and with its backup that has a link and an open invite."""
+    folder = tmp_path_factory.mktemp("first")
+    home = founded(empty(folder / "home"))
+    with closing(Register(home.grants_db)) as register:
+        grant(register, read_clock())
+    with open_mesh(folder / "home") as (identity, replica, keys):
+        issuer = InviteIssuer(keys.database, identity, replica, read_clock, os.urandom, keys, lambda: False)
+        trio.run(partial(issuer.mint, for_person=None, roles=Role.MEMBER, uses=1, ttl_s=3600, addresses=[]))
+    back_up(home, folder / "backup")
+    return folder
+
+
+@pytest.fixture
+def home(first: Path, tmp_path: Path) -> Home:
+    return empty(shutil.copytree(first / "home", tmp_path / "home"))
+
+
+def test_no_invite_and_no_revoked_link_comes_back(first: Path, home: Home) -> None:
+    with closing(Register(home.grants_db)) as register:
+        register.revoke(base32(register.list()[0].grant), read_clock())
+    restore(home, first / "backup")
+    with closing(Register(home.grants_db)) as register, open_mesh(Path(home.data_dir)) as (_, _, keys):
+        assert not register.active(read_clock())
+        assert not any(invite.uses_left for invite in store.invites(keys.database.reader))
+
+
+def test_a_machine_that_was_removed_since_stays_removed(fleet: Fleet, tmp_path: Path) -> None:
+    stolen = fleet.machine("stolen")
+    for name in ("new", "now"):
+        (tmp_path / name).mkdir()
+        with merge.opened(tmp_path / name, "mesh.db") as database:
+            database.write_now(store.put_records, fleet.records, read_clock().wall_ms)
+            database.write_now(store.put_fact, GENESIS_FACT, fleet.genesis)
+            database.write_now(store.put_fact, "node key", fleet.founder.key.public)
+        fleet.expel(fleet.founder.key, stolen.node)
+    merge.merge_mesh(tmp_path / "new", tmp_path / "now", read_clock(), same=True)
+    with merge.opened(tmp_path / "new", "mesh.db") as database:
+        assert stolen.node in database.read(merge.standing_of).members.expelled_lineages
+
+
+def test_no_restore_while_a_task_or_the_original_machine_runs(
+    first: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def find_original(folder: Path) -> str:
+        return "its old address"
+
+    new = empty(tmp_path / "new")
+    monkeypatch.setattr(restoring, "find_original", find_original)
+    with refused("original_runs"):
+        restore(new, first / "backup")
+    (new.tasks_dir / ("a" * 16)).mkdir(parents=True)
+    monkeypatch.setattr("node.machines.upkeep.purge.has_executor", lambda _: True)
+    with refused("busy"):
+        restore(new, first / "backup")
+    assert not new.mesh_db.exists()
+
+
+@pytest.mark.parametrize("fault", ["another key", "a move", "a write"])
+def test_a_backup_that_could_not_be_restored_does_not_replace_the_last_one(
+    home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    (file := tmp_path / "backup").write_text("the last one")
+    if fault == "another key":
+        (home.identity_dir / "node.key").write_bytes(bytes(32))
+    elif fault == "a move":
+        Path(home.data_dir, "moved").mkdir()
+    else:
+        monkeypatch.setattr(create, "sync_to_disk", lambda handle: os.ftruncate(handle, 100))
+    with pytest.raises((Damaged, Refused)):
+        back_up(home, file)
+    assert file.read_text() == "the last one"
+
+
+def test_a_damaged_key_takes_a_machine_out_of_its_fleet_only_after_a_yes(home: Home) -> None:
+    (home.identity_dir / "node.key").write_bytes(b"cut")
+    with refused("needs_yes"):
+        accept_loss(home, lambda _: False)
+    assert (home.identity_dir / "root.key").exists()
+    assert (accept_loss(home, lambda _: True)[1]["identity/node.key"] / "root.key").exists()
+
+
+async def test_a_machine_that_the_backup_trusts_is_among_the_rights_shown(tmp_path: Path) -> None:
+    (tmp_path / "gate").mkdir()
+    await open_decided(str(tmp_path / "gate")).change(lambda old: replace(old, trusted={"a" * 26: ["terminals"]}))
+    assert [right.text for right in rights_of(tmp_path, restored=True)] == ["in the machine aaaaaaaa: terminals"]
+
+
+async def test_links_are_refused_once_newer_own_records_come_back_until_the_revocations_are_applied(
+    tmp_path: Path,
+) -> None:
+    with closing(Register(tmp_path / "grants.db")) as register:
+        now = read_clock()
+        (_, kept), (row, ended) = (grant(register, now) for _ in range(2))
+
+        async def apply() -> None:
+            register.revoke(base32(row.grant), now)
+
+        keeper = RestoreMarkFile(tmp_path / "mark", "a" * 26, [])
+        recovery = RestoreRecovery(keeper, SimpleNamespace(own_came_back=True), register, {}, lambda: 0, apply)
+        await recovery._check()
+        assert await outcome(register, kept, now) == "held"
+        await recovery.accept(call())
+        assert [await outcome(register, token, now) for token in (kept, ended)] == ["ok", "revoked"]

@@ -1,0 +1,28 @@
+"""Copying the work of a machine that is gone."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from mesh.base.errors import Usage
+from node.machines.membership.unclaimed import UnclaimedWork
+from node.tasks.state.task import WORKED
+from tests.fakes.bare_node import call
+from tests.fakes.desk import open_desk
+from tests.fakes.trees import write
+
+
+async def test_output_is_copied_into_a_new_folder_only_and_without_links(tmp_path: Path) -> None:
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add(side=WORKED, requester=desk.mini)
+        write(tmp_path, {"secret": "key", "mine/out.txt": "mine"})
+        write(desk.folder(task) / "tree", {"out.txt": "output"})
+        (desk.folder(task) / "tree/link").symlink_to(tmp_path / "secret")
+        work = UnclaimedWork(SimpleNamespace(get=lambda _: desk.tasks), None)
+        with pytest.raises(Usage, match="exists"):
+            await work.copy(call(task=task.text_id, folder=str(tmp_path / "mine")))
+        await work.copy(call(task=task.text_id, folder=str(tmp_path / "new")))
+    assert {path.name: path.read_text() for path in (tmp_path / "new").iterdir()} == {"out.txt": "output"}

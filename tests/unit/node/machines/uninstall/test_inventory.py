@@ -1,0 +1,79 @@
+"""What ``self uninstall`` saves, and what it leaves alone."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from node.base.home.paths import Home, find_home
+from node.machines.uninstall import inventory, remove
+from node.machines.uninstall.inventory import take_inventory
+from node.machines.uninstall.repositories import REFS, find_traces
+from node.machines.uninstall.save import SavedFolder
+from node.machines.upkeep.purge import only_copies, purge_home
+from tests.fakes.desk import refused
+from tests.fakes.trees import git, make_repository, write
+
+TASK, OTHER = "a" * 26, "b" * 26
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Home:
+    write(tmp_path / "home", {"identity/node.key": ""})
+    return find_home(str(tmp_path / "home"), {})
+
+
+def test_unapplied_results_uncommitted_work_and_the_root_key_are_saved(
+    home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shop, tree = make_repository(tmp_path / "shop", {"a": "one\n"}), tmp_path / "terminal"
+    result = git(shop, "commit-tree", "HEAD^{tree}", "-p", "HEAD", "-m", "result")
+    for task in (TASK, OTHER):
+        git(shop, "update-ref", f"{REFS}{task}", result)
+    git(shop, "worktree", "add", "-q", "--detach", str(tree))
+    write(tree, {"notes": "uncommitted"})
+    Path(home.data_dir, "checkouts").mkdir()
+    Path(home.data_dir, "checkouts", f"tree-{'0' * 32}").symlink_to(tree)
+    (home.identity_dir / "root.key").write_bytes(bytes(32))
+    (home.identity_dir / "root.key").chmod(0o600)
+    monkeypatch.setattr(inventory, "_origins", lambda *_: {TASK: str(shop)})
+    monkeypatch.setattr(inventory, "_fleet", lambda _: {"id": "mini"})
+    found, saved = take_inventory(home, tmp_path, None), SavedFolder(tmp_path)
+    saved.save(found.work)
+    [bundle] = saved.path.glob("*.bundle")
+    assert f"{result} {REFS}{TASK}".encode() in bundle.read_bytes()
+    assert [path.read_text() for path in saved.path.rglob("notes")] == ["uncommitted"]
+    assert len((saved.path / "root-key.txt").read_text().split()) == 24
+    assert [list(traces.refs) for traces in found.repositories] == [[f"{REFS}{TASK}"]], "the other is another home's"
+
+
+def test_a_work_tree_with_a_lock_or_submodules_is_not_removed(tmp_path: Path) -> None:
+    shop, tree = make_repository(tmp_path / "shop", {"a": "one\n"}), tmp_path / "terminal"
+    git(shop, "worktree", "add", "-q", "--detach", str(tree))
+    assert find_traces(shop / ".git", [tree], bool, with_settings=False).work_trees == [tree]
+    (shop / ".git/worktrees/terminal/modules").mkdir()
+    assert find_traces(shop / ".git", [tree], bool, with_settings=False) is None
+
+
+def test_only_the_hooks_and_servers_of_this_home_are_ended(home: Home) -> None:
+    hook = ["python", "-I", "-S", "/site/node/hooks/start.py"]
+    commands = [[*hook, home.data_dir], [*hook, "/another/home"], ["python", "-m", "app", "serve"]]
+    table: Any = SimpleNamespace(command=lambda pid: (commands[pid], ""), open_files=lambda _: set())
+    assert [remove._serves(home, table, pid) for pid in range(3)] == [True, False, False]
+
+
+def test_the_tree_of_a_task_and_the_output_in_a_workspace_are_only_copies(home: Home) -> None:
+    write(home.tasks_dir, {f"{TASK[:16]}/tree/new": "work"})
+    write(home.repos_dir, {f"{OTHER}/shop.ws/tree/out/model.bin": "output"})
+    assert [copy.name for copy in only_copies(home)] == [f"task-{TASK[:16]}", "output-shop"]
+
+
+def test_no_home_is_purged_while_a_task_runs(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(home.tasks_dir, {f"{TASK[:16]}/tree/new": "work"})
+    monkeypatch.setattr("node.machines.upkeep.purge.has_executor", lambda _: True)
+    with refused("busy"):
+        purge_home(home)
+    assert (home.tasks_dir / TASK[:16] / "tree/new").exists()

@@ -1,0 +1,76 @@
+"""A version is installed only after its trial, which can be taken back."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from mesh.base.db import Database
+from mesh.base.errors import OurFault
+from mesh.base.readonly_db import read_once
+from node.base.home.lock import make_home
+from node.base.home.paths import find_home
+from node.base.journal.store import SCHEMA
+from node.base.operations.call import Call
+from node.machines.update import dependencies, feature, trial
+from node.machines.update.installation import Installation
+from tests.fakes.desk import refused
+from tests.fakes.trees import write
+
+
+@pytest.mark.parametrize("failure", ["", "it crashed"])
+def test_a_failed_trial_leaves_the_old_version_with_databases_that_it_can_open(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failure: str
+) -> None:
+    make_home(home := find_home(str(tmp_path / "home"), {}))
+    Database(home.journal_db, SCHEMA, durable=False).close()
+    installation = Installation(tmp_path / "site/hivemesh")
+    write(installation.root, {"packages/code": "old"})
+    write(installation.staged, {"packages/code": "new"})
+    trial.write_plan(installation, home, "offer", "build")
+
+    def migrate(*_: object) -> str:
+        with closing(Database(home.journal_db, SCHEMA, durable=False)) as database:
+            database.write_now(lambda connection: connection.execute("PRAGMA user_version=999"))
+        return failure
+
+    monkeypatch.setattr(trial.signal, "signal", lambda *_: None)
+    monkeypatch.setattr(trial, "Installation", lambda: installation)
+    monkeypatch.setattr(trial, "_try", migrate)
+    for name in ("become_node", "note_restart", "_kill_leftovers"):
+        monkeypatch.setattr(trial, name, lambda *_: None)
+    with open(os.devnull) as lock:
+        trial.main(lock.fileno(), ["up"])
+    schema = read_once(home.journal_db, lambda connection: connection.execute("PRAGMA user_version").get)
+    assert ((installation.root / "packages/code").read_text(), schema) == (
+        ("old", len(SCHEMA)) if failure else ("new", 999)
+    )
+    assert not installation.plan_file.exists()
+
+
+async def test_a_version_on_trial_only_answers_status_and_starts_no_task(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def answer(call: Call) -> str:
+        return "done"
+
+    brakes = SimpleNamespace(at_start=[], at_offer=[])
+    tasks = SimpleNamespace(context=SimpleNamespace(brakes=brakes))
+    node: Any = SimpleNamespace(handlers={"status": answer, "run": answer}, get=lambda _: tasks)
+    monkeypatch.setattr(feature, "IS_TRIAL", True)
+    feature._prepare(node, SimpleNamespace(start_soon=lambda _: None))
+    assert await node.handlers["status"](Call("status", {})) == "done"
+    with refused("busy"):
+        await node.handlers["run"](Call("run", {}))
+    assert [bool(brake(None)) for brake in (*brakes.at_start, *brakes.at_offer)] == [True, True]
+
+
+async def test_no_dependency_brings_a_hivemesh_from_an_index(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    script = f'case "$*" in *--dry-run*) echo " + hivemesh==1.0" >&2;; *) touch {tmp_path}/installed;; esac'
+    monkeypatch.setattr(dependencies, "_find_installer", lambda _: ["sh", "-c", script, "uv"])
+    with pytest.raises(OurFault, match="asks for hivemesh"):
+        await dependencies.fetch_missing(["helper"], tmp_path / "fetched", "uv")
+    assert not (tmp_path / "installed").exists()
