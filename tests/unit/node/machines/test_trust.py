@@ -11,6 +11,7 @@ from mesh.base.codec import encode
 from mesh.records.kinds import INTRODUCTION
 from node.machines.introductions import Introductions
 from node.machines.invite_answers import InviteAnswer, InviteAnswers
+from node.machines.joint_introductions import JointIntroductions
 from node.machines.managed import Managed, ManagedNote, open_note
 from node.machines.membership.scripted_joins import ScriptedJoins
 from node.machines.trust import TrustHandlers
@@ -165,3 +166,17 @@ async def test_managed_is_tied_to_the_first_fleet(fleet: Fleet) -> None:
     node = fleet.open(me, "managed = true\n")
     await Managed(node, open_note(node)).review()
     assert open_note(node).state == ManagedNote(me.node.hex())
+
+
+async def test_a_limited_no_for_several_machines_reaches_each_as_a_limited_one(fleet: Fleet) -> None:
+    async def answer(item: Any, **terms: bool) -> Any:
+        answers.append(terms)
+        return SimpleNamespace(note="")
+
+    answers: list[dict[str, bool]] = []
+    mini, node = fleet.machine("mini"), fleet.open()
+    body = SimpleNamespace(request=b"", of_session=SimpleNamespace(inherited=()))
+    item = SimpleNamespace(node=fleet.founder.node, text_id="item", body=body)
+    joint = JointIntroductions(node.replica, SimpleNamespace(core=SimpleNamespace(answer=answer)))
+    await joint._proposal(node.replica.member(mini.node), [(node.replica.me, item)]).settle_limited()
+    assert answers == [{"allow": False, "is_limited": True}]

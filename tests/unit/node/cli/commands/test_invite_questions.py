@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import OurFault
-from node.cli.commands import join
+from node.cli.commands import invite, join
 from tests.fakes.dialogue import Dialogue
 from tests.fakes.dialogue import cli as cli
 from tests.integration.node.cli.commands.test_invite_and_join import LINK, make_link
@@ -22,7 +22,7 @@ STOP = OurFault("the node ends the command here")
 def test_an_invite_is_for_an_own_machine_only_if_the_person_says_so(cli: Dialogue, typed: str, people: Any) -> None:
     cli.replies |= {"mesh.identity": {"owner": "ana"}, "invite": STOP}
     cli.run("invite", typed=typed)
-    assert [invite.get("for") for invite in cli.sent("invite")] == people
+    assert [terms.get("for") for terms in cli.sent("invite")] == people
 
 
 def test_a_script_that_invites_many_machines_makes_mere_workers(cli: Dialogue) -> None:
@@ -51,3 +51,10 @@ def test_no_child_process_inherits_the_invite(cli: Dialogue, monkeypatch: pytest
     monkeypatch.setenv("HIVEMESH_INVITE", LINK)
     assert join._code(LINK, cli.console()) == LINK
     assert "HIVEMESH_INVITE" not in os.environ
+
+
+def test_a_waiting_machine_is_let_in_only_after_a_yes(cli: Dialogue) -> None:
+    cli.replies["invite.answer"] = {"counted": True}
+    for typed in ("\n", "y\n"):
+        invite._decide("abc", {"name": "mini", "address": "here", "fingerprint": "key"}, cli.console(typed))
+    assert [answer["allow"] for answer in cli.sent("invite.answer")] == [False, True]

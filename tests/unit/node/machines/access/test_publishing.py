@@ -15,10 +15,12 @@ from mesh.base.clock import read_clock
 from mesh.base.codec import encode
 from mesh.base.crypto import Context
 from mesh.base.errors import PeerFault
+from mesh.base.ports import Incoming
 from mesh.records.kinds import GRANT_REVOCATION, Role
 from mesh.records.schemas import AboutBody
 from node.base.messages import publishing as wire
 from node.machines.access.handlers import AccessHandlers
+from node.machines.access.publishing import host
 from node.machines.access.publishing.host import Host
 from node.machines.access.publishing.source import Source
 from node.machines.mesh import MESH
@@ -28,7 +30,7 @@ from query.access.grant_store import Register
 from query.access.messages import GrantCopies, RevocationBody
 from query.access.publications import Publication
 from query.indexing.project_files import ProjectFiles
-from tests.fakes.bare_node import ADMIN, IDLE, Fleet, call, replies_to
+from tests.fakes.bare_node import ADMIN, IDLE, Channel, Fleet, call, replies_to
 from tests.fakes.bare_node import fleet as fleet
 from tests.fakes.desk import refused
 from tests.fakes.grants import grant
@@ -181,3 +183,19 @@ async def test_no_token_is_made_for_another_repository_of_that_name(fleet: Fleet
             call(project="p", folder=str(here))
         )
     assert len(node.grants.list()) == 1
+
+
+@pytest.mark.parametrize(("free_bytes", "reason"), [(0, "limit"), (1 << 40, "invalid")])
+async def test_an_index_is_installed_only_with_room_and_after_its_check(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, free_bytes: int, reason: str
+) -> None:
+    monkeypatch.setattr(host, "free_bytes", lambda _: free_bytes)
+    monkeypatch.setattr(host, "call_in_child", lambda *_: ["sh", "-c", "cat >/dev/null; exit 1"])
+    mini = fleet.machine("mini")
+    node = with_grants(fleet)
+    await Host(node, IDLE).accept(call(project="p", node="mini"))
+    messages, request = iter((wire.IndexStart("1", 4), wire.IndexChunk(b"junk"))), wire.PublishRequest("p", "index")
+    channel = Channel(mini.node, lambda _: wire.PUBLISHING_MESSAGES.encode(next(messages)))
+    await Host(node, IDLE).answer(Incoming(channel, 0, wire.PUBLISHING_MESSAGES.encode(request)))
+    assert wire.PUBLISHING_MESSAGES.decode_untrusted(channel.sent[-1], bytes_max=4096).reason == reason
+    assert not (node.home.index_dir / "p.db").exists()

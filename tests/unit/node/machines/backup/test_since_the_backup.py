@@ -28,11 +28,13 @@ from node.machines.backup.copies import GENESIS_FACT, open_mesh
 from node.machines.backup.recovery import RestoreRecovery
 from node.machines.backup.rights import rights_of
 from node.machines.doctor.accept_loss import accept_loss
+from node.machines.state_files import keep_damaged_state_files
 from query.access.grant_store import Register
 from tests.fakes.bare_node import Fleet, call
 from tests.fakes.bare_node import fleet as fleet
 from tests.fakes.desk import refused
 from tests.fakes.grants import grant, outcome
+from tests.fakes.trees import write
 from tests.unit.node.machines.backup.homes import back_up, empty, founded, restore
 
 
@@ -141,3 +143,17 @@ async def test_links_are_refused_once_newer_own_records_come_back_until_the_revo
         assert await outcome(register, kept, now) == "held"
         await recovery.accept(call())
         assert [await outcome(register, token, now) for token in (kept, ended)] == ["ok", "revoked"]
+
+
+def test_a_backup_is_private_and_a_restore_keeps_the_identity_that_it_replaces(first: Path, tmp_path: Path) -> None:
+    other = empty(tmp_path / "other")
+    write(other.identity_dir, {"node.key": "k" * 32})
+    restore(other, first / "backup")
+    assert [path.read_text() for path in tmp_path.glob("other/restore/replaced-*/identity/node.key")] == ["k" * 32]
+    assert not any(path.stat().st_mode & 0o077 for path in (first / "backup", other.identity_dir / "node.key"))
+
+
+def test_a_damaged_state_file_is_kept_before_anything_overwrites_it(tmp_path: Path) -> None:
+    write(tmp_path, {"profiles.json": "{cut"})
+    keep_damaged_state_files(empty(tmp_path))
+    assert [path.read_text() for path in tmp_path.glob("damaged/*/profiles.json")] == ["{cut"]

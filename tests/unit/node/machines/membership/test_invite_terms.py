@@ -142,3 +142,8 @@ async def test_wrong_digits_end_a_pairing_before_any_invite_is_sent(fleet: Fleet
     with refused("wrong"):
         await PairHandlers(handlers, 0)._go_on(run, SimpleNamespace(send=send), met, ())
     assert sent == []
+
+
+async def test_a_mere_member_of_a_fleet_cannot_pair(fleet: Fleet) -> None:
+    with refused("role"):
+        PairHandlers(handlers_of(fleet.open(fleet.machine("me"))), 0)._introduction()

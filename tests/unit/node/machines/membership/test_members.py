@@ -14,14 +14,15 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.names import base32, fingerprint_text
-from mesh.records.kinds import CERTIFICATE
+from mesh.records.kinds import CERTIFICATE, Role
 from mesh.replica.rotate_key import KeyRotation
 from node.machines.membership import key_rotation, members
 from node.machines.membership.change_mesh import MeshMove
 from node.machines.membership.key_rotation import KeyRotationHandlers
 from node.machines.membership.members import MemberHandlers
 from node.machines.membership.promote import PromoteHandlers
-from node.machines.mesh import MESH
+from node.machines.mesh import MESH, _forwards_for
+from node.machines.offline_root import learn_untrusted
 from node.tasks.feature import TASKS
 from tests.fakes.bare_node import ADMIN, DAY_MS, Fleet, call
 from tests.fakes.bare_node import fleet as fleet
@@ -168,3 +169,36 @@ async def test_a_machine_that_has_left_is_not_promoted(fleet: Fleet) -> None:
     assert handlers._plan(member)["fingerprint"] == fingerprint_text(mini.key.public)
     with refused("not_a_member"):
         handlers._plan(replace(member, left=True))
+
+
+async def test_a_new_group_key_follows_when_another_persons_admin_removes_an_own_machine(fleet: Fleet) -> None:
+    mini, bens = fleet.machine("mini"), fleet.machine("bens", owner=fleet.ben, roles=ADMIN)
+    fleet.expel(bens.key, mini.node)
+    handlers = handlers_of(node := fleet.open())
+    node.identity.owner = fleet.ana
+
+    async def stop() -> None:
+        scope.cancel()
+        await trio.sleep_forever()
+
+    node.replica.changes = lambda _: SimpleNamespace(receive=stop)
+    with trio.CancelScope() as scope:
+        await handlers.run_fleet_epochs()
+    assert len(node.keyring.fleet) == 2
+
+
+async def test_joins_are_forwarded_only_for_members_and_only_by_a_relay(fleet: Fleet) -> None:
+    mini, gone, worker = fleet.machine("mini"), fleet.machine("gone"), fleet.machine("worker", roles=Role.WORKER)
+    fleet.expel(fleet.founder.key, gone.node)
+    relay, other = fleet.open(mini), fleet.open(worker)
+    on = SimpleNamespace(relays=lambda: True)
+    assert [_forwards_for(relay.replica, on, one.node) for one in (fleet.founder, gone)] == [True, False]
+    assert not _forwards_for(other.replica, on, fleet.founder.node)
+
+
+async def test_a_handshake_brings_only_the_root_keys_expulsions(fleet: Fleet) -> None:
+    stolen, mini = fleet.machine("stolen", roles=ADMIN), fleet.machine("mini")
+    node = fleet.open()
+    wires = [fleet.expel(stolen.key, mini.node).wire, fleet.expel(fleet.root, stolen.node).wire]
+    learn_untrusted(wires, node.identity, node.database, node.replica)
+    assert names_in(node) == {"mini"}

@@ -111,3 +111,12 @@ def test_only_the_refs_of_forgotten_tasks_can_be_freed() -> None:
     refs = [f"{REFS}{name}" for name in ("a" * 26, "b" * 26, f"job/{'c' * 26}/line")]
     repository = PersonsRepository(None, Path("/shop/.git"), "shop", dict.fromkeys(refs, "0" * 40))
     assert repository.of_forgotten_tasks({"b" * 26}) == refs[:1]
+
+
+async def test_deleting_a_file_takes_only_the_owners_caches_of_its_project(fleet: Fleet) -> None:
+    node = fleet.open()
+    own = f"/repos/{base32(node.replica.me.owner)}"
+    places = ((f"{own}/shop", "shop"), (f"{own}/blog", "blog"), ("/repos/bens/shop", "shop"))
+    space, keeper = space_of(node, [Item(key, "repositories", project, 1, 10, 0) for key, project in places])
+    await space._local.answer(DeleteFile("shop", b".env", True))
+    assert list(keeper.items) == [f"{own}/blog", "/repos/bens/shop"]

@@ -13,6 +13,7 @@ from node.machines.uninstall import inventory, remove
 from node.machines.uninstall.inventory import take_inventory
 from node.machines.uninstall.repositories import REFS, find_traces
 from node.machines.uninstall.save import SavedFolder
+from node.machines.upkeep import purge
 from node.machines.upkeep.purge import only_copies, purge_home
 from tests.fakes.desk import refused
 from tests.fakes.trees import git, make_repository, write
@@ -77,3 +78,20 @@ def test_no_home_is_purged_while_a_task_runs(home: Home, monkeypatch: pytest.Mon
     with refused("busy"):
         purge_home(home)
     assert (home.tasks_dir / TASK[:16] / "tree/new").exists()
+
+
+def test_a_process_that_has_got_the_id_of_an_ended_executor_is_not_killed(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def kill(folder: Path, name: str, *, executor: int) -> None:
+        running.remove(folder)
+        killed.append(executor)
+
+    running, killed = [Path("one"), Path("two")], []
+    home.run_dir.mkdir(mode=0o700)
+    monkeypatch.setattr(purge, "running_tasks", lambda _: list(running))
+    monkeypatch.setattr(purge, "read_executor_process", lambda folder: (50, 500 if folder.name == "one" else 499))
+    monkeypatch.setattr(purge, "start_time", lambda _: 500)
+    monkeypatch.setattr(purge, "kill_processes", kill)
+    purge.end_running_tasks(home)
+    assert killed == [50, 0]

@@ -165,3 +165,14 @@ async def test_another_persons_machine_can_neither_report_an_update_nor_be_offer
     assert {member.name for member in sender._choose(call(all=True))} == {"mini", "new", "worker"}
     with refused("policy"):
         sender._choose(call(nodes=["bens"]))
+
+
+async def test_the_node_is_not_stopped_without_room_for_the_copies_of_its_databases(
+    machine: Updated, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.machines.update.databases.free_bytes", lambda _: 0)
+    monkeypatch.setattr("node.machines.update.stage.stage", None)
+    await machine.allow("mine")
+    await machine.offer(machine.mini, wheel_of())
+    assert not await machine.receiver._prepare(*machine.receiver._accepted)
+    assert "MiB free" in read_attempt(machine.node.home).reason

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -74,3 +75,15 @@ async def test_no_dependency_brings_a_hivemesh_from_an_index(tmp_path: Path, mon
     with pytest.raises(OurFault, match="asks for hivemesh"):
         await dependencies.fetch_missing(["helper"], tmp_path / "fetched", "uv")
     assert not (tmp_path / "installed").exists()
+
+
+@pytest.mark.parametrize(
+    ("links", "code", "failure"), [(1, None, ""), (0, None, "did not link"), (1, 1, "ended with exit code 1")]
+)
+def test_a_trial_passes_only_if_the_new_version_runs_and_links(
+    monkeypatch: pytest.MonkeyPatch, links: int, code: int | None, failure: str
+) -> None:
+    monkeypatch.setattr(trial, "time", SimpleNamespace(monotonic=count(1).__next__, sleep=lambda _: None))
+    monkeypatch.setattr(trial, "_count_links", lambda _: links)
+    found = trial._watch(SimpleNamespace(poll=lambda: code), [], [])
+    assert (failure in found, bool(found)) == (True, bool(failure))

@@ -13,7 +13,7 @@ from mesh.base.errors import OurFault
 from mesh.records.offline_root import write_words
 from mesh.replica.join_credentials import decide_move, finish_move
 from mesh.replica.keystore import read_key
-from node.cli.commands.machine import invite_ssh, key_promote, remove_leave
+from node.cli.commands.machine import invite_ssh, key_promote, pair, remove_leave
 from node.cli.commands.machine.invite_ssh import RemoteMachine
 from tests.fakes.desk import refused
 from tests.fakes.dialogue import Dialogue
@@ -135,3 +135,23 @@ def test_the_flag_yes_gives_no_right_on_a_machine_that_is_added_by_ssh(node: Dia
         connection = SimpleNamespace(destination="mini", run=run)
         RemoteMachine(connection, node.console(typed, yes=yes))._offer_tasks("mini", "none")
     assert ran == [("config", "set", "runs", "mine")]
+
+
+def test_the_flag_yes_answers_no_question_after_a_pairing(cli: Dialogue, monkeypatch: pytest.MonkeyPatch) -> None:
+    def dialogue(console: Any, screen: object) -> None:
+        answers.append(console.ask("May it open terminals?"))
+        raise STOP
+
+    answers: list[bool] = []
+    cli.has_node = True
+    monkeypatch.setattr(pair, "_run_dialog", dialogue)
+    cli.run("machine", "pair", "--yes", typed="\n")
+    assert answers == [False]
+
+
+def test_a_machine_with_a_borrowed_name_is_not_chosen_unasked(cli: Dialogue) -> None:
+    found = {"kind": "found", "number": 1, "name": "mini", "addresses": []}
+    for warning in (None, "it has the same name as this machine"):
+        screen = pair._Screen(cli.console(), "mini")
+        screen.show(found | {"warning": warning})
+        assert screen.picks(found | {"warning": warning}) == (screen.wait_s == pair.ALONE_S) == (not warning)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -170,3 +171,11 @@ def test_all_links_of_a_project_end_only_after_a_yes(cli: Dialogue, grants: Regi
     assert ended == []
     cli.run("share", "remove", "--outsider", "p", typed="y\n")
     assert ended == [LINK["grant"]]
+
+
+def test_a_token_is_not_repeated_where_a_script_keeps_its_log(cli: Dialogue) -> None:
+    token, page = "hmq_T0PSECRET", "https://docs.example.org/p/p"
+    issued = LINK | {"token": token, "expires_at": "2030-01-01T00:00:00Z", "serve_at": page, "page": page}
+    cli.replies["access.rotate"] = defaultdict(lambda: f"ask with {token}", issued | {"certificate": None})
+    ran = cli.run("share", "rotate", "partner")
+    assert (ran.out, "$TOKEN" in ran.err, token in ran.err) == (f"{token}\n", True, False)
