@@ -197,8 +197,8 @@ async def test_joins_are_forwarded_only_for_members_and_only_by_a_relay(fleet: F
 
 
 async def test_a_handshake_brings_only_the_root_keys_expulsions(fleet: Fleet) -> None:
-    stolen, mini = fleet.machine("stolen", roles=ADMIN), fleet.machine("mini")
+    stolen, mini, lost = fleet.machine("stolen", roles=ADMIN), fleet.machine("mini"), fleet.machine("lost")
     node = fleet.open()
-    wires = [fleet.expel(stolen.key, mini.node).wire, fleet.expel(fleet.root, stolen.node).wire]
+    wires = [fleet.expel(stolen.key, mini.node).wire, fleet.expel(fleet.root, lost.node).wire]
     learn_untrusted(wires, node.identity, node.database, node.replica)
-    assert names_in(node) == {"mini"}
+    assert names_in(node) == {"stolen", "mini"}
