@@ -38,6 +38,8 @@ def why_without_options(context: TaskContext, request: RunRequest) -> str:
     worker = context.directory.member(request.node) or context.directory.me
     if request.calling_agent:
         return "an agent started it"
+    if request.answers.is_limited:
+        return "a token without the scope terminal started it"
     if not worker.mine:
         return f"{worker.label} is another person's"
     if request.cluster:

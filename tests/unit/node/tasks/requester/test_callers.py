@@ -77,6 +77,7 @@ async def test_the_answer_of_a_clone_is_for_the_persons_own_work_tree_on_their_o
 
         assert is_as_me()
         assert not any([is_as_me(calling_agent=AGENT), is_as_me(node=desk.bens.node), is_as_me(ref="fork")])
+        assert not is_as_me(answers=Answers(is_limited=True))
     assert (request.use, replace(request, calling_agent=AGENT).use) == (Use.COMMAND, Use.AGENTS_COMMAND)
     for other in (
         replace(request, ref="fork"),
