@@ -103,8 +103,8 @@ def _ask_who_stays(console: Console, removals: Sequence[_Removal]) -> None:
             if not (word := console.ask_without_default(question, "yes", "no", insists=True)):
                 raise Refused("nothing was removed", reason="needs_yes", hint="answer y or n, or use --keep")
             issued["kept"] = word == "yes"
-        if going:
-            removal.args["keep"] = [issued["node"] for issued in removal.plan["issued"] if issued["kept"]] or ["none"]
+        # Only those that were shown stay: once another admin is removed, this one's older certificates count again.
+        removal.args["keep"] = [issued["node"] for issued in removal.plan["issued"] if issued["kept"]] or ["none"]
 
 
 def _remove(console: Console, removals: Sequence[_Removal], *, is_list: bool = False) -> None:
