@@ -172,7 +172,7 @@ async def _open(node: Node, nursery: Supervisor) -> Web:
     handlers = TokenHandlers(tokens, next(iter(bound), None), trouble)
     operations = Operations(node.handlers, node.get(CALLERS).admit)
     orders = LeftOrders(node.home.tokens_dir, tokens, operations)
-    tokens.after_loss = orders.withdraw_void
+    tokens.after_loss = orders.after_loss
     node.warnings.append(orders.warnings)
     nursery.keep_running("the HTTP interface", _follow_orders, node, orders)
     web = WebServer(WebParts(tokens, operations, _changes(node), node.get(METRICS).body, orders))

@@ -20,8 +20,9 @@ from node.base import replies
 from node.base.storage.state_file import StateFile
 from node.inbox.sources.session_answers import PASS_MS
 from node.web.operations import Operations
+from node.web.repeats import Work
 from node.web.route import Handler, Request
-from node.web.tokens import ALLOW_ASKED, FULL, START, TokenStore
+from node.web.tokens import ALLOW_ASKED, FULL, START, Token, TokenStore
 
 MESSAGE, TASK, YES = "message", "task", "id"
 """The kinds of orders, each by the field of a reply that names one."""
@@ -60,6 +61,7 @@ class LeftOrders:
     def __init__(self, folder: Path, tokens: TokenStore, operations: Operations) -> None:
         self._tokens = tokens
         self._operations = operations
+        self._running: dict[trio.CancelScope, tuple[Token, trio.Event]] = {}
         self._file = StateFile[list[LeftOrder]](
             f"{folder}/orders.json",
             [],
@@ -85,6 +87,32 @@ class LeftOrders:
             raise Refused("this was not done in time", reason="limit")
 
         return note
+
+    async def while_allowed(self, token: Token, work: Work) -> object:
+        """Do the work of a request, but end it when its token is revoked or loses a right."""
+        scope, ended = trio.CancelScope(), trio.Event()
+        self._running[scope] = token, ended
+        try:
+            with scope:
+                if not self._has_lost(token):
+                    return await work()
+        finally:
+            del self._running[scope]
+            ended.set()
+        raise Refused("this phone or token has just lost a right", reason="rights")
+
+    def _has_lost(self, token: Token) -> bool:
+        return not any(one.id == token.id and one.rights >= token.rights for one in self._tokens.listed())
+
+    async def after_loss(self) -> None:
+        """End the requests and the orders whose right is gone, so that none starts anything afterwards."""
+        lost = {scope: ended for scope, (token, ended) in self._running.items() if self._has_lost(token)}
+        for scope in lost:
+            scope.cancel()
+        # A request that leaves an order is not interrupted. Meanwhile, ``run`` withdraws the earlier ones.
+        for ended in lost.values():
+            await ended.wait()
+        await self.withdraw_void()
 
     def _void(self) -> list[LeftOrder]:
         rights_of = {token.id: token.rights for token in self._tokens.listed()}

@@ -305,7 +305,9 @@ class Service:
         assert route.handler is not None
         if not tokens.is_valid(token):
             raise _no_token()
-        work = partial(route.handler, Request(token, rights, args, peer.pids, self._parts.operations, secret))
+        work: Work = partial(route.handler, Request(token, rights, args, peer.pids, self._parts.operations, secret))
+        if route.method == "POST" and route.right and token.stored:  # A logout has no right, and revokes its token.
+            work = partial(self._parts.orders.while_allowed, token, work)
         # An agent's limits are found by its process, so its request must not outlast that, or get another's reply.
         if route.method == "POST" and self._parts.operations.check("api", {}, peer.pids) is None:
             found = await self._once(route, token.id, args, work)

@@ -54,7 +54,7 @@ class Web:
         self.handlers: dict[str, Any] = defaultdict(lambda: self._run)
         self.operations = Operations(self.handlers, _admit)
         self.orders = LeftOrders(folder, self.tokens, self.operations)
-        self.tokens.after_loss = self.orders.withdraw_void
+        self.tokens.after_loss = self.orders.after_loss
         self.parts = WebParts(self.tokens, self.operations, {}, self._metrics, self.orders)
         routes = make_routes(self.parts, Feed(self.operations, {}))
         self.routes = {f"{route.method} {route.path}": route for route in routes}

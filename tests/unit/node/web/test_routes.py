@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,7 @@ from mesh.base.errors import Refused, Unreachable, Usage
 from node.web.feature import READY, WEB
 from node.web.message_routes import FILE_BYTES_MAX, UPLOADS_MAX
 from node.web.phone_access.feature import FLEET_PHONES, PHONE_SETUP, PHONES
-from node.web.tokens import RIGHTS, VIA_RELAY
+from node.web.tokens import RIGHTS, VIA_RELAY, Ticket
 from tests.fakes.web_routes import AGENT, OTHER_AGENT, PERSON, Web, token_of
 
 PAGE, SCRIPT, PHONE = token_of("page"), token_of("script"), token_of("device")
@@ -215,6 +216,24 @@ async def test_what_a_phone_left_waiting_is_withdrawn_when_it_loses_the_right(we
     assert (web.args_of("session.say.drop"), len(web.args_of("answer"))) == ([{"message": "m", "node": "n"}], 1)
     await web.tokens.revoke(phone.id)
     assert web.args_of("answer")[1:] == [{"id": "i", "node": "", "answer": "deny", "limited": True}]
+
+
+async def test_a_revocation_waits_for_a_task_that_is_being_made_and_cancels_it(web: Web) -> None:
+    async def run(call: object) -> object:
+        await web.tokens.wait_changed(script)
+        await trio.testing.wait_all_tasks_blocked()
+        return dict(TASK)
+
+    web.handlers["run"], web.replies["task"] = run, TASK
+    _, script = await web.tokens.mint(Ticket("script", "ci"))
+    start = partial(web.orders.while_allowed, script, partial(web.ask, "POST /api/tasks", script, argv=["make"]))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(start)
+        await trio.testing.wait_all_tasks_blocked()
+        await web.tokens.revoke("ci")
+        assert len(web.args_of("cancel")) == 1
+    with pytest.raises(Refused, match="lost a right"):
+        await start()
 
 
 async def test_only_a_waiting_task_of_a_revoked_token_is_cancelled_also_after_its_machine_was_away(web: Web) -> None:

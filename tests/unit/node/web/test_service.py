@@ -186,6 +186,24 @@ async def test_a_request_that_is_under_way_ends_with_the_right_of_its_token(
     assert not client.web.calls
 
 
+async def test_a_revocation_ends_a_request_that_waits_also_if_it_has_a_key(client: Client) -> None:
+    began, steps = trio.Event(), []
+
+    async def work(call: object) -> None:
+        began.set()
+        try:
+            await trio.sleep_forever()
+        finally:
+            steps.append("ended")
+
+    client.web.handlers["work"] = work
+    script = await client.secret("script")
+    async with client.served(), await client.open("POST /api/work", script, "Idempotency-Key: k"):
+        await began.wait()
+        await client.web.tokens.revoke("script")
+        assert steps == ["ended"]
+
+
 async def test_a_repeated_request_runs_once_and_only_for_its_own_token(client: Client) -> None:
     first, second = await client.secret("script"), await client.secret("script")
     async with client.served():
