@@ -94,6 +94,8 @@ class SupervisorMail:
             job = await self.node.handler(replies.JOB_START)(call)
         finally:
             call.operation, call.args = stated
+        if isinstance(notes := args.get("notes"), list):
+            notes += job.get("notes", ())
         return replace(draft, data=json.dumps({"job": job["job"]}))
 
     def _on_arrival(self, message: Message) -> None:

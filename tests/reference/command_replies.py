@@ -61,6 +61,7 @@ class Message(TypedDict("From", {"from": Correspondent})):
     to_session: Annotated[bool, "`to` is a session's id."]
     file: Annotated[str | None, "The local file with the whole text, if `cut` is true."]
     redacted: NotRequired[Annotated[bool, "A secret was removed from the text."]]
+    notes: NotRequired[Annotated[list[str], "Remarks, such as the files that a handoff leaves out."]]
     hops: Annotated[int, "The length of the chain of messages."]
     held: Annotated[bool, "It waits for a person's approval."]
     by: Annotated[dict[str, Any] | None, "Who read, took or finished it, with the fields of `from`."]

@@ -81,7 +81,11 @@ class Handoffs:
         if call.agent is not None:
             await check_caller(self.trees.context, call.agent, str(repository.top))
             offline = await trio.to_thread.run_sync(is_offline, self.trees.context, call.agent, str(repository.top))
-        commit = await self.trees.record(repository, yes=call.agent is None and args.get("yes") is True, for_agent=True)
+        yes = call.agent is None and args.get("yes") is True
+        snapshot = await self.trees.record(repository, yes=yes, for_agent=True)
+        commit = snapshot.commit
+        if isinstance(notes := args.get("notes"), list):
+            notes += snapshot.notes
         if not (await self.trees.kept(repository.top, HANDOFFS, commit))[0]:
             await self.trees.keep(repository.top, HANDOFFS, commit, commit)
         ref, changed = (

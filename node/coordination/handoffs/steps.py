@@ -73,7 +73,7 @@ class TakenSteps:
             return {}
         repository = await self._repository(reader)
         if not (await self.trees.kept(repository.top, STEPS, name := digest(f"{work} {repository.top}")))[0]:
-            await self.trees.keep(repository.top, STEPS, name, await self.trees.record(repository, yes=True))
+            await self.trees.keep(repository.top, STEPS, name, (await self.trees.record(repository, yes=True)).commit)
         return {
             "notes": [
                 "all that changes in your work tree until you acknowledge this message is the step's result",
@@ -92,7 +92,7 @@ class TakenSteps:
                 reason="not_taken",
                 hint=f"hivemesh mail take {message.id[:12]}",
             )
-        patch = await self.trees.patch(repository, before, await self.trees.record(repository, yes=True))
+        patch = await self.trees.patch(repository, before, (await self.trees.record(repository, yes=True)).commit)
         try:
             await trio.to_thread.run_sync(_store_change, _change_file(self.node, message.id), patch)
         except OSError as error:

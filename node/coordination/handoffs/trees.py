@@ -11,7 +11,7 @@ from pathlib import Path
 
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.git.repository import Repository, find_repository
-from node.base.git.snapshot import take_snapshot
+from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import looks_secret
 from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.denied_paths import find_denied
@@ -42,7 +42,7 @@ class Trees:
             else None
         )
 
-    async def record(self, repository: Repository, *, yes: bool, for_agent: bool = False) -> str:
+    async def record(self, repository: Repository, *, yes: bool, for_agent: bool = False) -> Snapshot:
         """Store the work tree as a commit, with the untracked files that are not ignored; without ``yes`` not if they
         look like secrets, and ``for_agent`` without those that an agent may not read.
         """
@@ -69,7 +69,7 @@ class Trees:
                     )
         except OSError as error:
             raise OurFault(f"the work tree cannot be stored: {error.strerror}", hint="check the disk") from None
-        return commit
+        return snapshot
 
     async def keep(self, top: Path, prefix: str, name: str, commit: str) -> None:
         """Keep a commit from ``git gc``. The ref's name begins with the time, by which the oldest are found."""

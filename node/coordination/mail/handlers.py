@@ -84,8 +84,9 @@ class MailHandlers:
         )
         if draft.kind not in KINDS:
             raise Usage(f"kind must be one of {', '.join(KINDS)}")
-        message = await mail.send(sender, draft, {**call.args, "call": call})
-        notes = {"redacted": message.text != draft.text and await trio.to_thread.run_sync(contains_secret, draft.text)}
+        notes: list[str] = []
+        message = await mail.send(sender, draft, {**call.args, "call": call, "notes": notes})
+        is_redacted = message.text != draft.text and await trio.to_thread.run_sync(contains_secret, draft.text)
         if message.state == "waiting" and mail.directory.is_near(message):
             with trio.move_on_after(ARRIVAL_S):
                 message = await mail.wait(message.id, lambda one: one.state != "waiting")
@@ -93,7 +94,7 @@ class MailHandlers:
             while wait_s and not message.ended_ms:
                 await call.event(self._json(message))
                 message = await mail.wait(message.id, _has_left(message.state))
-        return self._json(message) | notes
+        return self._json(message) | {"redacted": is_redacted, "notes": notes}
 
     async def _read(self, call: Call) -> object:
         reader, is_peek = await self._party(call), call.flag("peek")

@@ -117,6 +117,7 @@ def test_a_hand_over_has_the_dirty_tree_and_is_taken_once(fleet: Fleet) -> None:
         "mail.send", to="next", kind="handoff", text="Fix paths\ntried: realpath breaks links\nnext: tests"
     )
     read_until(taker, "handoff")
+    assert sent["notes"] == ["not sent, since the agent may not read it: ruled.txt"]
     found = taker.call("mail.take", message=sent["message"])["handoff"]
     assert (found["summary"], found["next"], found["files"]) == ("Fix paths", "tests", ["half.txt"])
     assert git(laptop, shop, "show", f"{found['commit']}:half.txt").strip() == "half done"

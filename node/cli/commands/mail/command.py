@@ -202,6 +202,8 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_sent(console: Console, row: Any, arguments: argparse.Namespace, text: str) -> None:
     console.text(_state_line(row))
+    for note in row.get("notes", ()):
+        console.note(shown(note))
     _print_text(console, row["result"] or "", "")
     _note_right(console, arguments.kind, text)
     is_for_nobody = row["state"] == "waiting" and not row["to_session"] and not arguments.reply
