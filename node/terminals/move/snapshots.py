@@ -4,9 +4,11 @@ it returns.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 
+from node.base.git.repository import Repository
+from node.base.git.unpack import list_tree
 from node.base.messages.move import SNAPSHOTS_MAX
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
@@ -25,6 +27,15 @@ async def list_kept(context: TaskContext, top: Path, session: str) -> set[str]:
     commits = set((await store.read(f"{REFS}/{session}/")).values())
     await store.lend(commits)
     return commits
+
+
+async def list_travelled(
+    context: TaskContext, repository: Repository, session: str, snapshots: Sequence[str]
+) -> Collection[str]:
+    """List the files with which a session has last left or arrived."""
+    kept = await list_kept(context, repository.top, session) if snapshots else ()
+    newest = next((one for one in reversed(snapshots) if one in kept), None)
+    return await list_tree(context.own_git, repository.git_dir, newest, ["."]) if newest else ()
 
 
 async def keep(context: TaskContext, top: Path, session: str, commit: str, others: Sequence[str]) -> None:

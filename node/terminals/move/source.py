@@ -30,6 +30,7 @@ from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.agent.denials import agent_lines, bounded, machine_lines, origin_at, received_lines
 from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.denied_paths import find_denied
 from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.send_pack import write_pack
@@ -40,7 +41,7 @@ from node.terminals.move.context import MoveContext, Tell, on_disk, open_scratch
 from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import REPLY_S, WORK_S, Exchange, open_exchange
 from node.terminals.move.session_files import may_travel, written_and_unsent
-from node.terminals.move.snapshots import extended, keep
+from node.terminals.move.snapshots import extended, keep, list_travelled
 from node.terminals.terminal import Terminal
 from node.undo.build_output import is_tool_folder
 
@@ -229,9 +230,22 @@ class Source:
         tasks = self.context.tasks
         declined = load_answer(tasks.store, repository).withheld
         copies = partial(find_untracked_copies, tasks, repository)
+        travelled = await list_travelled(tasks, repository, record.session, record.snapshots)
+
+        def denied(paths: list[str]) -> list[str]:
+            # The merge of a return would take a file that is missing now for a deleted one.
+            new = [path for path in paths if path not in travelled]
+            return find_denied(tasks, repository, [os.fsdecode(record.folder)], new, [record.agent])
+
         try:
             return await take_snapshot(
-                tasks.own_git, repository, scratch / "sent", yes=order.yes, declined=declined, find_copies=copies
+                tasks.own_git,
+                repository,
+                scratch / "sent",
+                yes=order.yes,
+                declined=declined,
+                find_denied=denied,
+                find_copies=copies,
             )
         except Refused as refused:
             raise _reworded(refused) from None

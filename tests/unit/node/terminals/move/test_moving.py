@@ -358,6 +358,27 @@ async def test_untracked_files_travel_and_a_returning_tree_plants_no_program_and
     assert user.git(shop, "rev-parse", "HEAD") == head
 
 
+async def test_a_denied_file_stays_behind_and_no_return_deletes_one(mini: Machine, laptop: Machine, monkeypatch):
+    monkeypatch.setattr(change, "STILL_S", 0)
+    user, shop, said = User(mini.home), mini.home / "shop", []
+
+    async def tell(line: str) -> None:
+        said.append(line)
+
+    user.git(shop, "init", "-q", "-b", "main")
+    user.commit(shop, {"a.txt": "one\n"})
+    write(shop, {"diary.txt": "dear\n", "notes.txt": "open\n"})
+    mini.settings = replace(mini.settings, rules=("deny path=diary.txt",))
+    laptop.settings = replace(laptop.settings, rules=("deny path=notes.txt",))
+    assert await move(mini, laptop, tell, yes=True) == ""
+    there = Path(os.fsdecode(laptop.records.get(KEY).folder))
+    assert set(os.listdir(there)) == {".git", "a.txt", "notes.txt"}
+    assert "not sent, since the agent may not read it: diary.txt" in said
+    await laptop.host.kill(laptop.host.launched[0])
+    assert await move(laptop, mini, yes=True) == ""
+    assert {path.name for path in shop.glob("*.txt")} == {"a.txt", "diary.txt", "notes.txt"}
+
+
 async def test_a_new_file_that_looks_secret_travels_only_after_a_yes(mini: Machine, tmp_path: Path):
     User(mini.home).git(mini.home / "shop", "init", "-q")
     write(mini.home / "shop", {"id_rsa": "key"})
