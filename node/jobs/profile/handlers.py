@@ -105,6 +105,7 @@ class _Surroundings:
             is_snapshot=has_branch,
             base=commit,
             is_auto=not by_agent,  # A person's own commands have the internet, as in a run.
+            is_offline=by_agent,
         )
 
         async def perform(action: RunAgent | RunCommand | Cancel, setup: str) -> Event:

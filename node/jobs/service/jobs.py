@@ -47,7 +47,7 @@ from node.jobs.steps.turn import awaited
 from node.jobs.work.ignored import list_unsent, unsent_note
 from node.jobs.work.submit import left_out_notes
 from node.jobs.work.work import Work
-from node.tasks.requester.agent_limits import caller_id, session_share_cents
+from node.tasks.requester.agent_limits import caller_id, lacks_internet, session_share_cents
 from node.tasks.state.context import TaskContext
 from node.tasks.state.start_conditions import wait_for_hold
 
@@ -233,8 +233,9 @@ class Jobs:
             commands = await check_commands(self.ports.context, request)
             id_, base, notes = await self.prepare(request)
             try:
-                caller = base32(caller_id(self.ports.context, request.agent)) if request.agent else ""
-                address = request.agent.address if request.agent else ""
+                context, agent = self.ports.context, request.agent
+                caller = base32(caller_id(context, agent)) if agent else ""
+                address = agent.address if agent else ""
                 warnings = await self.ports.profiles.warnings(Path(base.top))
                 origin = Origin(
                     base,
@@ -244,6 +245,7 @@ class Jobs:
                     stack=request.stack,
                     is_from_ref=bool(request.ref),
                     commands=commands,
+                    is_offline=agent is not None and await lacks_internet(context, agent, base.top),
                 )
                 left_out = await self._left_out(id_, request.brief(), origin)
                 found = await self.create(id_, request.brief(), origin)

@@ -82,6 +82,7 @@ def site_of(job: Job, origin: Origin) -> JobSite:
         first_commit=job.base,
         identity=identity_of_base(origin.base) if origin.given_by else "",
         is_auto=job.settings.is_auto,
+        is_offline=origin.is_offline,
         persons_words=_persons_words(job, origin),
     )
 

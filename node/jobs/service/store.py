@@ -96,6 +96,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
         is_from_ref: Its base is a commit that was named, not the work tree.
         commands: The commands that its agent has chosen, as one line.
         is_unasked: The machine that gave it needed no approval.
+        is_offline: The agent that started it has no internet.
     """
 
     base: Base
@@ -110,6 +111,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
     is_from_ref: bool = False
     commands: str = ""
     is_unasked: bool = False
+    is_offline: bool = False
 
 
 @dataclass(frozen=True, slots=True)

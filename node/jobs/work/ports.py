@@ -29,6 +29,7 @@ class JobSite:
         is_auto: ``--auto`` is given.
         persons_words: What a person wrote of its prompts.
         commands: The commands that its agent has chosen, as one line.
+        is_offline: Its tasks reach only their model and the package sources, on every worker.
     """
 
     job: str
@@ -44,6 +45,7 @@ class JobSite:
     identity: str = ""
     persons_words: str = ""
     commands: str = ""
+    is_offline: bool = False
 
 
 @dataclass(frozen=True, slots=True)

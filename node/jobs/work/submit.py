@@ -345,6 +345,8 @@ async def with_step_config(context: TaskContext, site: JobSite, repository: Repo
     # A check runs what the writers wrote, so it has the internet only if they do.
     if step and not step.read_only and _is_auto(context, site, repository):
         task = replace(task, spec=replace(spec, access=Access(optional_auto=True)))
+    if site.is_offline:
+        task = replace(task, spec=replace(spec, access=Access(offline=True)))
     if spec.agent is None or step is None:
         return task
     task, lines = await with_agent_config(context, task, repository, site.first_commit or str(spec.tree))

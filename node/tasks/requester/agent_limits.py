@@ -82,7 +82,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     commands = [shlex.join(map(os.fsdecode, task.spec.argv))] if task.spec.argv and not task.spec.terminal else []
     folder = os.fsdecode(task.origin)
     await check_caller(context, agent, folder, commands)
-    if await trio.to_thread.run_sync(is_offline, context, agent, folder) or (parent and starts_offline(parent)):
+    if await lacks_internet(context, agent, folder):
         access = dataclasses.replace(task.spec.access, offline=True)
         task = dataclasses.replace(task, spec=dataclasses.replace(task.spec, access=access))
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):
@@ -115,6 +115,12 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     if spec.workspace is not None:
         context.space.sessions[task.worker, spec.workspace.caller] = agent
         context.space.new_session.set()
+
+
+async def lacks_internet(context: TaskContext, agent: CallingAgent, folder: str) -> bool:
+    """Check whether the work that an agent starts must be offline, by its session or by the task in which it runs."""
+    parent = running_task(context, agent.task)
+    return await trio.to_thread.run_sync(is_offline, context, agent, folder) or bool(parent and starts_offline(parent))
 
 
 def caller_id(context: TaskContext, agent: CallingAgent) -> TaskId:

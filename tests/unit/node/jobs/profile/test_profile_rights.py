@@ -83,3 +83,4 @@ async def test_a_proof_has_the_internet_only_for_the_commands_of_a_person(home, 
         await prover.run(RunAgent(id="agent", step="profile", role="helper", commit=prover.commit, prompt=()))
         await prover.prove("check", Profile("what the agent named"), is_agreed=False)
     assert [site.is_auto for _, site in home.performed] == [not by_agent, False, False]
+    assert {site.is_offline for _, site in home.performed} == {by_agent}

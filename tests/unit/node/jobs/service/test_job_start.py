@@ -9,12 +9,15 @@ from types import SimpleNamespace
 import pytest
 
 from node.base.messages.hold import FLEET, Hold
+from node.base.messages.tasks import KIND_RUN, TaskSpec
 from node.jobs.branch.base import TakenBase
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service import jobs
+from node.jobs.service.run_action import site_of
 from node.jobs.service.start import AGENT_BUDGET_USD, StartRequest
+from node.jobs.work.submit import with_step_config
 from node.tasks.requester.agent_limits import OPEN_MAX
-from node.tasks.state.task import WORKED
+from node.tasks.state.task import WORKED, Task
 from tests.fakes.job_home import AGENT, COMMAND, refused, returning
 
 
@@ -38,6 +41,15 @@ async def test_an_agent_starts_one_job_in_its_own_project_with_bounded_money_and
     with refused("agent_limit"):
         await start(agent=AGENT)
     assert home.store.unfinished() == [job.id]
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+async def test_the_steps_of_an_agents_job_are_offline_if_its_session_is(home, start, is_offline):
+    run = home.run((await start(agent=replace(AGENT, is_offline=is_offline)))["job"])
+    site = site_of(run.job, home.store.origin(run.job.id))
+    spec = TaskSpec(KIND_RUN, (), "shop", None, None, 60)
+    task = await with_step_config(home.context, site, None, Task(None, home.context.me, spec, "queued", 1))
+    assert task.spec.access.offline == is_offline
 
 
 async def test_a_command_of_an_agent_that_no_hook_has_seen_starts_only_if_the_rules_do_not_ask(start):
