@@ -18,6 +18,7 @@ from trio.to_thread import run_sync
 from mesh.base.known_secrets import TEMPLATE_ENDINGS
 from mesh.base.printable import escaped_exactly, first_few, truncate
 from node.base.agents.catalog import task_part
+from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.git.snapshot import Snapshot
 from node.base.messages.agents import LACKING_BYTES_MAX
 from node.base.messages.extra_files import EXTRA_PATHS_MAX
@@ -35,7 +36,7 @@ from node.tasks.requester.clone_answer import (
 from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.file_rule import ANY_FOLDER, Kind, Use, goes, takes_folder
 from node.tasks.requester.folder_notes import is_among, reason_of
-from node.tasks.requester.folder_search import folder_for, search_folder
+from node.tasks.requester.folder_search import folder_for, search_readable
 from node.tasks.requester.ignored_here import list_files
 from node.tasks.requester.request import Builds, RunRequest, folder_in
 from node.tasks.requester.whole_folder import is_build_folder, why_not_tools
@@ -83,7 +84,7 @@ async def _add_agreed(
     if set(answer.builds.values()) == {BUILD_NO} or not (answer.builds or may_offer):
         return
     start = folder_in(repository.top, request.cwd or repository.top)
-    parts = await search_folder(context, repository, snapshot.ignored or (), names)
+    parts = await search_readable(context, repository, request, snapshot.ignored or (), names)
     of_builds = [part for part in parts if part.root in builds.lacking]
     whole = await folder_for(context, request.node, of_builds, request.artifacts, start)
     builds.lacking |= {root: reason_of(root, whole.left_out) for root in builds.lacking.keys() & whole.left_out.keys()}
@@ -144,7 +145,9 @@ async def _denied_source(
     agent, top = request.agent.agent, snapshot.repository.top
     config, _ = await collect_config(context, agent, ConfigSource(snapshot.repository, start))
     rules = task_part(agent).config().as_rules(config.deny)
-    denials = [rule["path"] for rule in rules if "path" in rule and rule.get("tool") != "Edit"]
+    rules += [dict(rule.pairs) for rule in map(parse_rule_untrusted, config.rules) if rule.action == "deny"]
+    denials = [rule["path"] for rule in rules if "path" in rule and rule.get("tool") not in ("Edit", "Write")]
+    denials = [pattern if "/" in pattern.rstrip("/") else f"**/{pattern}" for pattern in denials]
     patterns = [pattern.removeprefix("./").strip("/") for pattern in denials if not pattern.startswith(("//", "~"))]
     if not patterns:
         return ""

@@ -30,12 +30,11 @@ from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
 from node.tasks.requester.clone_answer import CloneAnswer, after_no, asked_id, changing_answer, inbox_key, load_answer
 from node.tasks.requester.clone_options import agreed_paths, why_without_options
-from node.tasks.requester.denied_paths import denied_in_request
 from node.tasks.requester.extra_files import checked_names, git_for, is_plain_folder
 from node.tasks.requester.extra_listing import Listing
-from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
+from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder, waits_with_declined_option
 from node.tasks.requester.folder_notes import first_sent
-from node.tasks.requester.folder_search import can_be_sent, folder_for, search_folder
+from node.tasks.requester.folder_search import can_be_sent, folder_for, search_folder, search_readable
 from node.tasks.requester.ignored_here import artifact_test, list_files, list_ignored, settings_first
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.requester.placement import request_capacity
@@ -44,6 +43,7 @@ from node.tasks.requester.sent_list import fold_paths
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, Part
 from node.tasks.requester.withheld_copies import SECRET
 from node.tasks.state.context import TaskContext
+from node.tasks.state.task import REQUESTED
 
 OFFERS_MAX = 12
 """Secrets or local packages that one question offers; others are named, and need ``--with``."""
@@ -167,12 +167,9 @@ class CloneQuestions:
         names = checked_names(context, top, request.cwd or top, (*request.with_paths, *agreed))
         if "." in names:
             return []
-        parts = await search_folder(context, self.repository, ignored, names, is_for_command=request.use is Use.COMMAND)
-        if request.calling_agent and parts:
-            paths = [path for part in parts for path in part.files]
-            if denied := await run_sync(denied_in_request, context, self.repository, request, paths):
-                return await search_folder(context, self.repository, ignored, names, denied=denied)
-        return parts
+        if request.calling_agent:
+            return await search_readable(context, self.repository, request, ignored, names)
+        return await search_folder(context, self.repository, ignored, names, is_for_command=request.use is Use.COMMAND)
 
     async def about_files(self, parts: list[Part]) -> None:
         """Ask about the folder as it is, and about new secrets."""
@@ -258,6 +255,7 @@ class CloneQuestions:
                 ports = []
         async with changing_answer(self.context, self.repository) as answer:
             answer.ports = ports
+        await self._end_waiting(answer)
 
     async def _ask_about_auto(self) -> None:
         limits = "The agent asks before commands, or they reach only package sources"
@@ -271,6 +269,14 @@ class CloneQuestions:
         choice = self.request.answers.require(question).choice
         async with changing_answer(self.context, self.repository) as answer:
             answer.auto = choice == YES
+        await self._end_waiting(answer)
+
+    async def _end_waiting(self, answer: CloneAnswer) -> None:
+        """Let a no to an option reach the tasks that wait with it."""
+        live = self.context.store.live(REQUESTED)
+        own = [task for task in live if task.spec.repository == self.repository.repository_id]
+        if any(waits_with_declined_option(answer, task) for task in own):
+            await self.request.answers.tell(await after_no(self.context, self.repository))
 
     async def _folder_offer(self, parts: list[Part]) -> _FolderOffer | None:
         """Describe the question about the folder, if it is open for this command and a yes would send something."""
@@ -387,7 +393,9 @@ class CloneQuestions:
 
     def _were_sent(self, paths: Collection[str]) -> bool:
         """Check whether a task has got one of some paths by an earlier yes; a no to any other has nothing to delete."""
-        specs = [task.spec for task in self.context.store.recent(0)]
+        if paths and self.request.asks_again:  # That task may be forgotten by now.
+            return True
+        specs = [task.spec for task in self.context.store.of_project(self.repository.project)]
         extras = [spec.extra_files for spec in specs if spec.repository == self.repository.repository_id]
         names = {name for extra in extras if extra for name in extra.lasting_names}
         return any(is_below(path, name) or is_below(name, path) for name in names for path in paths)

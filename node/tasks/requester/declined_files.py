@@ -21,7 +21,7 @@ from node.base.git.stored_files import StoredFiles, list_stored, write_stored
 from node.base.git.unpack import list_tree
 from node.base.messages.extra_files import EMPTY_MARK, TIMES, shown_path, some_paths
 from node.tasks.requester.clone_answer import CloneAnswer, load_answer
-from node.tasks.requester.file_rule import covers
+from node.tasks.requester.file_rule import covers, waits_with_declined_option
 from node.tasks.requester.folder_search import search_folder
 from node.tasks.requester.ignored_here import list_files, list_ignored
 from node.tasks.requester.send_pack import sent_tree
@@ -49,6 +49,8 @@ async def check_files(context: TaskContext, task: Task, worker: NodeId, *, needs
             raise _refusal("you have declined files that the task may have, and its work tree is gone")
         return
     answer = load_answer(context.store, repository)
+    if waits_with_declined_option(answer, task):
+        raise _refusal("the task has --auto or --reach, which you have turned off for its clone")
     try:
         declined = await in_tree(context, task, repository, answer.withheld)
         declined += await _beside_tree(context, task, worker, repository, answer)

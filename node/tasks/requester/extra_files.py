@@ -48,7 +48,7 @@ async def open_plain_folder(context: TaskContext, cwd: Path, typed: Sequence[str
     """
     top = _outermost_folder(cwd, typed)
     _check_content(context, top, str(top))
-    source = _source(context, top)
+    source = source_of(context, top)
     git_dir = context.private_repository(source)
     git, listing = context.own_git.for_folder(top, git_dir), Listing(top)
     async with context.locks.hold(Key(REQUESTED, context.me, TaskId(source), 1)):
@@ -148,7 +148,7 @@ async def prepare_extra_files(
     is_plain, git = is_plain_folder(context, repository), context.isolated_git
     all_names = [*names, "."] if of_folder is not None else names
     lasting = tuple(number for number, name in enumerate(all_names) if name in agreed or name not in names)
-    extra = ExtraFiles(tuple(map(os.fsencode, all_names)), _source(context, repository.top), is_plain_folder=is_plain)
+    extra = ExtraFiles(tuple(map(os.fsencode, all_names)), source_of(context, repository.top), is_plain_folder=is_plain)
     extra = replace(extra, lasting=lasting, is_whole=of_folder is not None)
     names = beyond_tree(context, repository, names)
     with _explained():
@@ -264,13 +264,14 @@ def _leads_outside(top: Path, link: str, names: Sequence[str]) -> bool:
     return target.startswith(("/", "../")) and not any(is_below(target, name) for name in names)
 
 
-def _source(context: TaskContext, top: Path) -> bytes:
+def source_of(context: TaskContext, top: Path) -> bytes:
+    """Name a work tree without telling its path."""
     return digest(os.fsencode(top), size=16, key=context.signing_key.seed, person=b"hivemesh-with")
 
 
 def is_plain_folder(context: TaskContext, repository: Repository) -> bool:
     """Check for the private repository of a folder without git."""
-    return repository.repository_id == _source(context, repository.top)
+    return repository.repository_id == source_of(context, repository.top)
 
 
 def _outermost_folder(cwd: Path, typed: Sequence[str]) -> Path:

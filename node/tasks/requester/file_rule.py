@@ -88,6 +88,14 @@ def covers(answer: CloneAnswer, task: Task, member: Member | None, path: str) ->
     return goes(answer, path, Kind.PRIVATE if around else Kind.IGNORED, use, member) is not False
 
 
+def waits_with_declined_option(answer: CloneAnswer, task: Task) -> bool:
+    """Check for a task that has not started, and has ``--auto`` or ports by a yes that has become a no."""
+    access = task.spec.access
+    if task.final or task.started_ms is not None or task.spec.step:  # A job may have its own --auto.
+        return False
+    return bool((access.optional_auto and answer.auto is False) or (access.optional_ports and answer.ports == []))
+
+
 def _is_in_build(path: str, pattern: str) -> bool:
     above, has_wildcard, name = pattern.partition(ANY_FOLDER)
     if has_wildcard:

@@ -17,9 +17,11 @@ from node.base.git.repository import Repository
 from node.base.messages.tasks import ONLY_LOOK
 from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.clone_options import usable_paths
+from node.tasks.requester.denied_paths import denied_in_request
 from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.ignored_here import artifact_test
 from node.tasks.requester.placement import answer_s, request_capacity
+from node.tasks.requester.request import RunRequest
 from node.tasks.requester.tracked_files import tracked_lister
 from node.tasks.requester.whole_folder import (
     Part,
@@ -50,6 +52,17 @@ async def search_folder(
     allowed = answer.allowed_marks if is_for_command else ()
     key = context.signing_key.seed
     return await run_sync(find_parts, repository.top, ignored, sent, [*answer.withheld, *denied], tracked, allowed, key)
+
+
+async def search_readable(
+    context: TaskContext, repository: Repository, request: RunRequest, ignored: Sequence[str], sent: Collection[str]
+) -> list[Part]:
+    """Search them for an agent, and withhold those that it may not read."""
+    parts = await search_folder(context, repository, ignored, sent)
+    paths = [path for part in parts for path in part.files]
+    if paths and (denied := await run_sync(denied_in_request, context, repository, request, paths)):
+        return await search_folder(context, repository, ignored, sent, denied=denied)
+    return parts
 
 
 async def find_untracked_copies(

@@ -23,10 +23,12 @@ from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SESSION_ENDED
 from node.base.system.cache import remove_aside
 from node.tasks.requester.declined_files import in_tree
+from node.tasks.requester.extra_files import source_of
+from node.tasks.requester.file_rule import takes_folder
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext
 from node.tasks.state.space_signals import DROP_ROW
-from node.tasks.state.task import REQUESTED, Task
+from node.tasks.state.task import REQUESTED
 from node.tasks.worker.in_place import find_untouched, read_in_place
 from node.tasks.worker.listed_paths import delete_paths
 from node.tasks.worker.siblings import EXTRA
@@ -46,9 +48,16 @@ async def drop_everywhere(
 ) -> list[str]:
     """Carry out a no that was just stored, which may name some paths; returns notes about the copies that remain."""
     context.space.checked = {}
-    rows, project = set(), repository.project.encode()
-    tasks = [task for task in context.store.recent(0) if task.origin and _is_of(task, repository)]
-    for task in tasks:
+    rows: set[bytes] = set()
+    project = repository.project.encode()
+    source = source_of(context, repository.top)
+    # Caches outlast the records of their tasks, so it is no longer known which machines got these.
+    if context.mirrors.for_extra_files(context.directory.me.owner, b"", source).folder.exists():
+        nodes = [member.node for member in context.directory.members() if takes_folder(member)]
+        rows = {DROP_ROW + node + source + project for node in (*nodes, context.me)}
+    for task in context.store.of_project(repository.project):
+        if not task.origin or task.spec.repository != repository.repository_id:
+            continue
         extra, of_trees = task.spec.extra_files, DROP_ROW + task.worker + _TREES + project
         if extra and extra.commit and extra.lasting:
             rows |= {DROP_ROW + node + extra.source + project for node in (task.worker, context.me)}
@@ -69,10 +78,6 @@ async def drop_everywhere(
         notes = ["deleted the stored copies on all machines that got them"]
     notes.append("what runs copied or changed stays; to delete that too: hivemesh self disk --delete-file PATH")
     return list(dict.fromkeys(filter(None, notes)))
-
-
-def _is_of(task: Task, repository: Repository) -> bool:
-    return (task.spec.project, task.spec.repository) == (repository.project, repository.repository_id)
 
 
 async def run_dropper(context: TaskContext) -> None:
@@ -110,7 +115,7 @@ async def drop_here(context: TaskContext, sender: bytes, request: DropSent, *, i
     """Delete this machine's copies, and return the reply. An empty ``sender`` means those from which it sends."""
     mirrors = {context.mirrors.for_extra_files(context.directory.me.owner, sender, request.source).folder}
     if request.source == _TREES:
-        tasks = [task for task in context.store.recent(0) if task.spec.project == request.project]
+        tasks = context.store.of_project(request.project)
         mirrors = {one for task in tasks if task.key.requester == sender for one in context.mirrors_needed_by(task)}
     for mirror in mirrors:
         context.mirrors.drop(mirror, context.trees_in_use(), is_urgent=is_urgent)

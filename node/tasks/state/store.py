@@ -591,6 +591,11 @@ class TaskStore:
         """Read the newest tasks of both sides."""
         return self._database.read(recent_tasks, since_ms)
 
+    def of_project(self, project: str) -> list[Task]:
+        """Read all tasks of a project, of both sides and however many."""
+        found = self._select("WHERE instr(spec, ?)", project.encode())
+        return [task for task in found if task.spec.project == project]
+
     def with_kept_result(self) -> list[Task]:
         """Read the tasks whose changes are only in their directory, oldest first."""
         query = (

@@ -14,7 +14,7 @@ from node.base.git.command import Git
 from node.base.git.repository import find_repository
 from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.messages.space import SPACE_MESSAGES, DropSent
-from node.base.operations.questions import NO, Answer, Answers, Question
+from node.base.operations.questions import NO, YES, Answer, Answers, Question
 from node.tasks.agent.config import load_config
 from node.tasks.requester import extra_listing, whole_folder
 from node.tasks.requester.change_answer import show_or_change
@@ -190,6 +190,17 @@ async def test_a_delegated_agent_keeps_its_denials_and_gets_no_build_that_may_de
             assert ("my private habits" in str(load_config(desk.context, task))) == (worker is desk.mini)
 
 
+@pytest.mark.parametrize(("denied", "built"), [("other", True), ("dist/map.js", False), ("plans.txt", False)])
+async def test_a_rule_keeps_a_build_from_an_agent_if_it_denies_a_part_or_a_source(tmp_path, denied, built):
+    shop = make_repository(tmp_path / "shop", {**IGNORE, "src/plans.txt": "plans"})
+    write(shop, {"dist/app.js": "built", "dist/map.js": "all the source"})
+    async with open_desk(tmp_path) as desk:
+        desk.laptop.settings = replace(desk.context.settings, rules=(f"deny path={denied}",))
+        await answer_clone(desk.context, shop, builds={"dist/": "y"})
+        task = await desk.start(cwd=shop, ignored=None, agent=AgentSpec("claude", "go"))
+        assert sent(desk, task) - {"src/plans.txt"} == ({"dist/app.js", "dist/map.js"} if built else set())
+
+
 async def test_a_stored_task_with_a_file_that_was_declined_since_is_not_sent_again(tmp_path):
     shop = make_repository(tmp_path / "shop", IGNORE)
     write(shop, {"notes.txt": "notes"})
@@ -219,6 +230,56 @@ async def test_a_no_ends_the_waiting_tasks_and_deletes_the_copies(tmp_path):
         assert desk.stored(task).reason == "declined"
         assert not desk.context.extra_mirror_of(task).folder.exists()
         assert len(desk.context.store.agreed_setups(DROP_ROW + desk.mini.node)) == 1, "mini is asked when it is back"
+
+
+async def answer_no(desk: Desk, **fields: object) -> None:
+    """Submit a task with ``--ask-setup``; agree to the install, and to nothing else."""
+    given = {}
+    while True:
+        try:
+            await desk.start(asks_again=True, answers=Answers(given, is_person=True, asks=True), **fields)
+        except Question as asked:
+            given[asked.question["digest"]] = Answer(YES if asked.reason == "auto_setup" else NO)
+        else:
+            return
+
+
+@pytest.mark.parametrize("stored", [{"auto": True}, {"ports": [5432]}])
+async def test_a_no_to_an_option_ends_the_tasks_that_wait_with_it(tmp_path, stored):
+    shop = make_repository(tmp_path / "shop", {"a": "a"})
+    request = {"cwd": shop, "ignored": None, "agent": AgentSpec("claude", "go") if "auto" in stored else None}
+    async with open_desk(tmp_path) as desk:
+        desk.context.space.drop_declined = partial(drop_everywhere, desk.context, desk.tasks.tracker)
+        without = await desk.start(**request)
+        await answer_clone(desk.context, shop, **stored)
+        task = await desk.start(**request)
+        await answer_no(desk, **request)
+        assert (desk.stored(task).reason, desk.stored(without).state) == ("declined", "queued")
+
+
+async def test_a_no_reaches_the_copies_of_a_secret_whose_task_is_forgotten(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {".env": SECRET})
+    async with open_desk(tmp_path) as desk:
+        desk.context.space.drop_declined = partial(drop_everywhere, desk.context, desk.tasks.tracker)
+        await answer_clone(desk.context, shop, paths=[".env"])
+        task = await desk.start(cwd=shop, ignored=None)
+        await desk.context.store.put(replace(task, state="done"))
+        await desk.context.store.forget([task.key])
+        assert desk.stored(task) is None
+        await answer_no(desk, cwd=shop, ignored=None)
+        assert desk.context.store.agreed_setups(DROP_ROW + desk.mini.node)
+
+
+async def test_a_no_reaches_an_untracked_file_of_a_task_that_lists_no_longer_show(tmp_path, monkeypatch):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"notes.txt": "notes"})
+    async with open_desk(tmp_path) as desk:
+        desk.context.space.drop_declined = partial(drop_everywhere, desk.context, desk.tasks.tracker)
+        await desk.start(cwd=shop)
+        monkeypatch.setattr("node.tasks.state.store.LISTED_MAX", 0)
+        await show_or_change(desk.context, call("files", keep=["notes.txt"]), shop)
+        assert desk.context.store.agreed_setups(DROP_ROW + desk.mini.node)
 
 
 async def test_with_sends_neither_the_home_nor_keys_nor_gits_own_files(tmp_path, monkeypatch):
