@@ -56,7 +56,7 @@ def node(cli: Dialogue) -> Dialogue:
         ("key promote mini", "mesh.promote", {"node": "mini1", "fingerprint": "shown"}),
         ("key approve mini", "mesh.approve", {"node": "mini", "key": "shown"}),
         ("key rotate", "mesh.rotate", {"timeout_s": 600}),
-        ("remove mini", "expel", {"node": "mini", "keep": []}),
+        ("remove mini", "expel", {"node": "mini", "keep": ["none"]}),
         ("leave", "leave", {"yes": False}),
     ],
 )
