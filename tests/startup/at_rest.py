@@ -61,13 +61,20 @@ def _has_unpublished_sessions(node, watcher):
 async def _wait_for_tasks():
     """Wait until no task can run, waits for a thread or for git, or is in a short sleep; else name those that do."""
     sleeps = {}
-    busy = ["tasks that never block"]
+    busy = {}
     with trio.move_on_after(ROUND_S):
-        while busy:
+        while True:
             await trio.sleep(LOOK_S)
             await wait_all_tasks_blocked()
-            busy = [place for task in _all_tasks(trio.lowlevel.current_root_task()) if (place := _work(task, sleeps))]
-    return busy
+            # A look at all tasks is dear, and needless while one that was busy still is.
+            busy = _busy_among(busy, sleeps) or _busy_among(_all_tasks(trio.lowlevel.current_root_task()), sleeps)
+            if not busy:
+                return []
+    return list(busy.values()) or ["tasks that never block"]
+
+
+def _busy_among(tasks, sleeps):
+    return {task: place for task in tasks if (place := _work(task, sleeps))}
 
 
 def _all_tasks(task):
