@@ -50,11 +50,14 @@ class Machine:
         return [words for words in self.agents.processes().values() if session in words and "resume" in words]
 
     def row(self, session: str) -> dict[str, Any]:
-        """Return the row of a session on this machine; empty while there is none."""
+        """Return the row of a session on this machine; empty while there is none.
+
+        Without ``without_git``, each look of a wait would run git in every checkout of every machine.
+        """
         return next(
             (
                 row
-                for row in ask(self.node, "fleet", all=True)
+                for row in ask(self.node, "fleet", all=True, without_git=True)
                 if (row["session"], row["name"]) == (session, self.node.name)
             ),
             {},

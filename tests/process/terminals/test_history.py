@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -14,9 +14,8 @@ from tests.fakes.private_project import CANARY, make_private
 from tests.process.moves import Machine
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, needs_tmux
-from tests.process.terminals.test_move import ended_session, fleet, move
+from tests.process.terminals.test_move import ended_session, move, open_scripted_machines
 
-__all__ = ["fleet"]
 pytestmark = [needs_tmux, pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")]
 
 
@@ -97,8 +96,14 @@ WAYS: dict[str, Callable[[Machine, Machine, Path], None]] = {
 }
 
 
-def test_no_way_home_publishes_what_was_only_sent_along(fleet: list[Machine]):
-    laptop, mini, _ = fleet
+@pytest.fixture
+def pair(tmp_path: Path) -> Iterator[list[Machine]]:
+    with open_scripted_machines(tmp_path, "laptop", "mini") as machines:
+        yield machines
+
+
+def test_no_way_home_publishes_what_was_only_sent_along(pair: list[Machine]):
+    laptop, mini = pair
     mini.node.run("config", "set", "runs", "mine")
     mini.node.run("config", "set", "terminals.allow", "mine")
     leaked = {}

@@ -14,6 +14,7 @@ import shutil
 import time
 import uuid
 from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
@@ -29,12 +30,17 @@ from tests.process.terminals import ask, needs_tmux, new, open_terminal_network,
 pytestmark = needs_tmux
 
 
+def open_scripted_machines(folder: Path, *names: str) -> AbstractContextManager[list[Machine]]:
+    """Start machines on which ``claude`` is a script that waits for a line."""
+    (program := folder / "bin/claude").parent.mkdir()
+    program.write_text('#!/bin/sh\necho "${CLAUDE_CONFIG_DIR:-default}" >"$HOME/started-as"\nread line\n')
+    program.chmod(0o755)
+    return open_machines(folder, *names, path=str(program.parent))
+
+
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Machine]]:
-    programs = tmp_path_factory.mktemp("bin")
-    (programs / "claude").write_text("#!/bin/sh\nread line\n")
-    (programs / "claude").chmod(0o755)
-    with open_machines(tmp_path_factory.mktemp("move"), "laptop", "mini", "box", path=str(programs)) as machines:
+    with open_scripted_machines(tmp_path_factory.mktemp("move"), "laptop", "mini", "box") as machines:
         yield machines
 
 
@@ -82,10 +88,6 @@ def refusal(machine: Machine, session: str, **args: object) -> Any:
 
 
 def test_a_session_keeps_its_login_by_name_or_stays(tmp_path: Path):
-    (program := tmp_path / "bin/claude").parent.mkdir()
-    program.write_text('#!/bin/sh\necho "${CLAUDE_CONFIG_DIR:-default}" >"$HOME/started-as"\nread line\n')
-    program.chmod(0o755)
-
     def set_logins(machine: Machine, *folders: str) -> None:
         machine.node.run("config", "set", "sessions.claude_dir", ",".join(f"~/{one}" for one in folders))
         machine.node.end()
@@ -99,7 +101,7 @@ def test_a_session_keeps_its_login_by_name_or_stays(tmp_path: Path):
         file = machine.node.user / "started-as"
         return until("the agent starts", lambda: file.exists() and file.read_text().strip())
 
-    with open_machines(tmp_path, "laptop", "mini", path=str(program.parent)) as (laptop, mini):
+    with open_scripted_machines(tmp_path, "laptop", "mini") as (laptop, mini):
         session = ended_session(laptop, laptop.shop())
         (laptop.node.user / ".claude-work").mkdir()
         (laptop.node.user / ".claude/projects").rename(laptop.node.user / ".claude-work/projects")
@@ -177,7 +179,10 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
 def test_move_needs_the_right_on_both_machines(fleet: list[Machine]):
     laptop, mini, box = fleet
     session = ended_session(mini, mini.shop())
-    until("box lists it", lambda: any(row["session"] == session for row in ask(box.node, "fleet", all=True)))
+    until(
+        "box lists it",
+        lambda: any(row["session"] == session for row in ask(box.node, "fleet", all=True, without_git=True)),
+    )
     for typed_on, target, named in ((mini, "laptop", "mini"), (box, "box", "box")):
         refused = refusal(typed_on, session, node=target)
         assert refused.reason == "not_named"
@@ -216,7 +221,7 @@ def test_terminals_move_checks_untracked_files_before_it_ends_the_agent(fleet: l
     assert (moved["title"], (Path(moved["folder"]) / ".env").exists(), laptop.running(session)) == ("careful", True, [])
     assert [
         row["moved_to"]
-        for row in ask(laptop.node, "fleet", all=True)
+        for row in ask(laptop.node, "fleet", all=True, without_git=True)
         if (row["terminal_name"], row["name"]) == ("careful", "laptop")
     ] == ["mini"]
     assert (
@@ -332,39 +337,32 @@ def test_terminals_move_outside_a_repository_and_into_a_deleted_checkout(fleet: 
     move(laptop, session, back=True)
 
 
-STEPS = [
-    *(("source", step, False) for step in ("after offer", "before Part", "before Done", "before mark")),
-    *(
-        ("target", step, False)
-        for step in ("before Want", "before receive", "after receive", "before store", "after store")
+FAULTS = [
+    # There: before the mark, after it. Back: before the mark, after it.
+    ("source kill after offer", "source kill after mark", "target kill after receive", "target cut before hear"),
+    ("source kill before Done", "target kill before hear", "target kill before store", "source cut after mark"),
+    ("target kill before receive", "target kill after hear", "source kill before mark", "target cut before opened"),
+    ("target kill after receive", "source cut before mark", "source kill before Part", "target kill before opened"),
+    (
+        "target kill before store",
+        "target cut after opened",
+        "target kill after store",
+        "source kill before acknowledge",
     ),
-    *(("source", step, True) for step in ("after mark", "before acknowledge", "after acknowledge")),
-    *(
-        ("target", step, True)
-        for step in ("before hear", "after hear", "before opened", "after opened", "before Arrived")
-    ),
+    ("target cut before Want", "target kill after opened", "source cut before Done", "source kill after acknowledge"),
+    ("target cut after receive", "target kill before Arrived", "target kill before Want", "target cut before Arrived"),
 ]
+"""A kill at every step, and cuts where a message is due. A first arrival makes a checkout and a return merges into one,
+so the target is killed on both ways while it writes. A cut just before the mark does not stop it, since the target has
+confirmed.
+"""
 
 
-@pytest.mark.parametrize("way", ["there", "back"])
-@pytest.mark.parametrize("fault", ["kill", "cut"])
-@pytest.mark.parametrize(("side", "step", "marked"), STEPS)
-def test_a_fault_at_any_step_leaves_one_writer(
-    fleet: list[Machine], way: str, fault: str, side: str, step: str, marked: bool
-):
-    laptop, mini, _ = fleet
-    top = work = laptop.shop()
-    session, words = ended_session(laptop, top), ["the first words"]
-    source, target = (laptop, mini) if way == "there" else (mini, laptop)
-    if way == "back":
-        work = Path(move(laptop, session, node="mini")["folder"])
-        (work / "made.txt").write_text("there\n")
-        say(mini, session, "on mini")
-        words.append("on mini")
-    failing = source if side == "source" else target
-    failing.fault.write_text(f"{fault} {step}")
-    laptop.node.run("session", "move", session, target.node.name, code=None)
-    until("the fault has happened", lambda: not failing.fault.exists())
+def move_through_faults(
+    fleet: list[Machine], source: Machine, target: Machine, session: str, early: str, late: str
+) -> Path:
+    """Let a move fail before its mark, and its repetition after it; returns the session's new folder."""
+    laptop = fleet[0]
 
     def states() -> tuple[str, str]:
         # The target first: it becomes a writer only after the source has ceased to be one.
@@ -372,36 +370,56 @@ def test_a_fault_at_any_step_leaves_one_writer(
         assert not (first in ("", "here") and second in ("here", "due"))
         return first, second
 
-    states()
-    if fault == "kill":
-        failing.node.end(None)
-        failing.up()
-    linked(*fleet)
-    # A cut just before the mark does not stop it, since the target has confirmed.
-    if not marked and (fault, step) != ("cut", "before mark"):
-        assert (states()[0], target.running(session)) == ("here", [])
-        until(
-            "the move is repeated",
-            lambda: (
-                source.state("claude", session) != "here"
-                or laptop.node.run("session", "move", session, target.node.name, code=None).code == 0
-            ),
-        )
+    def fail(fault: str) -> None:
+        side, order = fault.split(" ", 1)
+        failing = source if side == "source" else target
+        failing.fault.write_text(order)
+
+        def has_failed() -> bool:
+            if failing.fault.exists() and source.state("claude", session) in ("", "here"):
+                laptop.node.run("session", "move", session, target.node.name, code=None)
+            return not failing.fault.exists()
+
+        until(f"the move has met its fault: {fault}", has_failed)
+        states()
+        if order.startswith("kill"):
+            failing.node.end(None)
+            failing.up()
+        linked(*fleet)
+
+    def holders() -> list[str]:
+        return [
+            row["name"] for row in ask(laptop.node, "fleet", all=True, without_git=True) if row["session"] == session
+        ]
+
+    fail(early)
+    assert (states()[0], target.running(session)) == ("here", [])
+    fail(late)
     until("the machines agree", lambda: states() == ("away", "here"))
     until("it is resumed", lambda: target.running(session))
-    folder = Path(json.loads(target.transcript(session).read_text().splitlines()[-1])["cwd"])
-    assert (files_of(folder), words_of(target, session), source.running(session), len(target.running(session))) == (
-        files_of(work),
-        words,
-        [],
-        1,
-    )
+    assert (source.running(session), len(target.running(session))) == ([], 1)
+    until("it is listed on its new machine", lambda: target.node.name in holders())
+    return Path(json.loads(target.transcript(session).read_text().splitlines()[-1])["cwd"])
+
+
+@pytest.mark.parametrize("faults", FAULTS, ids=", ".join)
+def test_a_fault_at_any_step_leaves_one_writer(fleet: list[Machine], faults: tuple[str, ...]):
+    laptop, mini, _ = fleet
+    top = laptop.shop()
+    session = ended_session(laptop, top)
+    there = move_through_faults(fleet, laptop, mini, session, *faults[:2])
+    assert (files_of(there), words_of(mini, session)) == (files_of(top), ["the first words"])
+
+    (there / "made.txt").write_text("there\n")
+    say(mini, session, "on mini")
+    home = move_through_faults(fleet, mini, laptop, session, *faults[2:])
+    assert (files_of(home), words_of(laptop, session)) == (files_of(there), ["the first words", "on mini"])
     clear(fleet)
 
 
 def clear(fleet: list[Machine]) -> None:
     for one in fleet:
-        for row in ask(one.node, "fleet", all=True):
+        for row in ask(one.node, "fleet", all=True, without_git=True):
             if row["terminal"] and row["name"] == one.node.name:
                 ask(one.node, "terminal.rm", terminal=row["terminal"])
 
