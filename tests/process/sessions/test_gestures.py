@@ -40,7 +40,9 @@ class Desk:
     rounds: int = 0
 
     def rows(self) -> list[Row]:
-        return [row for row in verb(self.node, "fleet", all=True) if row["agent"] == self.window.agent]
+        return [
+            row for row in verb(self.node, "fleet", all=True, without_git=True) if row["agent"] == self.window.agent
+        ]
 
     def row(self, what: str, true: Callable[[Row], Any] = bool, session: str = "") -> Row:
         def find() -> list[Row]:
@@ -158,13 +160,12 @@ def rewind(desk: Desk) -> None:
     assert "rewound abandoned" in desk.node.run("logs", desk.session).out
 
 
-def compact(desk: Desk) -> None:
+def compact_and_rename(desk: Desk) -> None:
     desk.window.prompt("/compact")
     desk.window.wait("Compacted" if desk.window.agent == "claude" else "Context compacted")
     desk.type("compacted")
-
-
-def rename(desk: Desk) -> None:
+    desk.wait_read("compacted")
+    desk.idle()
     title = f"cart-bug-{desk.window.agent}"
     desk.window.prompt(f"/rename {title}")
     desk.type("renamed")
@@ -285,8 +286,7 @@ class Gesture(NamedTuple):
 
 TABLE = [
     Gesture(rewind, "instead"),
-    Gesture(compact, "compacted"),
-    Gesture(rename, "renamed"),
+    Gesture(compact_and_rename, "renamed"),
     Gesture(fork, "forked"),
     Gesture(clear, "cleared"),
     Gesture(resume, "resumed"),

@@ -26,7 +26,7 @@ def ask(node: Node, verb: str, **arguments: object) -> Any:
 def row_with(node: Node, word: str, project: str) -> Any:
     return until(
         f"{node.name} shows {word}",
-        lambda: [row for row in ask(node, "fleet", project=project) if word in row["health"]],
+        lambda: [row for row in ask(node, "fleet", project=project, without_git=True) if word in row["health"]],
     )[0]
 
 
@@ -102,7 +102,7 @@ def test_health_checks_mark_sessions_of_the_real_agents(network, monkeypatch, ag
         terminal.prompt(*["DO python3 gone.py"] * 2, "DO touch before", *[f"READ {shop}/notes.txt"] * 3, "SAY nearly")
         terminal.wait_said("nearly")
         assert sentence("rereads").endswith("` read the same text 3 times without an edit")
-        assert ask(node, "fleet")[0]["health"] == ["rereads"]
+        assert ask(node, "fleet", without_git=True)[0]["health"] == ["rereads"]
         terminal.prompt("DO python3 gone.py", "SAY looped")
         terminal.wait_said("looped")
         assert sentence("loop") == "`python3 gone.py` failed 3 times with the same error"

@@ -55,7 +55,7 @@ class Scene:
         """Wait for the end of a turn, and return its session."""
 
         def find() -> list[str]:
-            rows = ask(self.laptop, "fleet", project=project, status="your_turn")
+            rows = ask(self.laptop, "fleet", project=project, status="your_turn", without_git=True)
             return [row["session"] for row in rows if row["last_words"] == last_words]
 
         return until(f"it said {last_words}", find)[0]
@@ -163,7 +163,7 @@ def test_a_yes_from_a_second_machine_and_from_a_phone_is_the_users_prompt(agreed
     window.close()
 
 
-def test_a_reply_arrives_once_after_a_turn_a_dialog_a_menu_a_clear_and_a_restart(agreed: Scene):
+def test_a_reply_arrives_once_after_a_turn_a_dialog_a_menu_a_clear_a_restart_and_beside_a_subagent(agreed: Scene):
     scene = agreed
     window, session = scene.start("once")
     window.prompt("HOLD once", f"WRITE {scene.mini.user}/once/new.txt text")
@@ -181,7 +181,11 @@ def test_a_reply_arrives_once_after_a_turn_a_dialog_a_menu_a_clear_and_a_restart
     window.prompt("/clear")
     session = until(
         "the window has a new session",
-        lambda: [row["session"] for row in ask(scene.laptop, "fleet", project="once") if row.get("cleared_from")],
+        lambda: [
+            row["session"]
+            for row in ask(scene.laptop, "fleet", project="once", without_git=True)
+            if row.get("cleared_from")
+        ],
     )[0]
     scene.say(session, "SAY after the clear")
     scene.idle("once", "after the clear")
@@ -192,6 +196,14 @@ def test_a_reply_arrives_once_after_a_turn_a_dialog_a_menu_a_clear_and_a_restart
     window.press_until("Escape", lambda: "Select model" not in window.screen())
     scene.idle("once", "after the menu")
     assert (scene.prompts("SAY after the clear"), scene.prompts("SAY after the menu")) == (1, 1)
+
+    window.prompt("AGENT HOLD background ;; SAY reviewed", "SAY Shall I fix the docs meanwhile?")
+    window.until("the sub-agent works", lambda: "background" in scene.agents.models.holding)
+    window.wait_said("Shall I fix the docs meanwhile?")
+    scene.say(session, "Yes, fix the docs")
+    assert scene.prompts("Yes, fix the docs") == 1
+    assert "background" in scene.agents.models.holding
+    scene.agents.models.release("background")
     window.close()
 
 
@@ -223,7 +235,7 @@ def test_a_phones_words_come_before_the_next_call_and_three_commands_run(agreed:
     assert not (folder / "third").exists()
     turns = scene.laptop.ask("session", "show", session, "--turns")
     assert [part["outcome"] for turn in turns for part in turn["parts"] if part["tool"]] == ["ok", "stopped"]
-    assert ask(scene.mini, "fleet", project="steered")[0]["errors"] == 0
+    assert ask(scene.mini, "fleet", project="steered", without_git=True)[0]["errors"] == 0
 
     window.prompt(f"WRITE {folder}/new.txt text")
     window.wait_dialog()
@@ -241,21 +253,11 @@ def test_a_phones_words_come_before_the_next_call_and_three_commands_run(agreed:
     assert "paused" in scene.phone.ask(path, {"text": "/clear", "resume": True})[1]["error"]["message"]
     scene.mini.run("session", "resume", session)
     scene.phone.ask(path, {"text": "/clear"})
-    until("it is cleared", lambda: any(row.get("cleared_from") == session for row in ask(scene.laptop, "fleet")))
+    until(
+        "it is cleared",
+        lambda: any(row.get("cleared_from") == session for row in ask(scene.laptop, "fleet", without_git=True)),
+    )
     assert not models.heard("/model sonnet")
-    window.close()
-
-
-def test_a_reply_does_not_wait_for_a_subagent_in_the_background(agreed: Scene):
-    scene = agreed
-    window, session = scene.start("background")
-    window.prompt("AGENT HOLD background ;; SAY reviewed", "SAY Shall I fix the docs meanwhile?")
-    window.until("the sub-agent works", lambda: "background" in scene.agents.models.holding)
-    window.wait_said("Shall I fix the docs meanwhile?")
-    scene.say(session, "Yes, fix the docs")
-    assert scene.prompts("Yes, fix the docs") == 1
-    assert "background" in scene.agents.models.holding
-    scene.agents.models.release("background")
     window.close()
 
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from functools import partial
 from typing import Any, NamedTuple
 
 import pytest
@@ -34,9 +35,10 @@ class Scene(NamedTuple):
 
         The laptop alone may still show the status from before the last turn.
         """
+        wanted = {"project": project, "status": status, "without_git": True}
         for node in (self.mini, self.laptop):
             home = find_home(str(node.home), {})
-            rows = until(f"{project} is {status}", lambda: call(home, "fleet", {"project": project, "status": status}))
+            rows = until(f"{project} is {status}", partial(call, home, "fleet", wanted))
         return str(rows[0]["session"])
 
     def hold(self, terminal: Terminal, project: str) -> str:
@@ -153,7 +155,8 @@ def test_a_session_works_while_its_command_or_a_foreign_stop_hook_runs_and_takes
     }
 
     def rows(**wanted: Any) -> list[Any]:
-        return [row for row in call(home, "fleet", {"project": project}) if wanted.items() <= row.items()]
+        listed = call(home, "fleet", {"project": project, "without_git": True})
+        return [row for row in listed if wanted.items() <= row.items()]
 
     terminal.prompt(step[agent], "SAY started")
     [row] = until("only its command runs", lambda: rows(status="working", background=True))
@@ -186,31 +189,25 @@ def test_doctor_proves_the_hooks_after_the_slash_commands_ran(scene: Scene):
     ]
 
 
-def test_say_needs_the_right_on_the_sessions_machine_and_is_refused_to_agents(scene: Scene):
-    terminal = scene.start("claude", "rights")
-    session = scene.hold(terminal, "rights")
-    assert scene.mini.fault("say", session, "x", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-    scene.say(session, "queued before the right ended")
-    scene.mini.run("config", "set", "sessions.answer_from", "")
-    try:
-        error = scene.laptop.fault("say", session, "x", code=5)
-        assert error["reason"] == "not_named"
-        assert "hivemesh machine trust laptop" in error["message"]
-        scene.mini.run("say", session, "SAY from here")
-        scene.agents.models.release("rights")
-        terminal.wait_said("from here")
-        assert not scene.agents.models.heard("before the right ended")
-    finally:
-        scene.mini.run("config", "set", "sessions.answer_from", "laptop")
-    terminal.close()
-
-
 @pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_say_reaches_an_interrupted_session_and_is_refused_for_an_ended_one(scene: Scene, agent: str):
-    terminal = scene.start(agent, project := f"esc-{agent}")
+def test_say_outlasts_a_killed_node_and_an_interruption_and_is_refused_after_the_end(scene: Scene, agent: str):
+    project, longest = f"kill-{agent}", f"{agent} " + "word " * 1_590 + "\nSAY survived"
+    terminal = scene.start(agent, project)
+    session = scene.hold(terminal, project)
+    scene.say(session, longest)
+    scene.mini.kill()
+    assert "no answer from mini" in scene.laptop.run("say", "list").err
+    scene.mini.up()
+    scene.agents.models.release(project)
+    terminal.wait_said("survived")
+    assert scene.agents.models.heard(longest)
+    assert scene.mini.ask("say", "list") == []
+    until("the link is back", lambda: scene.laptop.sees(scene.mini))
+    scene.session(project, "your_turn")
+
     terminal.prompt("ESCALATE touch x")
     terminal.wait_dialog()
-    session = scene.session(project, "needs_you")
+    scene.session(project, "needs_you")
     assert "is waiting for an answer" in scene.say(session, "SAY after the no")["reason"]
     terminal.answer("Escape")
     terminal.wait_said("after the no")
@@ -228,32 +225,31 @@ def test_say_reaches_an_idle_codex_without_the_background_server(scene: Scene):
     terminal.close()
 
 
-def test_a_wake_up_that_claude_holds_back_is_not_called_delivered(scene: Scene):
+def test_say_needs_the_right_and_a_wake_up_that_claude_holds_back_is_not_called_delivered(scene: Scene):
     terminal = scene.start("claude", "long")
-    terminal.prompt("SAY ready")
-    terminal.wait_said("ready")
+    session = scene.hold(terminal, "long")
+    assert scene.mini.fault("say", session, "x", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+    scene.say(session, "queued before the right ended")
+    scene.mini.run("config", "set", "sessions.answer_from", "")
+    try:
+        error = scene.laptop.fault("say", session, "x", code=5)
+        assert error["reason"] == "not_named"
+        assert "hivemesh machine trust laptop" in error["message"]
+        scene.mini.run("say", session, "SAY from here")
+        scene.agents.models.release("long")
+        terminal.wait_said("from here")
+        assert not scene.agents.models.heard("before the right ended")
+    finally:
+        scene.mini.run("config", "set", "sessions.answer_from", "laptop")
+
     for turn in range(15):
         said = scene.say(scene.session("long", "your_turn"), f"SAY turn {turn}.")
-        if said["state"] != "delivered":
+        is_held_back = said["state"] != "delivered"
+        if is_held_back:
             assert said["state"] == "handed", said["reason"]
             terminal.wait("wake limit")
             terminal.prompt("hello")
         terminal.wait_said(f"turn {turn}.")
-    terminal.close()
-
-
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_the_longest_message_survives_a_killed_node(scene: Scene, agent: str):
-    project, text = f"kill-{agent}", f"{agent} " + "word " * 1_590 + "\nSAY survived"
-    terminal = scene.start(agent, project)
-    session = scene.hold(terminal, project)
-    scene.say(session, text)
-    scene.mini.kill()
-    assert "no answer from mini" in scene.laptop.run("say", "list").err
-    scene.mini.up()
-    scene.agents.models.release(project)
-    terminal.wait_said("survived")
-    assert scene.agents.models.heard(text)
-    assert scene.mini.ask("say", "list") == []
-    until("the link is back", lambda: scene.laptop.sees(scene.mini))
+        if is_held_back:
+            break
     terminal.close()

@@ -18,7 +18,7 @@ from node.base.home.paths import find_home
 from node.cli.client import call
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.fakes.ports import free_port
-from tests.process.nodes import NEAR_S, Node, open_network, repository, until
+from tests.process.nodes import NEAR_S, Node, open_network, pause, repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
 Row = dict[str, Any]
@@ -53,12 +53,16 @@ class Session:
         self.earlier: set[str] = set()
 
     def rows(self, node: Node) -> list[Row]:
-        return [row for row in ask(node, "fleet", all=True, project=self.project) if row["session"] not in self.earlier]
+        return [
+            row
+            for row in ask(node, "fleet", all=True, project=self.project, without_git=True)
+            if row["session"] not in self.earlier
+        ]
 
     def shows(self, status: str, **fields: Any) -> Row:
         """Wait until both machines have one row with these fields, and agree on it."""
         wanted = {"status": status, "waiting_for": None, "health": [], **fields}
-        end_s = time.monotonic() + NEAR_S
+        begun_s = time.monotonic()
         while True:
             rows = [row for node in (self.fleet.here, self.fleet.there) for row in self.rows(node)]
             fitting = all(
@@ -69,10 +73,10 @@ class Session:
             if len(rows) == 2 and fitting and all(rows[0][key] == rows[1][key] for key in _SAME):
                 self.row = rows[1]
                 return self.row
-            assert time.monotonic() < end_s, (
+            assert time.monotonic() < begun_s + NEAR_S, (
                 f"not {wanted}: {rows}\n{self.terminal.alive() and self.terminal.screen().strip()}"
             )
-            time.sleep(0.05)
+            pause(begun_s, least_s=0.05)
 
     @contextmanager
     def becomes(self, status: str, **fields: Any) -> Iterator[None]:
@@ -309,7 +313,7 @@ def test_a_session_with_its_hooks_switched_off_is_unguarded(fleet: Fleet, agent:
     def shown() -> dict[str, Any]:
         return {
             row["last_words"]: (row["status"], row["health"])
-            for row in ask(fleet.there, "fleet", all=True, project=folder.name)
+            for row in ask(fleet.there, "fleet", all=True, project=folder.name, without_git=True)
         }
 
     until("the session is marked", lambda: shown().get("off") == ("ended", ["unguarded", "conflict"]))
@@ -332,7 +336,10 @@ def test_a_session_whose_hooks_fail_is_unguarded(fleet: Fleet, fault: str):
         fleet.agents.headless("claude", folder, "DO true", "--allowedTools", "Bash")
         until(
             "it is marked",
-            lambda: [row["health"] for row in ask(fleet.there, "fleet", all=True, project=fault)] == [["unguarded"]],
+            lambda: (
+                [row["health"] for row in ask(fleet.there, "fleet", all=True, project=fault, without_git=True)]
+                == [["unguarded"]]
+            ),
         )
     finally:
         for path, text in files.items():
