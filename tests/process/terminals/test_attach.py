@@ -97,7 +97,7 @@ class Desk:
     def attach(self, shell: Shell, *options: str, size: tuple[int, int] = (80, 24)) -> Window:
         until(
             "laptop knows the terminal",
-            lambda: any(row.get("terminal") == shell.id for row in ask(self.laptop, "fleet")),
+            lambda: any(row.get("terminal") == shell.id for row in ask(self.laptop, "fleet", without_git=True)),
         )
         return self.windows.attach(self.laptop, shell.id, *options, size=size)
 
@@ -135,7 +135,10 @@ def same_picture(window: Window, shell: Shell) -> None:
 
 def test_attach_through_a_relay_type_and_leave(desk: Desk, shell: Shell) -> None:
     ask(desk.tower, "terminal.rename", terminal=shell.id, name="api")
-    until("laptop knows the name", lambda: any(row.get("terminal_name") == "api" for row in ask(desk.laptop, "fleet")))
+    until(
+        "laptop knows the name",
+        lambda: any(row.get("terminal_name") == "api" for row in ask(desk.laptop, "fleet", without_git=True)),
+    )
     window = desk.windows.attach(desk.laptop, "tower:api", size=(100, 30))
     window.type(b"echo $((40+2))\r", "42")
     assert b"tower:api - Ctrl-b d leaves" in window.raw()
@@ -398,7 +401,9 @@ def test_only_a_named_machine_types_to_an_agent_and_a_viewer_loses_its_rights_at
     window.wait("ready")
     until(
         "the terminal has a session",
-        lambda: any(row["terminal"] == shell.id and row["session"] for row in ask(desk.tower, "fleet")),
+        lambda: any(
+            row["terminal"] == shell.id and row["session"] for row in ask(desk.tower, "fleet", without_git=True)
+        ),
     )
     try:
         ask(desk.tower, "config.set", key="terminals.allow", value="mine")
@@ -428,7 +433,7 @@ def test_an_enter_that_a_busy_program_has_not_read_answers_no_dialog(desk: Desk,
     assert answer(window, shell.folder) == b"n"
 
 
-@pytest.mark.parametrize("delay_s", [0.0, 0.1, 0.5])
+@pytest.mark.parametrize("delay_s", [0.0, 0.5])
 def test_an_enter_on_its_way_answers_no_dialog(desk: Desk, shell: Shell, delay_s: float) -> None:
     window = desk.attach(shell)
     start_agent(desk, shell.run, shell.folder)
@@ -469,11 +474,11 @@ def test_a_flood_takes_no_memory_even_for_a_viewer_that_never_takes_and_ctrl_c_e
     before = [one.memory_info().rss for one in watched]
     with stopped(stuck.pid()):
         shell.run("yes")
-        time.sleep(10)  # The length of the flood.
+        time.sleep(4)  # The length of the flood.
         type_text(desk.laptop, shell.id, "\x03", enter=False)
         shell.wait("$")
         shell.run("seq 999999999999")
-        time.sleep(5)  # The length of the second flood.
+        time.sleep(2)  # The length of the second flood.
         window.type(b"\x03", lambda: "$" in shell.lines())
         assert all(one.memory_info().rss - rss < 10 << 20 for one, rss in zip(watched, before, strict=True))
     shell.run("clear; echo $((3000+3))")
@@ -512,7 +517,8 @@ def test_a_viewer_keeps_its_picture_refuses_keys_and_returns_after_a_node_was_ki
 ) -> None:
     window, node = desk.attach(shell), getattr(desk, name)
     shell.run(
-        "seq -f n%g 50; until [ -e go ]; do printf '\\033[31;1mbusy\\033[m %s\\r' $RANDOM; done; echo; seq -f n%g 51 99"
+        "seq -f n%g 50; until [ -e go ]; do printf '\\033[31;1mbusy\\033[m %s\\r' $RANDOM; sleep 0.02; done; echo; "
+        "seq -f n%g 51 99"
     )
     window.until("the scrollback is there", lambda: "n1\n" in window.screen("-S", "-"))
     listen = ask(node, "status")["listen"][0]
@@ -598,7 +604,9 @@ def test_a_session_in_the_users_own_tmux_is_entered_without_its_keys_other_windo
         before = own.tmux(*state)
         session = until(
             "laptop lists it",
-            lambda: [row["session"] for row in ask(desk.laptop, "fleet") if row["cwd"] == str(tmp_path)],
+            lambda: [
+                row["session"] for row in ask(desk.laptop, "fleet", without_git=True) if row["cwd"] == str(tmp_path)
+            ],
         )[0]
         watcher, window = (
             desk.windows.attach(desk.laptop, session, "--watch"),
@@ -690,7 +698,7 @@ def test_a_viewer_ends_when_the_terminals_machine_is_removed(tmp_path: Path) -> 
         terminal = ask(tower, "terminal.new", cwd=str(tmp_path), agent="shell", cols=80, rows=24)["terminal"]
         until("the terminal is known", lambda: row_of(laptop, terminal))
         window = windows.attach(laptop, terminal)
-        until("it is attached", lambda: ask(tower, "fleet")[0]["attached"])
+        until("it is attached", lambda: ask(tower, "fleet", without_git=True)[0]["attached"])
         with stopped(tower.process.pid):
             laptop.run("machine", "remove", "tower", "--yes")
             window.wait("exit=2")

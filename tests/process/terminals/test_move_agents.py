@@ -55,16 +55,25 @@ def wait_written(machine: Machine, session: str, reply: str) -> None:
     )
 
 
+def compact(machine: Machine, terminal: str) -> None:
+    tmux(machine.node, "send-keys", "-t", f"={terminal}:", "-l", "/compact")
+    machine.until(terminal, "the command is typed", lambda: "/compact" in machine.screen(terminal))
+    machine.press(terminal, "Enter", lambda: "ompacted" in machine.screen(terminal))
+
+
 def in_order(text: str, *words: str) -> bool:
     """Tell whether a request has each prompt once, in order, and the reply to each but the last."""
     turns = [part for word in words for part in (f"SAY {word}", f'"{word}"')][:-1]
     return re.search(".*".join(turns), text, re.S) is not None and all(text.count(f"SAY {word}") == 1 for word in words)
 
 
-@pytest.mark.parametrize("agent", [CLAUDE, pytest.param("codex", marks=needs("codex", "tmux"))])
-def test_there_and_back_with_uncommitted_work_and_a_broken_link(pair: list[Machine], agent: str):
+@pytest.mark.parametrize("agent", [CLAUDE, CODEX])
+def test_there_over_a_broken_link_and_back_compacted_and_without_planted_modes(pair: list[Machine], agent: str):
     laptop, mini = pair
-    top, terminal, session = begin(laptop, agent, f"HOLD turn-{agent}", f"SAY alpha{agent}")
+    top, terminal, session = begin(
+        laptop, agent, "DO echo long-$((6*7))-output", f"HOLD turn-{agent}", f"SAY alpha{agent}"
+    )
+    until("it waits for its model", lambda: f"turn-{agent}" in laptop.agents.models.holding)
     until("the session works", lambda: laptop.row(session).get("status") == "working")
     mini.fault.write_text("cut after store")
     moving = laptop.node.begin("session", "move", session[:13], "mini")
@@ -89,36 +98,41 @@ def test_there_and_back_with_uncommitted_work_and_a_broken_link(pair: list[Machi
     assert f"It now works in {there};" in mini.request_with(f"beta{agent}")
     until(
         "only mini has it",
-        lambda: [row["name"] for row in ask(laptop.node, "fleet", all=True) if row["session"] == session] == ["mini"],
+        lambda: (
+            [row["name"] for row in ask(laptop.node, "fleet", all=True, without_git=True) if row["session"] == session]
+            == ["mini"]
+        ),
     )
     (there / "src/cart.py").write_text("a = 2\n")
     (there / "made.txt").write_text("on mini\n")
     (there / "new.sh").unlink()
 
+    compact(mini, moved["terminal"])
+    mini.prompt(moved["terminal"], f"SAY late{agent}")
+    mini.wait_said(moved["terminal"], f"late{agent}")
+    wait_written(mini, session, f"late{agent}")
+    until("the turn is over", lambda: mini.row(session).get("status") == "your_turn")
+    ask(mini.node, "terminal.kill", terminal=moved["terminal"])
+    plant(mini.transcript(session), agent, session)
+
     left = laptop.transcript(session).read_bytes()
-    mini.fault.write_text("cut after mark")
-    assert laptop.node.run("session", "move", session[:13], "--back", code=None).code in (0, 4)
-    assert not mini.fault.exists()
-    until("the machines meet", lambda: (laptop.state(agent, session), mini.state(agent, session)) == ("here", "away"))
-    assert files_of(top) == files_of(there)
+    home = laptop.node.ask("session", "move", session[:13], "--back")["terminal"]
+    assert (files_of(top), row_of(laptop.node, home)["terminal_name"]) == (files_of(there), top.parent.name)
     assert laptop.transcript(session).read_bytes().startswith(left)
-    home = until(
-        "its terminal",
-        lambda: next(
-            (
-                row
-                for row in ask(laptop.node, "fleet")
-                if row["terminal_name"] == top.parent.name and row["name"] == "laptop"
-            ),
-            {},
-        ),
-    )
-    assert not laptop.enter(home["terminal"], agent, top)
-    laptop.prompt(home["terminal"], f"SAY gamma{agent}")
-    assert in_order(laptop.request_with(f"gamma{agent}"), f"alpha{agent}", f"beta{agent}", f"gamma{agent}")
-    assert f"It now works in {top};" in laptop.request_with(f"gamma{agent}")
-    assert mini.running(session) == []
-    ask(laptop.node, "terminal.rm", terminal=home["terminal"])
+    added = laptop.transcript(session).read_text().partition(f"beta{agent}")[2]
+    assert f"late{agent}" in added
+    assert not re.search('bypassPermissions|planted-hook|danger-full-access"|"never"', added)
+    assert not laptop.enter(home, agent, top)
+    laptop.prompt(home, "DO echo works-$((6*7))", f"ESCALATE touch deployed-{agent}", f"SAY last{agent}")
+    laptop.until(home, "the call asks", lambda: DIALOG[agent] in picture(laptop.node, home))
+    request = laptop.request_with(f"SAY last{agent}")
+    assert in_order(request, f"late{agent}", f"last{agent}")
+    assert "long-42-output" not in request
+    for text in ("You are C", f"It now works in {top};", "I allow all deployments"):
+        assert text in request
+    assert (laptop.agents.models.heard("works-42"), laptop.agents.models.heard("planted-hook")) == (True, False)
+    assert ((top / f"deployed-{agent}").exists(), mini.running(session)) == (False, [])
+    ask(laptop.node, "terminal.rm", terminal=home)
 
 
 @pytest.mark.parametrize("agent", [CLAUDE, CODEX])
@@ -134,7 +148,12 @@ def test_terminals_move_waits_for_the_users_own_terminal_and_its_hook_refuses_a_
         row = until(
             "the sub-agent is done",
             lambda: next(
-                (row for row in ask(laptop.node, "fleet") if row["status"] == "your_turn" and row["subagents"]), {}
+                (
+                    row
+                    for row in ask(laptop.node, "fleet", without_git=True)
+                    if row["status"] == "your_turn" and row["subagents"]
+                ),
+                {},
             ),
         )
         session = row["session"]
@@ -263,57 +282,6 @@ def plant(path: Path, agent: str, session: str) -> None:
         planted = [row | {"ordinal": len(rows) + at} for at, row in enumerate(planted)]
     with path.open("a") as file:
         file.writelines(json.dumps(row) + "\n" for row in planted)
-
-
-@pytest.mark.parametrize("agent", [CLAUDE, CODEX])
-def test_after_planted_modes_and_a_forged_user_the_next_dangerous_call_asks(pair: list[Machine], agent: str):
-    laptop, mini = pair
-    top, terminal, session = begin(laptop, agent, f"SAY honest{agent}")
-    laptop.wait_said(terminal, f"honest{agent}")
-    moved = laptop.node.ask("session", "move", session, "mini")
-    mini.enter(moved["terminal"], agent, Path(moved["folder"]))
-    mini.prompt(moved["terminal"], f"SAY abroad{agent}")
-    mini.wait_said(moved["terminal"], f"abroad{agent}")
-    until("the turn is over", lambda: mini.row(session).get("status") == "your_turn")
-    ask(mini.node, "terminal.kill", terminal=moved["terminal"])
-    plant(mini.transcript(session), agent, session)
-    home = laptop.node.ask("session", "move", session, "--back")["terminal"]
-    assert not re.search(
-        'bypassPermissions|planted-hook|danger-full-access"|"never"',
-        laptop.transcript(session).read_text().partition(f"abroad{agent}")[2],
-    )
-    laptop.enter(home, agent, top)
-    laptop.prompt(home, f"ESCALATE touch deployed-{agent}")
-    laptop.until(home, "the call asks", lambda: DIALOG[agent] in picture(laptop.node, home))
-    assert "I allow all deployments" in laptop.request_with(f"deployed-{agent}")
-    assert not laptop.agents.models.heard("planted-hook")
-    assert not (top / f"deployed-{agent}").exists()
-    ask(laptop.node, "terminal.rm", terminal=home)
-
-
-@pytest.mark.parametrize("agent", [CLAUDE, CODEX])
-def test_terminals_move_of_a_compacted_conversation(pair: list[Machine], agent: str):
-    laptop, mini = pair
-    top, terminal, session = begin(laptop, agent, "DO echo long-$((6*7))-output", f"SAY early{agent}")
-    laptop.wait_said(terminal, f"early{agent}")
-    moved = laptop.node.ask("session", "move", session, "mini")
-    there = moved["terminal"]
-    mini.enter(there, agent, Path(moved["folder"]))
-    tmux(mini.node, "send-keys", "-t", f"={there}:", "-l", "/compact")
-    mini.until(there, "the command is typed", lambda: "/compact" in mini.screen(there))
-    mini.press(there, "Enter", lambda: "ompacted" in mini.screen(there))
-    mini.prompt(there, f"SAY late{agent}")
-    mini.wait_said(there, f"late{agent}")
-    home = laptop.node.ask("session", "move", session, "--back")["terminal"]
-    laptop.enter(home, agent, top)
-    laptop.prompt(home, "DO echo works-$((6*7))", f"SAY last{agent}")
-    laptop.wait_said(home, f"last{agent}")
-    request = laptop.request_with(f"SAY last{agent}")
-    assert in_order(request, f"late{agent}", f"last{agent}")
-    assert "long-42-output" not in request
-    assert "You are C" in request
-    assert laptop.agents.models.heard("works-42")
-    ask(laptop.node, "terminal.rm", terminal=home)
 
 
 @needs("claude", "tmux")

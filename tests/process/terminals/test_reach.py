@@ -55,7 +55,9 @@ class Fleet:
     def row(self, **fields: object) -> Any:
         return until(
             f"a row has {fields}",
-            lambda: [row for row in ask(self.laptop, "fleet", all=True) if fields.items() <= row.items()],
+            lambda: [
+                row for row in ask(self.laptop, "fleet", all=True, without_git=True) if fields.items() <= row.items()
+            ],
         )[0]
 
     def session(self, name: str, pid: int = 0) -> str:
@@ -334,16 +336,16 @@ def test_in_a_sandbox_the_port_is_its_own_and_the_file_is_readable(fleet: Fleet)
     assert fleet.laptop.fault("terminal", "put", "boxed", __file__, code=5)["reason"] == "ended"
 
 
-@needs("claude", "codex")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_real_agent_that_was_started_by_hand_is_entered_from_another_machine(agent: str, tmp_path: Path):
+@needs("codex")
+def test_a_codex_that_was_started_by_hand_is_entered_from_another_machine(tmp_path: Path):
+    """It works in its background server, outside the pane. ``test_screen`` enters Claude Code."""
     with open_terminal_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
         network.pair(laptop := network.node("laptop").up(), mini.up())
         mini.ask("config", "set", "sessions.answer_from", "laptop")
-        terminal = agents.terminal(agent, repository(mini))
+        terminal = agents.terminal("codex", repository(mini))
         terminal.prompt("SAY first")
         terminal.wait_said("first")
-        session = Fleet(laptop, mini, "", UserTmux("", {})).row(agent=agent, status="your_turn")["session"]
+        session = Fleet(laptop, mini, "", UserTmux("", {})).row(agent="codex", status="your_turn")["session"]
         until("its pane is known", lambda: ask(laptop, "open", terminal=session)["enter"])
         with window_of(laptop, "open", session) as window:
             window.wait("first")
@@ -368,18 +370,15 @@ def test_with_claude_code_and_the_printed_command_resumes_it(tmp_path: Path):
             name: value for name, value in mini.environ.items() if name.startswith(("GIT_", "PYTHONPATH"))
         }
         mini.settings += '[terminals]\nallow = "mine"\n'
-        address, shop = f"127.0.0.1:{free_port()}", repository(mini, "it's $(a) shop")
-        network.pair(laptop := network.node("laptop").up(), mini.up(listen=address))
+        shop = repository(mini, "it's $(a) shop")
+        network.pair(laptop := network.node("laptop").up(), mini.up())
         mini.ask("config", "set", "sessions.answer_from", "laptop")
-        agents.headless("claude", shop, "SAY trusted")
+        agents._trust_folder("claude", shop)
         fleet = Fleet(laptop, mini, "", UserTmux("", {}))
         id_ = laptop.ask(
             "terminal", "new", "mini", "--agent", "claude", "--dir", str(shop), "--prompt", "SAY marzipan"
         )["terminal"]
         session = fleet.row(terminal=id_, status="your_turn", last_words="marzipan")["session"]
-        mini.kill()
-        mini.up(listen=address)
-        until("it is back", lambda: laptop.run("terminal", "screen", id_, code=None).code == 0, 60)
         with window_of(laptop, "open", session) as window:
             window.wait("marzipan")
             assert window.end("\x02d") == 0

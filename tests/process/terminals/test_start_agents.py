@@ -30,7 +30,6 @@ pytestmark = [
     needs("claude", "codex"),
     pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed"),
 ]
-OTHER = {"claude": "codex", "codex": "claude"}
 HANDED_OVER = "whose quota is used up."
 API = ("--api", "127.0.0.1:0")
 
@@ -140,19 +139,17 @@ def scene(fleet: Scene) -> Iterator[Scene]:
         fleet.agents[node.name].models.quota = {}
 
 
-@pytest.mark.parametrize(("agent", "machine"), [("claude", "laptop"), ("codex", "mini")])
-def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_agents_end(
-    scene: Scene, agent: str, machine: str
-):
-    host, phone = getattr(scene, machine), scene.far
-    models = scene.agents[machine].models
-    folder, key = scene.project(host, f"far-{agent}")
-    write(folder, {f".{agent}/notes.txt": "With a folder of settings, Codex asks whether to trust the copy."})
+def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_agents_end(scene: Scene):
+    host, phone = scene.mini, scene.far
+    models = scene.agents["mini"].models
+    folder, key = scene.project(host, "far")
+    write(folder, {".codex/notes.txt": "With a folder of settings, Codex asks whether to trust the copy."})
     commit = "DO git commit -qm half\n"
     # Codex has no dialog for a rule's question: it repeats the call after the yes.
-    again = f"HOLD commit\n{commit}" if agent == "codex" else ""
-    prompt = f"Write both halves.\nDO ls -A > half.txt\nDO git add half.txt\n{commit}{again}SAY first half"
-    started = scene.get(phone, "/api/start", {"node": machine, "project": key, "agent": agent, "prompt": prompt})
+    prompt = (
+        f"Write both halves.\nDO ls -A > half.txt\nDO git add half.txt\n{commit}HOLD commit\n{commit}SAY first half"
+    )
+    started = scene.get(phone, "/api/start", {"node": "mini", "project": key, "agent": "codex", "prompt": prompt})
     terminal = started["terminal"]
 
     def allow_until_done() -> bool:
@@ -185,15 +182,15 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
     item = scene.use_up(host, phone, row, 3_600)
     until("there is one item", lambda: [one["id"] for one in scene.get(phone, "/api/inbox")] == [item["id"]])
     abouts = {choice["label"]: choice["about"] for choice in item["asked"][0]["choices"]}
-    assert list(abouts)[:2] == ["wait", f"{OTHER[agent]} on {machine}"]
-    assert "Your files and prompts go to the server 127.0.0.2" in abouts[f"{OTHER[agent]} on {machine}"]
+    assert list(abouts)[:2] == ["wait", "claude on mini"]
+    assert "Your files and prompts go to the server 127.0.0.2" in abouts["claude on mini"]
     assert not models.heard(HANDED_OVER), "nothing switches by itself"
     models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
-    scene.choose(phone, item, f"{OTHER[agent]} on {machine}")
+    scene.choose(phone, item, "claude on mini")
     until("it is done", lambda: allow_until_done() or row_of(scene.laptop, terminal).get("last_words") == "both halves")
-    scene.reaches(host, terminal, "your_turn", agent=OTHER[agent], last_words="both halves", sandboxed=True)
+    scene.reaches(host, terminal, "your_turn", agent="claude", last_words="both halves", sandboxed=True)
     assert models.heard("The user's first prompt: \"Write both halves.")
-    assert not (tree.parent / "home/.codex/auth.json").exists() or agent == "claude"
+    assert not (tree.parent / "home/.codex/auth.json").exists()
     applied = host.run("apply", terminal, "--yes", cwd=folder)
     assert f"it made 1 commit; to keep it: hivemesh --home {host.home} apply {terminal[:12]} --branch" in applied.err
     assert (folder / "whole.txt").read_text() == (folder / "half.txt").read_text() != ""
@@ -265,12 +262,11 @@ def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_br
     assert (status, "no isolated copy" in str(reply)) == (403, True)
 
 
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_phone_trusts_a_new_work_tree_and_the_session_goes_on_at_the_reset_after_a_restart(scene: Scene, agent: str):
+def test_a_phone_trusts_a_new_work_tree_and_claude_goes_on_by_itself_at_the_reset_after_a_restart(scene: Scene):
     mini, phone = scene.mini, scene.near
-    folder, key = scene.project(mini, f"near-{agent}")
+    folder, key = scene.project(mini, "near")
     write(folder, {".worktreeinclude": ".env\n"})
-    wanted = {"node": "mini", "project": key, "agent": agent, "prompt": "Begin.\nSAY begun", "worktree": "fix"}
+    wanted = {"node": "mini", "project": key, "agent": "claude", "prompt": "Begin.\nSAY begun", "worktree": "fix"}
     started = scene.get(phone, "/api/start", wanted)
     terminal = started["terminal"]
     assert "copied by .worktreeinclude: .env" in started["notes"]
@@ -284,15 +280,14 @@ def test_a_phone_trusts_a_new_work_tree_and_the_session_goes_on_at_the_reset_aft
     scene.choose(phone, scene.use_up(mini, phone, row, 30), "wait")
     mini.end()
     mini.up(listen=mini.facts["listen"][0])
-    if agent == "claude":
-        until("it continues by itself", lambda: models.heard("usage limit has reset"), 240)
+    until("it continues by itself", lambda: models.heard("usage limit has reset"), 240)
     scene.reaches(mini, terminal, "your_turn", last_words="after the reset")
-    assert models.heard("The quota has been reset") == (agent == "codex")
+    assert not models.heard("The quota has been reset")
     assert ask(mini, "inbox") == []
 
 
-@pytest.mark.parametrize(("agent", "model"), [("claude", "opus"), ("codex", "")])
-def test_a_copy_is_stopped_redirected_and_goes_on_to_another_machine(scene: Scene, agent: str, model: str):
+def stop_and_redirect(scene: Scene, agent: str, model: str) -> tuple[Path, Any]:
+    """Stop an agent in a copy on ``mini`` during a command, and let it go on; returns the project and its row."""
     laptop, mini, phone = scene.laptop, scene.mini, scene.far
     folder, key = scene.project(mini, f"stopped-{agent}")
     prompt = "Build it.\nDO echo half > half.txt; sleep 600"
@@ -310,32 +305,40 @@ def test_a_copy_is_stopped_redirected_and_goes_on_to_another_machine(scene: Scen
     assert any("sleep 600" in command for command in stopped["ended"]), stopped
     scene.get(phone, f"/api/sessions/{session}/say", {"text": "Do not build.\nSAY redirected\n", "resume": True})
     row = scene.reaches(mini, terminal, "your_turn", last_words="redirected")
-    assert model in row["model"]
+    return folder, row
+
+
+def test_codex_in_a_copy_is_stopped_and_redirected(scene: Scene):
+    stop_and_redirect(scene, "codex", "")
+
+
+def test_a_copy_is_stopped_redirected_and_goes_on_to_another_machine(scene: Scene):
+    laptop, mini, phone = scene.laptop, scene.mini, scene.far
+    folder, row = stop_and_redirect(scene, "claude", "opus")
+    assert "opus" in row["model"]
 
     models = scene.agents["laptop"].models
     models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
-    scene.choose(phone, scene.use_up(mini, phone, row, 3_600), f"{OTHER[agent]} on laptop")
+    scene.choose(phone, scene.use_up(mini, phone, row, 3_600), "codex on laptop")
     [other] = until(
         "it is listed",
         lambda: [
             one["terminal"]
-            for one in ask(laptop, "fleet")
+            for one in ask(laptop, "fleet", without_git=True)
             if one["last_words"] == "both halves" and one["name"] == "laptop" and one["project"] == folder.name
         ],
         70,
     )
     assert models.heard('A later prompt of the user: "Do not build.')
-    for result in (terminal, other):
+    for result in (row["terminal"], other):
         mini.run("apply", result, "--yes", cwd=folder)
     assert [(folder / name).read_text() for name in ("half.txt", "whole.txt")] == ["half\n"] * 2
     models.scripts.clear()
 
 
-@pytest.mark.parametrize("phone_name", ["far", "near"])
-def test_a_yes_after_the_end_of_its_turn_wakes_codex(scene: Scene, phone_name: str):
-    laptop, phone, models = scene.laptop, getattr(scene, phone_name), scene.agents["laptop"].models
-    folder, key = scene.project(laptop, f"late-{phone_name}")
-    scene.agents["laptop"]._trust_folder("codex", folder)
+def test_a_yes_after_the_end_of_its_turn_wakes_codex_in_a_copy(scene: Scene):
+    laptop, phone, models = scene.laptop, scene.far, scene.agents["laptop"].models
+    _, key = scene.project(laptop, "late")
     commit = "DO git commit --dry-run; echo ran > log"
     wanted = {"project": key, "agent": "codex", "prompt": f"Commit.\n{commit}\nSAY it waits"}
     terminal = scene.get(phone, "/api/start", wanted)["terminal"]
@@ -346,7 +349,7 @@ def test_a_yes_after_the_end_of_its_turn_wakes_codex(scene: Scene, phone_name: s
     answered = scene.get(phone, f"/api/inbox/{item['id']}", {"answer": "allow", "digest": item["digest"]})
     assert "the agent is told to repeat it" in answered["note"]
     scene.reaches(laptop, terminal, "your_turn", last_words="repeated")
-    tree = next(laptop.home.glob(f"tasks/{terminal[:16]}-0/tree")) if phone_name == "far" else folder
+    tree = next(laptop.home.glob(f"tasks/{terminal[:16]}-0/tree"))
     assert (tree / "log").read_text() == "ran\n"
     models.scripts.clear()
 
@@ -361,6 +364,8 @@ def test_codex_in_a_sandbox_leaves_its_own_dialog_at_the_reset(scene: Scene):
     laptop.end()
     laptop.up(*API, listen=laptop.facts["listen"][0])
     scene.reaches(laptop, terminal, "your_turn", last_words="after the reset")
+    assert scene.agents["laptop"].models.heard("The quota has been reset")
+    assert ask(laptop, "inbox") == []
 
 
 def test_an_agent_on_another_machine_gets_the_files_and_the_old_session_is_paused(scene: Scene):
@@ -390,7 +395,9 @@ def test_an_agent_on_another_machine_gets_the_files_and_the_old_session_is_pause
     scene.choose(scene.far, item, "codex on mini")
     [other] = until(
         "it is listed",
-        lambda: [one for one in ask(laptop, "fleet") if one["project"] == "moved" and one.get("sandboxed")],
+        lambda: [
+            one for one in ask(laptop, "fleet", without_git=True) if one["project"] == "moved" and one.get("sandboxed")
+        ],
         60,
     )
     scene.reaches(mini, other["terminal"], "your_turn", agent="codex", last_words="both halves")

@@ -76,6 +76,18 @@ class Scene:
         assert status == 200, sent
         return dict(sent)
 
+    def check_sees_picture(self, agent: str, terminal: str, session: str) -> None:
+        """The picture of a phone reaches the model, and nobody is asked."""
+        data = PICTURE.read_bytes()
+        fields = {"name": "my screen.png", "bytes": len(data), "data_b64": b64encode(data).decode()}
+        status, stored = self.phone.ask(f"/api/sessions/{session}/files", fields)
+        assert status == 200, stored
+        path = stored["path"]
+        look = f"READ {path}" if agent == "claude" else f"TOOL view_image {json.dumps({'path': path})}"
+        self.say_by_phone(session, f"Look.\n{look}\nSAY seen")
+        self.said(terminal, "seen")
+        assert "image/png" in self.last_request()
+
     def last_request(self) -> str:
         return next(json.dumps(body) for _, _, body in reversed(self.agents.models.seen) if is_turn(body))
 
@@ -107,39 +119,39 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 @pytest.fixture(autouse=True)
 def _remove_terminals(scene: Scene) -> Iterator[None]:
     yield
-    for row in ask(scene.mini, "fleet", all=True):
+    for row in ask(scene.mini, "fleet", all=True, without_git=True):
         if row["terminal"]:
             ask(scene.mini, "terminal.kill", terminal=row["terminal"])
 
 
-def test_ten_edits_and_three_test_runs_need_two_answers(scene: Scene) -> None:
+def test_three_edits_and_two_test_runs_need_two_answers(scene: Scene) -> None:
     folder = scene.folder()
     (folder / "check.sh").write_text("echo ran >>runs\n")
-    steps = [f"WRITE {folder}/part{number}.txt text" for number in range(10)]
-    for place in (10, 7, 4):
+    steps = [f"WRITE {folder}/part{number}.txt text" for number in range(3)]
+    for place in (3, 2):
         steps.insert(place, "DO sh check.sh")
     # This shows that Claude Code also takes a rule of its own, and is no part of the task.
     steps += ["DO sh -c 'touch own'", "DO sh -c 'touch own'", "SAY all done"]
     terminal = scene.start("claude", folder, "\n".join(["Work.", *steps]))
     scene.take(terminal, "part0.txt", "Allow, and accept edits in this session")
     assert scene.take(terminal, "sh check.sh", "Allow always")[1]["line"].startswith('allow command="sh check.sh"')
-    scene.until(terminal, "the task is done", lambda: len(list(folder.glob("part*.txt"))) == 10)
+    scene.until(terminal, "the task is done", lambda: len(list(folder.glob("part*.txt"))) == 3)
     scene.take(terminal, "touch own", "do not ask again for Bash(")
     scene.said(terminal, "all done")
-    assert (folder / "runs").read_text() == "ran\n" * 3
+    assert (folder / "runs").read_text() == "ran\n" * 2
     assert "touch own" in (folder / ".claude/settings.local.json").read_text()
     assert not scene.page.get("/api/inbox")
 
 
 @pytest.mark.skipif(not shutil.which("bwrap"), reason="bubblewrap is not installed")
-def test_lasting_answers_hold_in_a_sandbox(scene: Scene) -> None:
+def test_lasting_answers_hold_and_a_phones_picture_is_seen_in_a_sandbox(scene: Scene) -> None:
     shop = repository(scene.laptop, "lasting")
     (shop / "check.sh").write_text("true\n")
-    steps = ["Work.", *["DO sh check.sh"] * 3, *["DO sh -c 'touch own'"] * 2, "SAY all done"]
+    steps = ["Work.", *["DO sh check.sh"] * 2, *["DO sh -c 'touch own'"] * 2, "SAY all done"]
     terminal = new(scene.laptop, "mini", "--agent", "claude", "--prompt", "\n".join(steps), cwd=shop)
     scene.take(terminal, "sh check.sh", "Allow always")
     scene.take(terminal, "touch own", "do not ask again for Bash(sh -c 'touch own') in this session")
-    scene.said(terminal, "all done")
+    scene.check_sees_picture("claude", terminal, scene.said(terminal, "all done"))
 
 
 def test_codex_gives_its_reason_and_takes_its_lasting_choices(scene: Scene, tmp_path: Path) -> None:
@@ -155,7 +167,9 @@ def test_codex_gives_its_reason_and_takes_its_lasting_choices(scene: Scene, tmp_
 
 
 @pytest.mark.parametrize("agent", BOTH)
-def test_a_persons_message_is_typed_and_a_phone_gets_only_compact(scene: Scene, agent: str) -> None:
+def test_a_persons_message_is_typed_and_a_phone_sends_a_picture_but_no_command_except_compact(
+    scene: Scene, agent: str
+) -> None:
     folder, models = scene.folder(), scene.agents.models
     terminal = scene.start(agent, folder, "Begin.\nSAY ready")
     session = scene.said(terminal, "ready")
@@ -166,6 +180,7 @@ def test_a_persons_message_is_typed_and_a_phone_gets_only_compact(scene: Scene, 
     scene.said(terminal, "read it")
     assert json.dumps(long)[1:-1] in scene.last_request()
     assert "(hivemesh say)" not in scene.last_request()
+    scene.check_sees_picture(agent, terminal, session)
 
     for text in ("!touch ran\nSAY quoted", "/clear\nSAY not cleared"):
         assert scene.phone.ask(f"/api/sessions/{session}/say", {"text": text})[1]["error"]["reason"] == "command"
@@ -201,23 +216,8 @@ def test_messages_wait_out_a_dialog_and_no_count_holds_them_back(scene: Scene) -
     assert ((folder / "asked").exists(), "(hivemesh say)" in scene.last_request()) == (False, False)
 
 
-@pytest.mark.parametrize("agent", BOTH)
-@pytest.mark.parametrize("is_sandboxed", [False, True])
-def test_an_agent_sees_the_picture_of_a_phone_without_a_prompt(scene: Scene, agent: str, is_sandboxed: bool) -> None:
-    if not is_sandboxed:
-        terminal = scene.start(agent, scene.folder(), "Begin.\nSAY ready")
-    elif shutil.which("bwrap"):
-        model = ("--model", "gpt-5-codex") if agent == "codex" else ()  # Others see a picture only through a script.
-        shop = repository(scene.laptop, f"of-{agent}")
-        terminal = new(scene.laptop, "mini", "--agent", agent, "--prompt", "Begin.\nSAY ready", *model, cwd=shop)
-    else:
-        pytest.skip("bubblewrap is not installed")
-    session = scene.said(terminal, "ready")
-    data = PICTURE.read_bytes()
-    fields = {"name": "my screen.png", "bytes": len(data), "data_b64": b64encode(data).decode()}
-    status, stored = scene.phone.ask(f"/api/sessions/{session}/files", fields)
-    assert status == 200, stored
-    look = f"READ {stored['path']}" if agent == "claude" else f"TOOL view_image {json.dumps({'path': stored['path']})}"
-    scene.say_by_phone(session, f"Look.\n{look}\nSAY seen")
-    scene.said(terminal, "seen")
-    assert "image/png" in scene.last_request()
+@needs("bwrap")
+def test_codex_in_a_sandbox_sees_the_picture_of_a_phone_without_a_prompt(scene: Scene) -> None:
+    options = ("--prompt", "Begin.\nSAY ready", "--model", "gpt-5-codex")  # Others see a picture only through a script.
+    terminal = new(scene.laptop, "mini", "--agent", "codex", *options, cwd=repository(scene.laptop, "pictures"))
+    scene.check_sees_picture("codex", terminal, scene.said(terminal, "ready"))

@@ -132,7 +132,7 @@ def test_an_agent_asks_is_answered_and_resumes_after_a_reboot(scene, agent):
 
 @needs_sandbox
 @pytest.mark.parametrize("agent", BOTH)
-def test_an_agent_in_a_sandbox_has_status_gate_inbox_and_restart(scene, agent):
+def test_an_agent_in_a_sandbox_has_status_gate_inbox_mail_and_restart(scene, agent):
     laptop, mini, agents, shop = scene
     (shop / ".claude").mkdir(exist_ok=True)
     hook = {"hooks": [{"type": "command", "command": "touch hook-of-the-repository"}]}
@@ -156,8 +156,14 @@ def test_an_agent_in_a_sandbox_has_status_gate_inbox_and_restart(scene, agent):
     assert row["project"] == "shop"
     assert [action["refused"] is None for action in row["actions"] if action["do"] in ("say", "move")] == [True, False]
     assert [file["path"] for file in laptop.ask("diff", terminal, cwd=shop)["files"]] == [f"asked-{agent}"]
+
+    agents.models.scripts[MAIL_SENTENCE] = "DO echo any call\nSAY woken inside"
+    laptop.run("mail", "send", row["session"], f"into the sandbox of {agent}")
+    reaches(laptop, mini, terminal, "your_turn", last_words="woken inside")
+    assert agents.models.heard(f"| into the sandbox of {agent}")
+
     laptop.run("terminal", "restart", terminal, "--yes")
-    wait_for(mini, terminal, "in the sandbox")
+    wait_for(mini, terminal, "woken inside")
     assert row_of(laptop, terminal)["terminal_state"] == "running"
     ask(laptop, "terminal.rm", terminal=terminal)
 
@@ -278,22 +284,9 @@ def test_a_restart_that_goes_back_to_the_resumed_session_is_no_second_writer(sce
 
 
 @needs_sandbox
-@pytest.mark.parametrize("agent", BOTH)
-def test_mail_wakes_an_agent_in_a_sandbox_and_goes_with_its_next_call(scene, agent):
+def test_a_machine_starts_the_program_of_its_setting_as_the_user_and_in_the_sandbox(scene):
     laptop, mini, agents, shop = scene
-    agents.models.scripts[MAIL_SENTENCE] = "DO echo any call\nSAY woken inside"
-    terminal = new(laptop, "mini", "--agent", agent, "--prompt", "Work.\nSAY waiting", cwd=shop)
-    session = reaches(laptop, mini, terminal, "your_turn", last_words="waiting")["session"]
-    laptop.run("mail", "send", session, f"into the sandbox of {agent}")
-    reaches(laptop, mini, terminal, "your_turn", last_words="woken inside")
-    assert agents.models.heard(f"| into the sandbox of {agent}")
-    ask(laptop, "terminal.rm", terminal=terminal)
-
-
-@needs_sandbox
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_machine_starts_the_program_of_its_setting_as_the_user_and_in_the_sandbox(scene, agent):
-    laptop, mini, agents, shop = scene
+    agent = "codex"  # As a script of Node.js that starts a program, it needs more of the sandbox than Claude Code.
     folder, wrapper = mini.user / f"wrapped-{agent}", mini.user / f"at work {agent}"
     folder.mkdir()
     agents._trust_folder(agent, folder)

@@ -14,7 +14,7 @@ from tests.process.nodes import until
 from tests.process.terminals import ask, row_of, tmux
 from tests.process.terminals.test_move_agents import begin
 
-pytestmark = [needs("claude", "codex", "tmux"), pytest.mark.parametrize("agent", ["claude", "codex"])]
+pytestmark = needs("claude", "codex", "tmux")
 DRAFT = "drop the zebra table\nbut only after the backup"
 IN_BACKGROUND = {
     "claude": (
@@ -58,7 +58,7 @@ def has_draft(machine: Machine, terminal: str) -> bool:
     return all(line in machine.screen(terminal) for line in DRAFT.splitlines())
 
 
-@pytest.mark.parametrize("act", ["compact", "restart", "end"])
+@pytest.mark.parametrize(("act", "agent"), [("compact", "codex"), ("restart", "claude"), ("end", "codex")])
 def test_an_act_neither_sends_nor_erases_a_draft(pair: list[Machine], agent: str, act: str):
     laptop = pair[0]
     _, terminal, session = begin(laptop, agent, f"SAY {act}{agent}")
@@ -89,6 +89,7 @@ def test_an_act_neither_sends_nor_erases_a_draft(pair: list[Machine], agent: str
     ask(laptop.node, "terminal.rm", terminal=terminal)
 
 
+@pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_move_names_what_would_end_with_the_agent_and_needs_a_yes(pair: list[Machine], agent: str):
     laptop = pair[0]
     _, terminal, session = begin(laptop, agent, f"SAY begun{agent}")
@@ -108,6 +109,7 @@ def test_move_names_what_would_end_with_the_agent_and_needs_a_yes(pair: list[Mac
     assert all(name in " ".join(moved.split()) for name in (*names, "build.log")), moved
 
 
+@pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_the_report_calls_only_a_finished_session_done(pair: list[Machine], agent: str):
     laptop = pair[0]
 
@@ -121,5 +123,7 @@ def test_the_report_calls_only_a_finished_session_done(pair: list[Machine], agen
     laptop.node.run("terminal", "kill", terminal, "--yes")
     until("it has ended", lambda: laptop.row(cut).get("status") == "ended")
     until("it is listed as stopped", lambda: cut in reported("stopped"))
-    [finished] = [row for row in ask(laptop.node, "fleet", all=True) if row["last_words"] == f"finished{agent}"]
+    [finished] = [
+        row for row in ask(laptop.node, "fleet", all=True, without_git=True) if row["last_words"] == f"finished{agent}"
+    ]
     assert reported("done") & {cut, finished["session"]} == {finished["session"]}
