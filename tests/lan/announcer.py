@@ -6,6 +6,7 @@ import argparse
 import json
 import signal
 import sys
+from dataclasses import replace
 
 import trio
 
@@ -29,18 +30,18 @@ def main() -> None:
     parser.add_argument("--advertise", action="append")
     parser.add_argument("--only", action="append")
     parser.add_argument("--fast", action="store_true", help="rounds of about a second instead of 10 to 30")
+    parser.add_argument("--round", type=float, help="a fixed pause between rounds, in seconds")
     trio.run(_run, parser.parse_args())
 
 
 async def _run(options: argparse.Namespace) -> None:
+    pace = FAST if options.fast else Timings()
+    if options.round:
+        pace = replace(pace, round_s=(options.round, options.round))
     with trio.open_signal_receiver(signal.SIGTERM) as signals:
         async with (
             open_discovery(
-                options.port,
-                options.advertise,
-                lambda: options.tag,
-                interfaces=options.only,
-                pace=FAST if options.fast else None,
+                options.port, options.advertise, lambda: options.tag, interfaces=options.only, pace=pace
             ) as discovery,
             trio.open_nursery() as nursery,
         ):

@@ -23,11 +23,14 @@ from typing import Any
 import pytest
 
 from tests.lan.lab import Lab, missing, open_lab
-from tests.process.nodes import Network, Node, open_network, until
+from tests.process.nodes import FORKED_SCRIPTS, Network, Node, open_network, until
 from tests.process.terminals import ask
 
 PORT = 9847
 BACKBONE = "backbone"
+HURRIED = (str(Path(__file__).with_name("hurried.py")),)
+"""As ``through`` of a node, this shortens its waits for people."""
+FORKED_SCRIPTS.update(HURRIED)
 _ROUTER = """
 table ip router {
     chain prerouting { type nat hook prerouting priority dstnat; }
@@ -97,10 +100,6 @@ class Host(Node):
     def drop_inbound(self, *open_ports: int) -> None:
         """Drop TCP connections from outside, except to these ports."""
         self.lab.run(self.name, "nft", _FIREWALL % " ".join(f"tcp dport != {port}" for port in open_ports))
-
-    def allow_inbound(self) -> None:
-        """Undo :meth:`drop_inbound`."""
-        self.lab.run(self.name, "nft", "delete table inet firewall")
 
     def resolve(self, names: dict[str, str]) -> None:
         """Replace the names that this host knows, each with its address. Running processes see the change."""

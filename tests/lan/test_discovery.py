@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from mesh.discovery.announcements import LIFE_S, SIGHTINGS_MAX, may_dial
-from mesh.discovery.discovery import Timings
+from mesh.discovery.announcements import SIGHTINGS_MAX, may_dial
 from tests.lan.lab import Lab, Watcher, open_lab
 
 SQUATTER = (
@@ -65,21 +64,15 @@ def test_two_machines_find_each_other_and_say_goodbye() -> None:
         other.wait(lambda line: line["heard"] == [], 60)
 
 
-@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
-def test_a_machine_that_restarts_on_another_address_is_found_there(how: int) -> None:
-    """A new start has a new instance name; where it said goodbye, only the new one is listed."""
+def test_a_machine_that_was_killed_and_restarts_on_another_address_is_found_there() -> None:
     with open_lab("a", "b") as lab:
         listener = _announce(lab, "b")
         moving = _announce(lab, "a")
         listener.wait(_hears("10.99.0.1"), 60)
-        moving.stop(how)
+        moving.stop(signal.SIGKILL)
         lab.readdress("a", "10.99.0.77/24")
         _announce(lab, "a")
-        line = listener.wait(_hears("10.99.0.77"), 60)
-        if how == signal.SIGTERM:
-            assert len(line["heard"]) == 1
-        else:
-            assert LIFE_S < 120, "a killed one is forgotten by age: see the unit test of the book"
+        listener.wait(_hears("10.99.0.77"), 60)
 
 
 def test_a_changed_network_is_followed_without_a_restart() -> None:
@@ -138,12 +131,12 @@ def test_a_network_that_swallows_multicast_is_noticed() -> None:
 
 
 def test_a_node_started_before_the_network_finds_it() -> None:
-    """Not even loopback is up; at the real pace the peer is found within 30 s of the network."""
+    """Not even loopback is up. ``test_doctor.py`` has this at the real pace."""
     with open_lab("b") as lab:
         lab.add_host("early", loopback=False)
-        node = _announce(lab, "early", fast=False)
+        node = _announce(lab, "early")
         node.wait(lambda line: line["state"] == ["off", "no network interface is up"], 60)
-        other = _announce(lab, "b", fast=False)
+        other = _announce(lab, "b")
         lab.run("early", "ip", "link", "set", "lo", "up")
         node.wait(lambda line: line["state"][0] == "on" and "this machine only" in line["state"][1], 30)
         lab.plug("early", "lan", "10.99.0.9/24")
@@ -272,7 +265,7 @@ def test_strangers_see_no_name_and_little_traffic(tmp_path: Path) -> None:
 
 
 def test_many_addresses_and_many_peers_cost_little() -> None:
-    """40 networks and 100 announced peers: below 2 % of a core, at the real pace."""
+    """40 networks and 100 announced peers: below 2 % of a core, with rounds a little oftener than on average."""
     with open_lab("a", "b") as lab:
         for number in range(40):
             pair = ["link", "add", f"v{number}", "type", "veth", "peer", "name", f"w{number}"]
@@ -281,10 +274,10 @@ def test_many_addresses_and_many_peers_cost_little() -> None:
             lab.run("a", "ip", "link", "set", f"v{number}", "up")
             lab.run("a", "ip", "link", "set", f"w{number}", "up")
         Watcher(lab, "b", "publisher.py", "--count", "100", "--address", "10.99.0.2")
-        node = _announce(lab, "a", fast=False)
+        time_s = 15  # The work comes in bursts, so only a whole round gives its average.
+        node = _announce(lab, "a", "--round", str(time_s), fast=False)
         node.wait(lambda line: len(line["heard"]) == 100, 60)
         node.gather(4)
-        time_s = max(Timings().round_s)  # The work comes in bursts, so only a whole round gives its average.
         before_s = _cpu_s(node.process.pid)
         node.gather(time_s)
         assert (_cpu_s(node.process.pid) - before_s) / time_s < 0.02

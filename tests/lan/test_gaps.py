@@ -72,9 +72,11 @@ def forward(stack: ExitStack, lab: Lab, laptop: Node, mini: Node) -> subprocess.
     return client
 
 
-@pytest.mark.parametrize("gaps_s", [[5, 30], *soak_only([240])], ids=str)
-@pytest.mark.parametrize("is_relayed", [False, True], ids=["direct", "relayed"])
+@pytest.mark.parametrize(
+    ("is_relayed", "gaps_s"), [(False, [3, 12]), (True, [30]), *soak_only((False, [240]), (True, [240]))], ids=str
+)
 def test_a_port_a_put_a_run_and_a_terminal_outlast_gaps(tmp_path: Path, is_relayed: bool, gaps_s: list[int]):
+    """A machine is away after 7.5 s, and TCP would give up after 30 s. A relayed link lies on two direct ones."""
     content = os.urandom(8_000_000)
     with ExitStack() as stack:
         lab, laptop, mini = stack.enter_context(open_fleet(tmp_path, is_relayed=is_relayed, delay_s=0.01))
@@ -93,7 +95,8 @@ def test_a_port_a_put_a_run_and_a_terminal_outlast_gaps(tmp_path: Path, is_relay
             lab.change_line(loss=1)
             print(gap_s, file=client.stdin, flush=True)
             time.sleep(gap_s)
-            assert gap_s < 10 or laptop.peer(mini)["state"] != "live"
+            if gap_s > 10:
+                until("mini counts as away", lambda: laptop.peer(mini)["state"] != "live", max(0, 30 - gap_s))
             lab.change_line(loss=0)
             assert client.stdout.readline() == f"{gap_s}\n"
         lab.change_line(bits_per_s=50e6)

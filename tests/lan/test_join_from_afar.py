@@ -115,5 +115,7 @@ def test_a_relay_between_two_private_networks_forwards_a_join(fleet: Fleet) -> N
     until("the relay is linked", lambda: pc.sees(bridge) and pc.peer(bridge)["addresses"])
     tower.ask("join", pc.ask("invite", "--trust")["link"])
     until("they are relayed", lambda: tower.link_to(pc) == "circuit")
+    assert [link["via"] for link in tower.ask("status")["links"] if link["name"] == "pc"] == ["bridge"]
+    assert {link["kind"] for link in bridge.ask("status")["links"]} == {"direct"}
     tower.end()
     until("no second relay is advised", lambda: "bridge does not lead to it" in pc.run("machine", "list").err)

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.screens import choose
-from tests.lan.lab import Lab, open_lab
-from tests.lan.machines import Machine, pair_by_digits, until
+from tests.lan.internet import HURRIED
+from tests.lan.lab import Lab
+from tests.lan.machines import Machine, open_lan, pair_by_digits
+from tests.process.nodes import until
 
 UFW, FIREWALLD = "drop", "reject with icmpx admin-prohibited"
 
@@ -30,14 +32,13 @@ def instance_seen_by(machine: Machine) -> str:
 
 
 def discovery_row(machine: Machine) -> dict:
-    _, out, _ = machine.command("--json", "doctor")
+    out = machine.run("--json", "doctor", code=None).out
     return next(row for row in json.loads(out) if row["check"] == "discovery")
 
 
 @pytest.mark.parametrize("verdict", [UFW, FIREWALLD])
 def test_the_machine_with_the_firewall_connects_also_if_its_name_is_the_greater(tmp_path: Path, verdict: str) -> None:
-    with open_lab("laptop", "mini") as lab:
-        laptop, mini = Machine(lab, "laptop", tmp_path), Machine(lab, "mini", tmp_path)
+    with open_lan(tmp_path, "laptop", "mini") as (lab, (laptop, mini)):
         laptop.up()
         mini.up()
         raise_firewall(lab, "mini" if instance_seen_by(laptop) > instance_seen_by(mini) else "laptop", verdict)
@@ -45,11 +46,10 @@ def test_the_machine_with_the_firewall_connects_also_if_its_name_is_the_greater(
 
 
 def test_with_two_firewalls_the_port_is_named_and_opening_it_saves_the_pairing(tmp_path: Path) -> None:
-    with open_lab("laptop", "mini") as lab:
-        laptop, mini = Machine(lab, "laptop", tmp_path), Machine(lab, "mini", tmp_path)
+    with open_lan(tmp_path, "laptop", "mini") as (lab, (laptop, mini)):
         for machine in (laptop, mini):
             raise_firewall(lab, machine.name, FIREWALLD)
-            machine.up()
+            machine.up(through=HURRIED)
         with laptop.screen() as here, mini.screen() as there:
             choose(here, "mini")
             choose(there, "laptop")
@@ -59,8 +59,7 @@ def test_with_two_firewalls_the_port_is_named_and_opening_it_saves_the_pairing(t
 
 
 def test_doctor_does_not_take_the_echo_on_loopback_for_the_lan(tmp_path: Path) -> None:
-    with open_lab("mini") as lab:
-        mini = Machine(lab, "mini", tmp_path)
+    with open_lan(tmp_path, "mini") as (lab, (mini,)):
         raise_firewall(lab, "mini", UFW, lets_mdns_in=False)
         mini.up()
         until("it hears itself", lambda: mini.ask("status")["discovery"]["on"])

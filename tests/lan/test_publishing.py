@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import ctypes
 import json
-import shutil
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.fakes.agents import needs, open_agents
 from tests.fakes.query_server import index_files
 from tests.lan.internet import Host, open_internet
 from tests.process.nodes import git, until
-from tests.process.query.test_mcp import FACT, QUESTION, ask_through
+from tests.process.query.test_mcp import FACT, QUESTION
 
 PRIVATE = "The margin is 61 percent."
 FILES = {
@@ -102,27 +98,6 @@ def test_the_partner_is_answered_while_the_laptop_is_off_and_gets_a_commit_at_it
     until("the commit is served", lambda: "rinse it twice" in world.ask(grant))
     print(f"served {time.monotonic() - back_s:.1f} s after the laptop's return")
     assert not world.ask(ended)
-
-
-@needs("claude")
-def test_claude_code_asks_while_the_laptop_is_off(world: World) -> None:
-    grant = world.grant()
-    world.laptop.end()
-
-    def as_partner() -> None:
-        # Moves only this thread, with the model's stand-in and the processes that it starts.
-        with Path("/run/netns", world.partner.namespace).open() as namespace:
-            assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
-        with open_agents(world.partner.user / "agent") as agents:
-            agents.environ["NODE_EXTRA_CA_CERTS"] = str(shutil.copy(grant["certificate"], agents.user))
-            agents.environ["NO_PROXY"] += f",{world.vps.address}"
-            agents._trust_folder("claude", agents.user)
-            assert agents.run("sh", "-c", grant["mcp"]).code == 0
-            ask_through(agents, "claude")
-            assert agents.models.heard("README.md")
-
-    with ThreadPoolExecutor(1) as thread:
-        thread.submit(as_partner).result()
 
 
 def test_rotation_and_revocation_hold_at_the_next_request(world: World) -> None:

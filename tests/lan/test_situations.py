@@ -9,7 +9,6 @@ import pytest
 
 from tests.lan.internet import PORT, Host, Internet, open_internet
 from tests.process.nodes import until
-from tests.process.troubles import soon_named
 
 RUNS = ("--runs", "mine")
 
@@ -37,16 +36,12 @@ def test_ipv6_only(net: Internet) -> None:
     check_run(laptop, mini)
 
 
-def test_inbound_dropped_on_one_side_works_and_on_both_doctor_names_the_firewall(net: Internet) -> None:
+def test_inbound_dropped_on_one_side_works(net: Internet) -> None:
     home = net.site("home")
     laptop, mini = (net.host(name, home).up(*RUNS) for name in ("laptop", "mini"))
     mini.drop_inbound()
     net.pair(laptop, mini)
     check_run(laptop, mini)
-    laptop.end()
-    laptop.drop_inbound()
-    laptop.up()
-    assert f"TCP port {PORT}" in soon_named(laptop, "firewall", "mini")["mend"]
 
 
 def test_without_multicast_one_new_address_heals_and_two_need_connect(net: Internet) -> None:

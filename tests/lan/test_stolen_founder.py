@@ -2,56 +2,46 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
-from tests.lan.lab import open_lab
-from tests.lan.machines import Machine, join, linked, pair, until
+from tests.lan.machines import Machine, join, linked, open_lan
+from tests.process.nodes import repository, until
 
 
 def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -> None:
     """The thief expels the others and invites a machine of his own; the root's words on paper overrule all of it."""
-    with open_lab("mini", "laptop", "tower", "desk", "thief") as lab:
-        mini, laptop, tower, desk, thief = (
-            Machine(lab, name, tmp_path) for name in ("mini", "laptop", "tower", "desk", "thief")
-        )
-        pair(mini, laptop)
-        join(mini, tower)
-        for machine in (mini, laptop, tower):
-            machine.ask("config", "set", "runs", "mine")
-        _run_and_apply(laptop, tmp_path / "project")
+    with open_lan(tmp_path, "mini", "laptop", "tower", "desk", "thief") as (lab, (mini, laptop, tower, desk, thief)):
+        mini.settings = tower.settings = ""  # With the sandbox.
+        mini.up("--runs", "mine")
+        for machine in (laptop, tower):
+            join(mini, machine.up("--runs", "mine"))
+        _run_and_apply(laptop)
         assert mini.ask("machine", "key", "promote", "laptop", "--yes")["owner_key"]
         paper = " ".join(mini.ask("machine", "key", "root", "export", "--yes")["words"])
         until(
             "tower would stay without mini",
-            lambda: "tower, which it let in" not in laptop.command("machine", "remove", "mini")[2],
+            lambda: "tower, which it let in" not in laptop.run("machine", "remove", "mini", code=None).err,
         )
 
         lab.part(("mini", "tower", "thief"), ("laptop", "desk"))
         mini.ask("machine", "remove", "laptop", "--keep", "none", "--yes")
-        join(mini, thief)
+        join(mini, thief.up())
         until("tower believes the thief", lambda: tower.peer("laptop")["state"] == "expelled" and linked(tower, thief))
 
-        code, _, err = laptop.command("machine", "remove", "mini", "--yes")
-        assert code == 0
+        err = laptop.run("machine", "remove", "mini", "--yes").err
         assert "machine key root sign expel mini --out FILE" in err
         order = str(tmp_path / "order")
-        laptop.ask("machine", "key", "root", "sign", "expel", "mini", "--out", order, typed=paper + "\n")
+        laptop.ask("machine", "key", "root", "sign", "expel", "mini", "--out", order, stdin=paper + "\n")
         laptop.ask("machine", "key", "root", "apply", order)
-        join(laptop, desk)
+        join(laptop, desk.up())
 
         lab.heal()
-        until("tower is back", lambda: linked(tower, laptop) and linked(laptop, tower) and linked(tower, desk))
-        until(
-            "the thief knows that he is out",
-            lambda: "expelled" in mini.command("status")[1] + mini.command("status")[2],
-        )
-        assert (mini.command("machine", "remove", "tower", "--yes")[0], mini.peer("tower")["state"] == "expelled") in (
-            (5, False),
-            (0, True),
-        )
-        assert mini.command("invite")[0] == 5
-        assert desk.command("run", "tower", "--no-tree", "--", "echo", "ran")[1] == "ran\n"
+        until("tower is back", lambda: linked(tower, laptop) and linked(tower, desk))
+        until("the thief knows that he is out", lambda: "expelled" in str(mini.run("status", code=None)))
+        code = mini.run("machine", "remove", "tower", "--yes", code=None).code
+        assert (code, mini.peer("tower")["state"] == "expelled") in ((5, False), (0, True))
+        mini.run("invite", code=5)
+        assert desk.run("run", "tower", "--no-tree", "--", "echo", "ran").out == "ran\n"
         for machine in (laptop, tower, desk):
             rows = {peer["name"]: (peer["state"], peer["mine"]) for peer in machine.ask("machine", "list")}
             others = {"laptop", "tower", "desk"} - {machine.name}
@@ -59,16 +49,10 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
             assert rows.get("mini", ("expelled",))[0] == rows.get("thief", ("expelled",))[0] == "expelled"
 
 
-def _run_and_apply(laptop: Machine, project: Path) -> None:
+def _run_and_apply(laptop: Machine) -> None:
     """The README's use: a command over uncommitted changes, and its change merged here."""
-    project.mkdir()
-    git = ["git", "-C", str(project), "-c", "user.name=ana", "-c", "user.email=ana@example.org"]
-    subprocess.run([*git, "init", "-q"], check=True)
-    (project / "a.txt").write_text("one\n")
-    subprocess.run([*git, "add", "."], check=True)
-    subprocess.run([*git, "commit", "-qm", "first"], check=True)
+    project = repository(laptop)
     (project / "a.txt").write_text("one\ntwo\n")
-    code, out, err = laptop.command("run", "mini", "--", "sh", "-c", "wc -l <a.txt; echo made >b.txt", folder=project)
-    assert (code, out.strip()) == (0, "2"), err
-    assert laptop.command("apply", laptop.ask("task", "list")[0]["task"], "--yes", folder=project)[0] == 0
+    assert laptop.run("run", "mini", "--", "sh", "-c", "wc -l <a.txt; echo made >b.txt", cwd=project).out.strip() == "2"
+    laptop.run("apply", laptop.ask("task", "list")[0]["task"], "--yes", cwd=project)
     assert (project / "b.txt").read_text() == "made\n"

@@ -11,8 +11,9 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
+from socketserver import ThreadingTCPServer
 
 import pytest
 
@@ -49,7 +50,8 @@ def open_server(namespace: str, arrived: list[str]) -> Iterator[None]:
         def do_PUT(self) -> None:
             self.do_GET()
 
-    class Server(ThreadingHTTPServer):
+    class Server(ThreadingTCPServer):  # An HTTP server would wait for a name server at its start.
+        daemon_threads = True
         address_family = socket.AF_INET6
 
     with call_inside(namespace, lambda: Server(("::", 80), Handler)) as server:

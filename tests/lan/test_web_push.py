@@ -17,7 +17,8 @@ from tests.browser.page import Page
 from tests.fakes.browser import ENTER, Browser, needs_browser, open_browser
 from tests.fakes.phones import Authority, Visitor, run_in
 from tests.fakes.push_service import HTTP_ECE, KEYS, Posted, PushService
-from tests.lan.internet import open_internet
+from tests.lan.hurried import FACTOR
+from tests.lan.internet import HURRIED, open_internet
 from tests.process.nodes import until
 from tests.process.prompts import Session, name_answerers, reply, verb
 
@@ -53,7 +54,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]
         laptop.resolve({HOST: mini.address})
         for folder in ("sessions", "projects"):
             (mini.user / ".claude" / folder).mkdir(parents=True)
-        net.pair(laptop.up(), mini.up())
+        net.pair(laptop.up(through=HURRIED), mini.up())
         name_answerers(mini, laptop)
         files = authority.certificate_file, authority.key_file
         with (
@@ -93,7 +94,7 @@ def test_a_subscription_that_has_ended_is_forgotten(world: SimpleNamespace, phon
     until("it is forgotten", lambda: phone.ask("/api/push")[1]["service"] is None)
     warned(world, "its subscription has ended")
     world.laptop.kill()
-    world.laptop.up()
+    world.laptop.up(through=HURRIED)
     warned(world, "its subscription has ended")
     link(world, "unused")  # It returns once the port for phones is open.
     if status == 410:
@@ -166,7 +167,7 @@ def answer_by_notification(world: SimpleNamespace, page: Page) -> None:
     browser, session = page.browser, Session(world.mini, world.mini.user)
     hook = session.prompt(command="make zebrafinch")
     asked_s, posted = time.monotonic(), world.service.next()
-    assert posted.at_s - asked_s >= 29, "it waits for an answer at the desk"
+    assert posted.at_s - asked_s >= 30 / FACTOR - 1, "it waits for an answer at the desk"
     assert b"zebrafinch" not in posted.body + json.dumps(posted.headers).encode()
     assert (posted.headers["Content-Encoding"], int(posted.headers["TTL"]) > 0) == ("aes128gcm", True)
     deliver(browser, posted)
@@ -213,7 +214,7 @@ def sleep_and_wake(world: SimpleNamespace, page: Page) -> None:
     page.find(".banner", "laptop is asleep")
     page.browser.call("/refresh")
     page.find("main", "asleep")
-    world.laptop.up()
+    world.laptop.up(through=HURRIED)
     page.browser.wait_text("make once")
     agent = Agent(world.mini, "/srv/shop", "Write the changelog").write("busy")
     agent.event("UserPromptSubmit", prompt="Write the changelog").wait()
