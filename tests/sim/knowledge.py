@@ -150,6 +150,10 @@ class KnowledgeWorld(World):
             verdict, count = self.draw.choice(("approve", "deny")), self.draw.choice((1, 1, 2, 3, 40))
             await self.answer(machine, command, verdict, count)
 
+    async def insist(self, machine: Any) -> None:
+        """The user gives one answer more often than a score can show."""
+        await self.answer(machine, COMMANDS[0], "deny", 40)
+
     async def answer(self, machine: Any, command: str, verdict: Any, count: int) -> None:
         seen = [
             Observation(machine.entropy(16), "claude", "s", "app", "Bash", command, verdict, machine.now().wall_ms)

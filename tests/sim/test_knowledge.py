@@ -4,6 +4,8 @@ records.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 import trio
 
@@ -14,8 +16,17 @@ from mesh.records.kinds import LESSON
 from tests.effort import soak_only
 from tests.sim.knowledge import KnowledgeWorld, make_knowledge_plan, play_knowledge
 from tests.sim.knowledge_mutants import KNOWLEDGE_MUTANTS
+from tests.sim.plan import Event
 
 DAY_MS = 86_400_000
+SHOWN_BY = {
+    "last_arrival_wins": [("decide", 1)] * 4,
+    "order_of_arrival": [("decide", number) for number in range(5)],
+    "restore_shrinks": [("decide", 1), *[("restore", 1)] * 4],
+    "no_saturation": [("insist", 0)],
+    "no_refold": [("decide", 1), ("expel", 1)],
+}
+"""For each planted bug, the steps that show it, each with the number of its machine."""
 
 
 @pytest.mark.parametrize("seed", [0, *soak_only(*range(1, 40))])
@@ -26,9 +37,9 @@ def test_across_restarts_new_keys_hops_and_backups(seed):
 @pytest.mark.parametrize("name", KNOWLEDGE_MUTANTS)
 def test_a_planted_bug_is_noticed_by_its_theorem(name):
     mutant, expected = KNOWLEDGE_MUTANTS[name]
-    assert expected in (
-        play_knowledge(make_knowledge_plan(seed), mutant()).wrong.partition(":")[0] for seed in range(10)
-    )
+    events = tuple(Event(at, what, (number,)) for at, (what, number) in enumerate(SHOWN_BY[name]))
+    outcome = play_knowledge(replace(make_knowledge_plan(0), events=events), mutant())
+    assert outcome.wrong.partition(":")[0] == expected
 
 
 def tell(story):

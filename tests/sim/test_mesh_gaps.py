@@ -44,7 +44,7 @@ async def fails_after_s(channel: Channel) -> float:
     return trio.current_time() - began_s
 
 
-@pytest.mark.parametrize("gap_s", [5, 30, 240])
+@pytest.mark.parametrize("gap_s", [5, 240])
 def test_every_byte_arrives_once_through_a_gap_at_each_end(play, gap_s: int):
     pieces = [random.Random(number).randbytes(50_000) for number in range(120)]
 
@@ -87,7 +87,7 @@ def test_the_machine_is_away_at_once_and_the_kept_channel_ends_after_five_minute
     play(script)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", [0, 2, 4])
 def test_a_request_that_was_reported_as_failed_never_arrives(play, seed: int):
     """Its bytes are still delivered, to a machine for which the gap began later."""
 

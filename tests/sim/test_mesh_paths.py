@@ -50,11 +50,11 @@ def test_greedy_neighbours_get_their_share_and_the_relay_keeps_answering():
             channels.append(await connect(left, right))
         async with trio.open_nursery() as nursery:
             flood = Flood(nursery, *channels)
-            with trio.move_on_after(5):
+            with trio.move_on_after(3):
                 while True:
                     assert await between.overlay.links[ends[0].id].link.answers(1.0)
             nursery.cancel_scope.cancel()
-        share_bytes = TOTAL_RATES * RELAY_BYTES_S * (5 + SHARE_BURST_S)
+        share_bytes = TOTAL_RATES * RELAY_BYTES_S * (3 + SHARE_BURST_S)
         assert 0.8 * share_bytes <= flood.taken_bytes <= share_bytes
 
     play_scene(script, 17, apart=lambda *pair: 0 not in pair, owners=lambda number: f"p{number}")

@@ -11,9 +11,9 @@ import pytest
 
 from tests.effort import soak_only
 from tests.sim.mutants import MUTANTS
-from tests.sim.plan import Plan, make_plan
+from tests.sim.plan import Event, Plan, make_plan
 from tests.sim.shrink import shrink
-from tests.sim.world import play
+from tests.sim.world import Outcome, play
 
 ROOT = Path(__file__).parents[2]
 CHAOS_S = 45.0
@@ -35,25 +35,18 @@ SHOWN_BY = {
 }
 
 
+def simulate(*options: object) -> str:
+    """Run worlds in a new process, and return its output; a world that fails prints the command that repeats it."""
+    command = [sys.executable, "-m", "tests.sim", *map(str, options)]
+    environ = os.environ | {"PYTHONHASHSEED": "0"}  # Without it, the simulator starts a second time.
+    run = subprocess.run(command, cwd=ROOT, env=environ, capture_output=True, text=True, check=False)
+    assert run.returncode == 0, run.stdout[-8000:] + run.stderr[-2000:]
+    return run.stdout
+
+
 @pytest.mark.parametrize(("first", "seeds"), [(0, 4), *soak_only((4, 46))])
 def test_every_invariant_holds_in_short_worlds(first: int, seeds: int) -> None:
-    """On both cores at once; a world that fails prints the command that plays it again."""
-    command = [
-        sys.executable,
-        "-m",
-        "tests.sim",
-        "--first",
-        str(first),
-        "--seeds",
-        str(seeds),
-        "--jobs",
-        "2",
-        "--chaos",
-        f"{ORDINARY_CHAOS_S:g}",
-    ]
-    run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert run.returncode == 0, run.stdout[-8000:] + run.stderr[-2000:]
-    assert f"{seeds} seeds, 0 failed" in run.stdout
+    assert f"{seeds} seeds, 0 failed" in simulate("--first", first, "--seeds", seeds, "--chaos", ORDINARY_CHAOS_S)
 
 
 FOUND = {
@@ -66,23 +59,16 @@ FOUND = {
 
 @pytest.mark.parametrize("seed", FOUND)
 def test_a_fault_that_a_seed_found_stays_mended(seed: int) -> None:
-    command = [sys.executable, "-m", "tests.sim", "--seed", str(seed), "--chaos", f"{CHAOS_S:g}", "--shrink", "0"]
-    run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert run.returncode == 0, run.stdout
+    assert "every invariant holds" in simulate("--seed", seed, "--chaos", CHAOS_S, "--shrink", 0)
 
 
 def test_the_same_seed_is_the_same_world_in_every_process() -> None:
-    command = [sys.executable, "-m", "tests.sim", "--seed", "3", "--chaos", "20"]
-    runs = [
-        subprocess.run(
-            command, cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": "0"}, capture_output=True, text=True, check=False
-        )
-        for _ in range(2)
-    ]
-    assert runs[0].stdout == runs[1].stdout
-    assert "trace" in runs[0].stdout
-    other = make_plan(4, chaos_s=20.0)
-    assert play(other).digest == play(other).digest != make_plan(3, chaos_s=20.0)
+    first, second = (simulate("--seed", 3, "--chaos", ORDINARY_CHAOS_S, "--nodes", 3) for _ in range(2))
+    assert first == second
+    other = make_plan(4, chaos_s=ORDINARY_CHAOS_S, nodes=3)
+    digest = play(other).digest
+    assert digest == play(other).digest
+    assert digest != first.partition("trace ")[2].strip() != ""
 
 
 @pytest.mark.parametrize("name", sorted(MUTANTS))
@@ -93,13 +79,13 @@ def test_a_planted_bug_is_noticed_by_its_invariant(name: str) -> None:
 
 
 def test_a_failing_world_is_shrunk_to_what_it_needs() -> None:
-    mutant, expected = MUTANTS["use_not_spent"]
+    plan = make_plan(2, chaos_s=CHAOS_S)
+    needed: tuple[Event, ...] = (plan.events[1], plan.events[-2])
 
-    def failing(plan: Plan):
-        return play(plan, mutant())
+    def failing(tried: Plan) -> Outcome:
+        """With less than is needed, another invariant fails."""
+        is_shown = set(needed) <= set(tried.events) and tried.nodes >= 3
+        return Outcome("I7: twice" if is_shown else "I2: not level", "", 0.0, 0, 100.0, ())
 
-    plan = make_plan(SHOWN_BY["use_not_spent"], chaos_s=CHAOS_S)
-    smaller, outcome = shrink(plan, failing, tries=2)
-    assert outcome.wrong.startswith(expected)
-    assert len(smaller.events) < len(plan.events)
-    assert any(event.what == "invite" for event in smaller.events)
+    smaller, outcome = shrink(plan, failing)
+    assert (smaller.events, smaller.nodes, outcome.wrong) == (needed, 3, "I7: twice")
