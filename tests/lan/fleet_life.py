@@ -15,8 +15,7 @@ from random import Random
 
 from node.base.operations.caller import AGENT_MARKS
 from tests.lan.lab import Lab, open_lab
-from tests.lan.test_first_day import FULL_SCREEN, find
-from tests.lan.test_third_machine import exchange_digits
+from tests.lan.test_first_day import FULL_SCREEN, SLOW_S, find
 from tests.process.nodes import Network, Node, git, repository, until
 from tests.process.terminals import ask, enter, open_terminal_network, power_off, wait_for
 from tests.process.tui import Window, open_window
@@ -78,6 +77,29 @@ def printed(text: str, pattern: str) -> list[str]:
     return shlex.split(found[1])
 
 
+def exchange_digits(*windows: Window, chooses: bool = False) -> list[str]:
+    """Return the questions that were answered."""
+    undecided = list(windows)
+    answered = ["digits"] * len(windows)
+
+    def choose() -> bool:
+        for window in list(undecided):
+            text = " ".join(window.text().split())
+            if "type on" in text:
+                undecided.remove(window)
+            elif "which machine is it" in text:
+                answered.append("which machine is it")
+                window.keys("Enter")
+                undecided.remove(window)
+        return not undecided
+
+    until("each machine has chosen the other", choose, SLOW_S)
+    digits = [find(window, r"type on \w+: (\d+ \d+) .* type here")[1] for window in windows]
+    for window, typed in zip(windows, reversed(digits), strict=True):
+        window.keys(*["c", "Enter"] * chooses, typed, "Enter")
+    return answered
+
+
 class FleetLife:
     """The steps. Each ends with :meth:`check`, and ``answers`` has every question that was answered."""
 
@@ -86,6 +108,7 @@ class FleetLife:
         self._network = network
         self._release = release
         self._numbers = count()
+        self._tried: dict[tuple[Node, Node], bool] = {}
         self.ledger = Ledger()
         self.answers: list[str] = []
         self.fleet = [self.install("laptop")]
@@ -126,8 +149,9 @@ class FleetLife:
 
         def step() -> bool:
             for window in windows:
-                lines = window.text().strip().splitlines() or [""]
-                if end in window.text():
+                text = window.text()
+                lines = text.strip().splitlines() or [""]
+                if end in text:
                     ends.setdefault(window, window.text())
                 elif _OPEN_QUESTION.search(lines[-1]) and answered[window] != lines[-1]:
                     reply = next((reply for pattern, reply in replies.items() if pattern in lines[-1]), None)
@@ -152,8 +176,20 @@ class FleetLife:
         print(said.strip())
         return said
 
-    def pair(self, new: Node, *, is_trusted: bool = True, promotes: bool = True, replaces: Node | None = None) -> None:
-        """Pair in the full screen; a promotion is left to the default, and so is a removal without ``replaces``."""
+    def pair(
+        self,
+        new: Node,
+        *,
+        is_trusted: bool = True,
+        promotes: bool = True,
+        replaces: Node | None = None,
+        reaches: Node | None = None,
+    ) -> None:
+        """Pair in the full screen; a promotion is left to the default, and so is a removal without ``replaces``.
+
+        Args:
+            reaches: A further machine that the admin's question must name.
+        """
         admin, ledger = self.admin, self.ledger
         before = len(self.answers)
         with ExitStack() as stack:
@@ -163,6 +199,8 @@ class FleetLife:
                 find(window, re.escape(FULL_SCREEN))
                 window.keys("A")
             self.answers += exchange_digits(*windows)
+            if reaches:
+                find(windows[0], f"as with ssh; it gets the same on {reaches.name}")
             replies = {"add and remove machines": "" if promotes else "n", "answer and instruct": "y"}
             replies |= {"Remove it permanently": "y" if replaces else "", "to keep?": "y", "Keep": ""}
             self._converse(windows, replies, "Paired with")
@@ -322,6 +360,7 @@ class FleetLife:
         self.ledger.admins = {first}
         self.ledger.speakers.clear()
         self.ledger.refused.clear()
+        self._tried.clear()
         self.check()
         for node in others:
             self.invite(node)
@@ -396,6 +435,11 @@ class FleetLife:
 
             until(f"the rules of {node.name} are {sorted(wanted)}", holds, WAIT_S)
 
+    def check_all(self) -> None:
+        """Check, and try again the rights that no step should have changed."""
+        self._tried.clear()
+        self.check()
+
     def check(self) -> None:
         self._check_rules()
         for host in self.scripted:
@@ -434,8 +478,13 @@ class FleetLife:
                 assert f"+{min(files.values())}" in git(host, folder, *shlex.split(said.partition(": git ")[2]))
 
     def _check_rights(self, host: Node, guest: Node) -> None:
-        """Try a run, and one with the whole account, which needs the right to terminals."""
+        """Try a run, and one with the whole account, which needs the right to terminals; but only if the answer
+        should differ from the last one.
+        """
         until("they are linked", lambda: guest.sees(host), WAIT_S)
+        if self._tried.get((host, guest)) == self._has_shell(host, guest):
+            return
+        self._tried[host, guest] = self._has_shell(host, guest)
         for options in ((), ("--as-me",)):
             task = guest.ask("run", host.id, "--detach", *options, "--", "true")["task"]
             [state] = until(

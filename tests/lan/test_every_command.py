@@ -51,7 +51,10 @@ def command_lines(word: str) -> list[list[str]]:
                 for one in parser._actions
                 if not one.option_strings and one.required and not isinstance(one, argparse._SubParsersAction)
             ]
-            if tuple(words) not in RUN_ON:
+            if words == ["self", "debug"]:
+                # It refuses a file that exists. A bundle takes as long as all other commands, and has its own test.
+                lines.append([*words, "a.txt"])
+            elif tuple(words) not in RUN_ON:
                 lines.append([*words, *(str(next(iter(one.choices))) if one.choices else word for one in needed)])
     return [
         *lines[:-2],

@@ -40,6 +40,7 @@ def test_with_the_default_answers_the_second_machine_replaces_the_first(life: Fl
     new = life.install("laptop")
     life.pair(new)
     life.remove(laptop, name, "")
+    life.check_all()
     until("the rule is there", lambda: "make deploy" in new.run("rule", "list").out)
     until("the limit is there", lambda: "23" in new.run("spend", "limit").out)
     assert life.answers.count("digits") == 4
@@ -57,11 +58,12 @@ def test_the_commands_and_answers_for_three_machines_and_a_replacement(life: Fle
     laptop = life.admin
     life.pair(life.install("mini"))
     assert count() == 3
-    life.invite(life.install("nas"), is_typed=True)
+    life.invite(nas := life.install("nas"), is_typed=True)
     assert count() == 3
     life.wipe(laptop)
-    life.pair(life.install("laptop"), replaces=laptop)
+    life.pair(life.install("laptop"), replaces=laptop, reaches=nas)
     assert count() == 7  # Only the machine that has the name of the lost one must be chosen.
+    life.check_all()
     assert [row["name"] for row in ask(life.admin, "peers", members=True)] == ["laptop", "nas"]
     [root] = [check for check in ask(life.admin, "doctor") if check["check"] == "root"]
     assert "no further admin can be made" in root["found"]
@@ -85,3 +87,4 @@ def test_a_seeded_life(life: FleetLife, seed: int, steps: int) -> None:
         if step % 2 == 0:
             life.take_scripted_step(of_scripts)
     life.bring_back()
+    life.check_all()

@@ -6,6 +6,7 @@ for each. The code is null for a command that was still running after ``WAIT_S``
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import select
@@ -65,5 +66,6 @@ def _run(words: list[str], stdin: str) -> list[object]:
 if __name__ == "__main__":
     for _module in COMMANDS.values():
         import_module(f".{_module.partition(':')[0]}", "node.cli.commands")
+    gc.freeze()  # A collection in a fork would copy every page.
     for _words, _stdin in json.loads(Path(sys.argv[1]).read_text()):
         print(json.dumps(_run(_words, _stdin)), flush=True)
