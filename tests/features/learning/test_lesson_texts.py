@@ -13,7 +13,7 @@ from tests.process.nodes import repository
 from tests.process.prompts import answer
 
 
-def test_a_proposal_is_announced_shown_text_first_and_hidden_once_replaced(tmp_path: Path) -> None:
+def test_a_proposal_is_shown_text_first_until_replaced_and_an_unknown_project_gets_a_warning(tmp_path: Path) -> None:
     with open_fleet(tmp_path) as fleet:
         laptop, mini = fleet.nodes
         item = proposed(laptop, mini)
@@ -27,11 +27,6 @@ def test_a_proposal_is_announced_shown_text_first_and_hidden_once_replaced(tmp_p
             assert [first in out for out in lists] == [False, True, True]
         assert "proposed" not in laptop.run("lesson", "add").err
 
-
-def test_an_unknown_project_gets_a_warning(tmp_path: Path) -> None:
-    with open_fleet(tmp_path) as fleet:
-        laptop, mini = fleet.nodes
-        proposed(laptop, mini)
         assert "warning" not in laptop.run("lesson", "add", "Use tabs.", "--project", "shop").err
         assert "project shpo" in laptop.run("lesson", "add", "Use tabs.", "--project", "shpo").err
 

@@ -21,13 +21,18 @@ def pair(tmp_path: Path) -> Iterator[list[Node]]:
         yield fleet.nodes
 
 
+@pytest.fixture
+def laptop(tmp_path: Path) -> Iterator[Node]:
+    with open_fleet(tmp_path, 1) as fleet:
+        yield fleet.nodes[0]
+
+
 def told(node: Node, cwd: Path, event: str = "SessionStart", **fields: str) -> list[str]:
     text = hook(node, cwd, event, **fields)
     return [word for word in WORDS if word in text]
 
 
-def test_an_open_or_resumed_conversation_gets_each_new_lesson_of_its_project_once(pair: list[Node]) -> None:
-    laptop, _ = pair
+def test_an_open_or_resumed_conversation_gets_each_new_lesson_of_its_project_once(laptop: Node) -> None:
     shop, blog = repository(laptop), repository(laptop, "blog")
     assert told(laptop, shop, session_id="open") == []
     laptop.run("lesson", "add", "Pelicans are counted in cents.", cwd=shop)
@@ -42,8 +47,7 @@ def test_an_open_or_resumed_conversation_gets_each_new_lesson_of_its_project_onc
     assert told(laptop, namesake) == ["Walruses"]
 
 
-def test_a_lesson_has_left_the_file_when_the_command_answers(pair: list[Node]) -> None:
-    laptop, _ = pair
+def test_a_lesson_has_left_the_file_when_the_command_answers(laptop: Node) -> None:
     path = laptop.home / "gate/lessons.json"
     ids = [verb(laptop, "hive.teach", text=f"{word} are shy.")["lesson"] for word in WORDS]
     verb(laptop, "hive.forget", lesson=ids[0])
