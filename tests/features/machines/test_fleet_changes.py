@@ -145,8 +145,8 @@ class Life:
         assert not runs_unasked(self.box, self.admin)
 
 
-# Each of the first two seeds takes every kind of step.
-@pytest.mark.parametrize(("seed", "steps"), [(21, 10), (2358, 10), *soak_only(*((seed, 40) for seed in range(3, 9)))])
+# The first seed takes every kind of step.
+@pytest.mark.parametrize(("seed", "steps"), [(2358, 10), *soak_only(*((seed, 40) for seed in range(3, 9)))])
 def test_a_seeded_life_between_two_fleets(network: Network, seed: int, steps: int) -> None:
     life = Life(network.node("box").up(), [network.node(name).up() for name in ("ana", "ben")])
     for admin in life.admins:

@@ -9,7 +9,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -22,7 +22,7 @@ from node.base.operations.task_command import PARTS_MAX
 from node.tasks.requester import given_up, mover
 from node.tasks.several.plan import MACHINES_MAX
 from node.tasks.state.events import CancelAsked
-from node.tasks.worker.capacity import WAITING_MAX, CapacityServer
+from node.tasks.worker.capacity import CapacityServer
 from node.tasks.worker.runner import TaskRunner
 from node.tasks.worker.server import TaskServer
 from tests.fakes.overlays import until as until_true
@@ -44,6 +44,8 @@ class Pool:
     mini: Node
     tower: Node
     full: set[str]
+    cleared: set[str] = field(default_factory=set)
+    """The tasks of earlier tests."""
 
     def send(self, machine: str, *words: str, cwd: Path | None = None, **environ: str) -> str:
         return self.laptop.ask("run", machine, "--detach", *words, cwd=cwd, **environ)["task"]
@@ -103,7 +105,8 @@ def pool(machines: Pool) -> Iterator[Pool]:
     yield machines
     machines.full.clear()
     for row in machines.laptop.ask("task", "list"):
-        if row["state"] not in ("done", "cancelled"):
+        if row["state"] not in ("done", "cancelled") and row["task"] not in machines.cleared:
+            machines.cleared.add(row["task"])
             machines.laptop.ask("task", "cancel", row["task"])
             machines.laptop.run("wait", row["task"], code=None)
     until("the inbox is empty", lambda: not machines.laptop.ask("inbox"))
@@ -292,10 +295,12 @@ def test_only_a_missing_program_moves_and_the_inbox_offers_it_again(
     assert pool.laptop.lines("run", "any", "--", "no-such-tool", code=127)[-1]["attempt"] == 1
 
 
-def test_control_finds_room_beside_all_tasks_that_a_worker_takes(pool: Pool) -> None:
+def test_control_finds_room_beside_all_tasks_that_a_worker_takes(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
+    waiting_max = 40  # A link has room for 32 channels of a task's size.
+    monkeypatch.setattr("node.tasks.worker.capacity.WAITING_MAX", waiting_max)
     blocker = pool.occupy("mini")
     send = partial(operate, pool.laptop, "run", node="mini", argv=["true"], detach=True)
-    waiting = [send()["task"] for _ in range(WAITING_MAX - 1)]
+    waiting = [send()["task"] for _ in range(waiting_max - 1)]
     pool.reaches(waiting[-1], "accepted")
     assert pool.reaches(send()["task"], "refused")["reason"] == "queue_full"
     assert pool.laptop.run("session", "search", "anything", code=None).err.count("mini") == 0

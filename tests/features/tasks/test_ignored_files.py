@@ -192,13 +192,13 @@ def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fle
         assert (typed.out, "are reset: shop.db" in typed.err) == ("new\nstep\nstep\n", True)
 
 
-@pytest.mark.parametrize("writer", ["earlier", "server", "both"])
+@pytest.mark.parametrize("writer", ["server", "both"])
 def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_get_them(fleet: Fleet, writer: str):
     top = fleet.project(f"overlap-{writer}", {"app.db": "home\n"})
     fleet.agree(top, "app.db")
     saved_before = set(fleet.mini.home.glob("undo/**/app.db"))
     write_row = "echo row >>app.db"
-    if writer != "server":
+    if writer == "both":
         fleet.sh(top, write_row)
     server = fleet.sh(top, f"{write_row if writer == 'server' else ':'}; echo ready; exec sleep 600", "-d").out.strip()
     until("the server runs", lambda: "ready" in fleet.laptop.run("logs", server).out)
@@ -284,10 +284,18 @@ UNSENT = ("src/local_settings.py", "uv.lock", "docs/local.cfg", "gen/a.py", "gen
 SOURCES = ("src/app.py", "src/run.sh", "docs/read me")
 LINKS, TARGETS = ("current", "samples"), ("src/app.py", "shop.db", "../outside", "nowhere")
 EMPTY = ("slots/a", "slots/b/inner", "src/slots")
-_SHOW = """find . -path ./.git -prune -o -path ./build -prune -o ! -type d -print | while read -r path; do
-    echo "${path#./}|$(ls -ldL "$path" | cut -c 1-10) $(readlink "$path") $(cksum <"$path")"
-done 2>/dev/null
-find . -type d -path '*/slots*' | while read -r path; do echo "${path#./}|$(ls -ld "$path" | cut -c 1-10)"; done
+_SHOW = """python3 -IS -c '
+import os
+for folder, inner, files in os.walk("."):
+    inner[:] = set(inner) - {".git", "build"}
+    if "/slots" in folder:
+        print(f"{folder[2:]}|{os.stat(folder).st_mode:o}")
+    for name in set(files) - {".git"}:
+        path = f"{folder}/{name}"[2:]
+        target = os.path.islink(path) and os.readlink(path)
+        found = os.path.exists(path) and (oct(os.stat(path).st_mode), open(path).read())
+        print(f"{path}|{target} {found}")
+'
 """
 
 

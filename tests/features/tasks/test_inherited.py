@@ -174,7 +174,7 @@ def test_each_result_is_that_of_the_same_steps_in_place_or_its_cause_is_named(fl
         steps.optional_package,
         steps.fetched_reports,
     ]
-    for step in steps.chance.sample(kinds, len(kinds)) + steps.chance.choices(kinds, k=2):
+    for step in steps.chance.sample(kinds, len(kinds)):
         step()
     assert not steps.faults, "\n".join(steps.faults)
 

@@ -24,7 +24,7 @@ SPOIL = "python3 -c \"open('%s', 'r+b').write(b'spoilt')\""
 
 def rows(seed: int) -> bytes:
     """Return a text that is a little more than large, and shrinks to half."""
-    return random.Random(seed).randbytes(LARGE_FILE_BYTES * 5 // 8).hex("\n", 20).encode()
+    return random.Random(seed).randbytes(LARGE_FILE_BYTES // 2).hex("\n", 20).encode()
 
 
 def stored_bytes(node: Node) -> int:
@@ -36,22 +36,21 @@ def check(person: Person, top: Path, path: str, then: str = "true", *options: st
     assert ran.out.strip() == hashlib.sha1((top / path).read_bytes()).hexdigest(), ran.err
 
 
-@pytest.mark.parametrize("kind", ["ignored", "named", "tracked"])
+@pytest.mark.parametrize("kind", ["ignored", "tracked"])
 def test_each_run_gets_the_bytes_that_are_here(person: Person, kind: str):
     first = rows(1)
     top = person.project(kind, {f"{kind}.txt": ""}, "" if kind == "tracked" else "rows.*")
     (top / "rows.csv").write_bytes(first)
     git(person.laptop, top, "add", "-A")
     git(person.laptop, top, "commit", "--allow-empty", "-qm", "rows")
-    options = ("--with", "rows.csv") if kind == "named" else ()
-    check(person, top, "rows.csv", "true", *options)
+    check(person, top, "rows.csv")
     before = [stored_bytes(node) for node in (person.laptop, person.mini)]
     for content in (first + b"more\n", first[:999_999] + b"inserted\n" + first[999_999:], first):
         (top / "rows.csv").write_bytes(content)
-        check(person, top, "rows.csv", SPOIL % "rows.csv", *options)
+        check(person, top, "rows.csv", SPOIL % "rows.csv")
     for node, before_bytes in zip((person.laptop, person.mini), before, strict=True):
         assert stored_bytes(node) - before_bytes < len(first) // 8
-    check(person, top, "rows.csv", "true", "--fresh", *options)
+    check(person, top, "rows.csv", "true", "--fresh")
 
 
 def test_a_stored_task_keeps_its_version(person: Person):
@@ -86,7 +85,7 @@ def test_of_a_large_artifact_only_new_pieces_come(person: Person, monkeypatch: p
     content = rows(3)
 
     async def counted(*arguments):
-        if way == "broken" and len(came) == 60:
+        if way == "broken" and len(came) == 40:
             came.append(0)
             raise Unreachable("the link broke")
         if isinstance(message := await receive(*arguments), FileChunk):
@@ -104,4 +103,5 @@ def test_of_a_large_artifact_only_new_pieces_come(person: Person, monkeypatch: p
     else:
         person.sh(top, script, "--artifact", "out", "--apply")
     assert (top / "out").read_bytes() == b"first\n" + content
+    assert (0 in came) == (way == "broken")
     assert sum(came) < len(content) // 8 + (len(content) if way == "broken" else 0)

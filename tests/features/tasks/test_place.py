@@ -188,11 +188,11 @@ def test_the_path_covers_nothing_and_a_setup_cannot_redirect_it(fleet: Fleet, tm
     assert (ran.out, "means mini's own files" in ran.err) == ("src\n", True)
 
 
-@pytest.mark.parametrize("zone", ["Europe/Berlin", ":Asia/Kolkata", "/usr/share/zoneinfo/Asia/Tokyo", "<-03>3", ""])
-def test_a_run_has_the_time_zone_from_home(fleet: Fleet, tmp_path: Path, zone: str):
-    top = fleet.project(tmp_path.name, {})
+def test_a_run_has_the_time_zone_from_home(fleet: Fleet):
+    top = fleet.project("zones", {})
     script = "date -d @1700000000 +%R; date -d @1720000000 +%R"
-    assert there(fleet, top, script, TZ=zone) == here(top, script, TZ=zone)
+    for zone in ("", "<-03>3", "/usr/share/zoneinfo/Asia/Tokyo", ":Asia/Kolkata", "Europe/Berlin"):
+        assert there(fleet, top, script, TZ=zone) == here(top, script, TZ=zone), zone
     assert there(fleet, top, script, TZ=zone, CLAUDECODE="1") == here(top, script, TZ=zone)
     ran = fleet.laptop.run("run", "mini", "--", "TZ=EST5", "date", "+%z", cwd=top, TZ=zone)
     assert (ran.out, ran.err) == ("-0500\n", "")
@@ -286,7 +286,10 @@ def test_an_environment_that_git_does_not_ignore_stays_here_and_never_comes_back
 
 def test_an_environment_among_the_sent_files_does_not_block_later_installs(fleet: Fleet):
     top = fleet.project("blocked", {}, "lib/")
-    write(top, {"requirements.txt": ""})
+    # The project's own venv.py stands in for Python's, which takes seconds. Like that, it writes the program pip only
+    # if the package is missing.
+    pip = "mkdir -p .venv/lib .venv/bin; touch .venv/pyvenv.cfg; echo true >.venv/bin/pip; chmod +x .venv/bin/pip"
+    write(top, {"requirements.txt": "", "venv.py": f"import os\nos.path.exists('.venv/lib') or os.system({pip!r})"})
     program(top / ".venv/bin/pip", "exit 9")
     git(fleet.laptop, top, "add", "-A")
     for _ in range(2):
