@@ -17,7 +17,7 @@ from tests.fakes.agents import DIALOG, READY, Agents, needs, open_agents
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import name_answerers, relayed
 from tests.process.terminals import ask, open_terminal_network, row_of
-from tests.process.windows import Windows, open_windows
+from tests.process.windows import Window, Windows, open_windows
 
 pytestmark = needs("claude", "codex", "tmux")
 Desk = tuple[Node, Node, Node, Agents, Windows]
@@ -38,12 +38,8 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_one_does(desk: Desk, agent: str) -> None:
-    laptop, between, tower, agents, windows = desk
-
-    def status(node: Node) -> str:
-        return next(row["status"] for row in ask(node, "fleet") if row["project"] == agent and row["session"])
-
+def test_only_a_seen_enter_answers_the_real_dialog_and_shift_enter_and_copy_work(desk: Desk, agent: str) -> None:
+    laptop, _, tower, agents, windows = desk
     shop = repository(tower, agent)
     agents._trust_folder(agent, shop)
     (shop / "work.sh").write_text("touch ran; until [ -e go ]; do sleep 0.1; done\n")
@@ -53,8 +49,42 @@ def test_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_one_does
     )
     terminal = ask(tower, "terminal.new", cwd=str(shop), agent="shell")["terminal"]
     until("laptop knows the terminal", lambda: row_of(laptop, terminal))
+    ask(laptop, "config.set", key="terminals.clipboard", value="on")
     window = windows.attach(laptop, terminal, size=(120, 40))
     window.type(b"sh start\r", lambda: READY[agent].search(window.screen()))
+    check_enter_at_dialog(desk, window, terminal, agent)
+    check_shift_enter_and_copy(desk, window, terminal, agent)
+    window.leave()
+    ask(tower, "terminal.kill", terminal=terminal)
+
+
+def check_shift_enter_and_copy(desk: Desk, window: Window, terminal: str, agent: str) -> None:
+    laptop, _, _, agents, _ = desk
+    for line, shift_enter in ((f"{agent}-first", b"\x1b[13;2u"), ("second", b"\x1b[27;2;13~")):
+        window.type(line.encode(), line)
+        window.type(shift_enter, lambda: window.state("#{cursor_x}") == "2")
+    window.type(b"SAY", lambda: re.search("first *\n +second *\n +SAY", window.screen()))
+    assert not agents.models.heard(f"{agent}-first")
+    # With a text, `type` pauses before its Enter, which Codex would otherwise take for part of a paste.
+    laptop.run("terminal", "type", terminal, " third", "--enter")
+    window.until("the turn ends", lambda: re.search("[\u25cf\u2022] third", window.screen()))
+    laptop.run("terminal", "type", terminal, "/copy", "--enter")
+    if agent == "codex":
+        window.wait("Copy whole response")
+        window.type(b"\r", lambda: b"]52;" in window.raw())
+    window.until("the reply is copied", lambda: b"\x1b]52;c;dGhpcmQ=\x07" in window.raw())
+
+
+def check_enter_at_dialog(desk: Desk, window: Window, terminal: str, agent: str) -> None:
+    """An Enter on its way does not answer the dialog, and one that is typed at its sight does."""
+    laptop, between, tower, agents, _ = desk
+    shop = tower.user / agent
+
+    def status(node: Node) -> str:
+        return next(
+            row["status"] for row in ask(node, "fleet", without_git=True) if row["project"] == agent and row["session"]
+        )
+
     laptop.run(
         "terminal",
         "type",
@@ -85,35 +115,3 @@ def test_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_one_does
     window.until("the typed answer ends needs_you", lambda: status(laptop) == "working")
     (shop / "go").touch()
     window.until("the turn ends", lambda: status(laptop) == "your_turn")
-    window.leave()
-    ask(tower, "terminal.kill", terminal=terminal)
-
-
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_shift_enter_makes_a_new_line_and_the_agent_copies_its_reply(desk: Desk, agent: str) -> None:
-    laptop, _, tower, agents, windows = desk
-    shop = repository(tower, f"{agent}-keys")
-    agents._trust_folder(agent, shop)
-    (shop / "start").write_text(
-        shlex.join(["exec", "env", *(f"{key}={value}" for key, value in agents.environ.items()), agent])
-    )
-    terminal = ask(tower, "terminal.new", cwd=str(shop), agent="shell")["terminal"]
-    until("laptop knows the terminal", lambda: row_of(laptop, terminal))
-    ask(laptop, "config.set", key="terminals.clipboard", value="on")
-    window = windows.attach(laptop, terminal, size=(120, 40))
-    window.type(b"sh start\r", lambda: READY[agent].search(window.screen()))
-    for line, shift_enter in ((f"{agent}-first", b"\x1b[13;2u"), ("second", b"\x1b[27;2;13~")):
-        window.type(line.encode(), line)
-        window.type(shift_enter, lambda: window.state("#{cursor_x}") == "2")
-    window.type(b"SAY", lambda: re.search("first *\n +second *\n +SAY", window.screen()))
-    assert not agents.models.heard(f"{agent}-first")
-    # With a text, `type` pauses before its Enter, which Codex would otherwise take for part of a paste.
-    laptop.run("terminal", "type", terminal, " third", "--enter")
-    window.until("the turn ends", lambda: re.search("[\u25cf\u2022] third", window.screen()))
-    laptop.run("terminal", "type", terminal, "/copy", "--enter")
-    if agent == "codex":
-        window.wait("Copy whole response")
-        window.type(b"\r", lambda: b"]52;" in window.raw())
-    window.until("the reply is copied", lambda: b"\x1b]52;c;dGhpcmQ=\x07" in window.raw())
-    window.leave()
-    ask(tower, "terminal.kill", terminal=terminal)
