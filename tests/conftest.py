@@ -28,10 +28,9 @@ from tests.fakes.ports import free_port
 from tests.guards.table import names_of, read_guards
 from tests.process import preloaded
 from tests.queue.durations import read_slow_tests
-from tests.queue.plugin import record
-from tests.queue.result import file_of
+from tests.queue.plugin import HAS_PROBLEM
 from tests.queue.rooms import ROOMS, ROOT, rooms_of
-from tests.queue.runs import FOLDERS, RUNS, folder_of, list_files
+from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
 
 pytest_plugins = ["tests.queue.plugin", "tests.queue.durations", "tests.guards.plugin"]
 
@@ -311,8 +310,8 @@ def _forbidden_skips(config: pytest.Config) -> list[str]:
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    for reason in _forbidden_skips(session.config):
-        record(session.config, "problem", text=f"an unlisted skip: {reason}")
+    if _forbidden_skips(session.config):
+        session.config.stash[HAS_PROBLEM] = True
         if session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
     if OWN_BASETEMP in session.config.stash and not session.testsfailed:

@@ -5,7 +5,7 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
-  # Once a week the shards run with the newest agents, which change without us.
+  # Once a week the tests run with the newest agents, which change without us.
   schedule:
     - cron: "17 4 * * 1"
 
@@ -18,19 +18,13 @@ concurrency:
 
 jobs:
   linux:
-    name: ${{ matrix.shard == 'quick' && 'checkers and quick run' || format('shard {0}', matrix.shard) }}
+    name: checkers and all tests
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     # .ci/run installs Debian's packages, and the tests make network namespaces and sandboxes as root.
     container:
       image: node:20-bookworm
       options: --privileged --init
-    strategy:
-      fail-fast: false
-      matrix:
-        shard: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]
-        include:
-          - shard: quick
     steps:
       - uses: actions/checkout@v5
         with:
@@ -42,12 +36,10 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
           apt-get install -y -qq python3-venv
-      - if: matrix.shard == 'quick'
-        run: .ci/run --quick
-      - if: matrix.shard != 'quick' && github.event_name != 'schedule'
-        run: .ci/run --shards ${{ matrix.shard }}
-      - if: matrix.shard != 'quick' && github.event_name == 'schedule'
-        run: .ci/run --shards ${{ matrix.shard }} --agents newest
+      - if: github.event_name != 'schedule'
+        run: .ci/run --all-releases
+      - if: github.event_name == 'schedule'
+        run: .ci/run --agents=newest
 
   quick:
     name: demo and quick run (${{ matrix.os }}, Python ${{ matrix.python }})

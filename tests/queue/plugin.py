@@ -1,22 +1,18 @@
-"""The part of the queue inside pytest: ``--stop-at`` ends a run, and ``--events`` tells the runner what happens.
+"""Spreads long files over the workers. With ``--report``, writes each file's time and what may run again.
 
 PYTEST_DONT_REWRITE, since ``tests/conftest.py`` imports it before it is registered.
 """
 
 from __future__ import annotations
 
-import json
-import math
 from collections import Counter
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Generator
 from pathlib import Path
-from time import time  # Bound here, since a test that replaces `time.time` must not end the run.
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
-from tests.queue.order import PROMISES
-from tests.queue.result import file_of
+from tests.queue.runs import file_of
 from tests.queue.time_out import is_time_out
 
 SPREAD = (
@@ -28,28 +24,38 @@ SPREAD = (
     "tests/released/test_update.py",
 )
 """Long files of independent tests. All workers take part in them, in spite of ``--dist loadfile``."""
-TRACEBACK_CHARS_MAX = 3000
-OUT_OF_TIME = "no time is left for further tests"
+PROMISES = (
+    "tests/process/tasks/test_walk.py",
+    "tests/process/web/rights/test_effects.py",
+    "tests/process/web/rights/test_local_agents.py",
+    "tests/process/web/rights/test_rows.py",
+    "tests/process/tasks/test_installs_differential.py",
+    "tests/process/tasks/test_crash_matrix.py",
+    "tests/lan/test_fleet_life.py",
+    "tests/lan/test_core_alone.py",
+    "tests/released/test_released.py",
+    "tests/released/test_update.py",
+    "tests/released/test_other_revision.py",
+)
+"""The tests of promises that cross all rooms. They run again only after a time-out."""
+RERUNS_MAX = 3
+"""With more failed tests than these, none runs again."""
+HAS_PROBLEM = pytest.StashKey[bool]()
+"""Set for a failure that no rerun excuses."""
 _TIMED_OUT = "timed out"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--events", type=Path, metavar="FILE", help="append results and times to a file, as JSON lines")
-    parser.addoption("--stop-at", type=float, default=math.inf, metavar="S", help="begin no test after this Unix time")
+    parser.addoption("--report", type=Path, metavar="FOLDER", help="write times.txt, failures.txt and rerun.txt there")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if config.option.events and not hasattr(config, "workerinput"):
-        config.pluginmanager.register(_Events(config))
+    if config.option.report and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(_Report(config))
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    # Before the teardown, so that pytest closes the fixtures that the next test would have shared.
-    if call.when != "teardown" and time() > item.config.option.stop_at:
-        item.session.shouldstop = OUT_OF_TIME
+def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if call.excinfo is not None and is_time_out(call.excinfo.value):
         report.user_properties.append((_TIMED_OUT, True))
@@ -66,56 +72,52 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log) -> LoadFileSchedulin
     return _Scheduling(config, log) if config.option.dist == "loadfile" else None
 
 
-def record(config: pytest.Config, event: str, **fields: object) -> None:
-    """Append an event to the file of ``--events``. A ``problem`` is a failure that no rerun excuses."""
-    if config.option.events:
-        with (config.invocation_params.dir / config.option.events).open("a") as file:
-            file.write(json.dumps({"event": event, **fields}) + "\n")
+def _may_be_bad_luck(failure: pytest.TestReport) -> bool:
+    # The checks for leaked secrets and tracebacks run in the teardown, and a crashed worker has no phase.
+    if failure.when not in ("setup", "call"):
+        return False
+    # A race that loses work or passes a right shows once, and passes the second time.
+    if file_of(failure.nodeid) in PROMISES:
+        return _TIMED_OUT in dict(failure.user_properties)
+    return True
 
 
-class _Events:
+class _Report:
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
-        self._is_cut = False
-
-    def _record_collected(self, tests: Iterable[str]) -> None:
-        record(self._config, "collected", files=Counter(map(file_of, tests)))
-
-    def pytest_collection_finish(self, session: pytest.Session) -> None:
-        self._record_collected(item.nodeid for item in session.items)
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_xdist_node_collection_finished(self, ids: Sequence[str]) -> None:
-        self._record_collected(ids)
-
-    def pytest_runtest_logstart(self, nodeid: str) -> None:
-        record(self._config, "begun", test=nodeid)
+        self._folder = config.invocation_params.dir / config.option.report
+        self._times_s: Counter[str] = Counter()
+        self._failed: set[str] = set()
+        self._folder.mkdir(parents=True, exist_ok=True)
+        for name in ("times.txt", "failures.txt", "rerun.txt"):
+            (self._folder / name).write_text("")
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        text = report.longreprtext[-TRACEBACK_CHARS_MAX:] if report.failed else ""
-        record(self._config, report.outcome, test=report.nodeid, when=report.when, time_s=report.duration, text=text)
-        # The checks for leaked secrets and tracebacks run when a file's nodes end. What they find is never luck.
-        if report.failed and report.when == "teardown":
-            record(self._config, "problem", text=f"the teardown of {report.nodeid} failed")
-        # A race that loses work or passes a right shows once, and passes the second time.
-        elif report.failed and file_of(report.nodeid) in PROMISES and _TIMED_OUT not in dict(report.user_properties):
-            record(self._config, "problem", text=f"{report.nodeid} saw a broken promise")
-
-    def pytest_runtest_logfinish(self, nodeid: str) -> None:
-        record(self._config, "ended", test=nodeid)
+        self._times_s[file_of(report.nodeid)] += report.duration
+        if not report.failed:
+            return
+        self._failed.add(report.nodeid)
+        if not _may_be_bad_luck(report):
+            self._config.stash[HAS_PROBLEM] = True
+        # At once, since a pytest that is killed prints no failure.
+        with (self._folder / "failures.txt").open("a") as file:
+            file.write(f"FAILED {report.nodeid}\n{report.longreprtext}\n\n")
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.failed:
-            record(self._config, "problem", text=f"cannot collect {report.nodeid}")
+            self._config.stash[HAS_PROBLEM] = True
 
     def pytest_testnodedown(self, error: object) -> None:
         if error:
-            record(self._config, "problem", text="a worker crashed")
+            self._config.stash[HAS_PROBLEM] = True
 
-    def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
-        self._is_cut = str(excinfo.value) == OUT_OF_TIME
-        if not self._is_cut:
-            record(self._config, "problem", text="pytest was interrupted")
-
-    def pytest_unconfigure(self) -> None:
-        record(self._config, "end", is_cut=self._is_cut)
+    @pytest.hookimpl(trylast=True)
+    def pytest_sessionfinish(self, exitstatus: int) -> None:
+        lines = [f"{time_s:7.1f} s  {file}\n" for file, time_s in self._times_s.most_common()]
+        (self._folder / "times.txt").write_text("".join(lines))
+        if exitstatus != pytest.ExitCode.TESTS_FAILED or HAS_PROBLEM in self._config.stash:
+            return
+        if len(self._failed) <= RERUNS_MAX:
+            # Whole files: their tests share nodes, so an earlier test may have caused a failure.
+            files = sorted(set(map(file_of, self._failed)))
+            (self._folder / "rerun.txt").write_text("".join(f"{file}\n" for file in files))

@@ -21,6 +21,10 @@ Workers take them in this order, so that no worker is left alone with a long fil
 FOLDERS = [folder for folders in RUNS.values() for folder in folders]
 
 
+def file_of(test: str) -> str:
+    return test.partition("::")[0]
+
+
 def folder_of(test: str) -> str:
     """Return the folder of ``tests/`` that a file or a test's id lies in."""
     return test.removeprefix("tests/").partition("/")[0]
