@@ -20,7 +20,6 @@ SPREAD = (
     "tests/process/jobs/test_job_work_agents.py",
     "tests/process/machines/test_doctor.py",
     "tests/process/machines/test_doctor_fleet.py",
-    "tests/process/terminals/test_move.py::test_a_fault_at_any_step",
     "tests/released/test_update.py",
 )
 """Long files of independent tests. All workers take part in them, in spite of ``--dist loadfile``."""
