@@ -19,11 +19,12 @@ from typing import Any
 from node.base.home.paths import find_home
 from node.cli.client import call
 from tests.fakes.agents import Agents
-from tests.fakes.commands import PYTHONPATH
 from tests.fakes.models import models
 from tests.fakes.service_managers import ServiceManagers
 from tests.lan.lab import Lab, open_lab
-from tests.process.nodes import START_S, until
+from tests.once import made_once
+from tests.process.nodes import ROOT, START_S, until
+from tests.released.installation import Environment
 
 HOSTS = {
     "laptop": ("ana", "192.168.1.20"),
@@ -70,6 +71,13 @@ _ENTER = (
 )
 
 
+def _install_checkout(folder: Path) -> None:
+    """Make a ``hivemesh`` that starts faster than the one of the tests' environment."""
+    environment = Environment(folder)
+    environment.create(ROOT)
+    environment.write_program("hivemesh.__main__")
+
+
 class Machine:
     """A host on which HiveMesh and the agents are installed, and nothing was run yet; its service manager and models
     are stand-ins.
@@ -100,15 +108,9 @@ class Machine:
         self.environ = {
             key: value for key, value in self.agents.environ.items() if not key.endswith("_PROXY") and key not in login
         }
-        path = f"{self.programs}:{Path(sys.executable).parent}:{self.environ['PATH']}"
-        self.environ |= {
-            "PATH": path,
-            "PYTHONPATH": PYTHONPATH,
-            "USER": user,
-            "LOGNAME": user,
-            "TERM": "xterm",
-            "PAGER": "cat",
-        }
+        installed = made_once("manual", _install_checkout)
+        path = f"{self.programs}:{installed}/bin:{Path(sys.executable).parent}:{self.environ['PATH']}"
+        self.environ |= {"PATH": path, "USER": user, "LOGNAME": user, "TERM": "xterm", "PAGER": "cat"}
         self.environ |= {
             "OPENAI_API_KEY": login["ANTHROPIC_API_KEY"],
             "OPENAI_BASE_URL": f"{login['ANTHROPIC_BASE_URL']}/v1",

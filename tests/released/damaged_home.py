@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 from fnmatch import fnmatch
+from itertools import combinations
 from pathlib import Path
 
 from node.base.home.files import FILES, RENEW, STAY, STOP, DataFile
@@ -16,6 +17,8 @@ from tests.process.troubles import follow
 from tests.released.full_home import OPTIONS, FullHome
 
 WORK = "work that exists nowhere else"
+GROUPS = 10
+"""Of the optional files; each file is in four groups, which tells 210 kinds apart."""
 NO_STATE = (
     "grants.db.version-",
     "hive.db.version-",
@@ -84,12 +87,16 @@ class DamagedHome:
             if name != "config.toml" and not ((file := declared(name)) and file.if_damaged is STOP)
         ]
 
-    def one_of_each(self) -> list[str]:
-        """List one file of each kind. Without ``tasks.db`` the folders of tasks change, so it has a test of its own."""
-        kinds = {
-            declared(name) or re.sub("^tasks/[^/]+", "", name): name for name in self._filled() if name != "tasks.db"
-        }
-        return list(kinds.values())
+    def needed(self) -> list[str]:
+        """List the other files. Without ``tasks.db`` the folders of tasks change, so it has a test of its own."""
+        return sorted({*self._filled()} - {*self.optional(), "tasks.db"})
+
+    def group(self, number: int) -> list[str]:
+        """List some optional files, one of a kind. For any two kinds, some group has the first and not the second."""
+        files = {declared(name) or re.sub("^tasks/[^/]+", "", name): name for name in self.optional()}
+        kinds = list(dict.fromkeys([*FILES.values(), *files]))
+        choices = list(combinations(range(GROUPS), 4))
+        return [name for kind, name in files.items() if number in choices[kinds.index(kind)]]
 
     def check(self, names: list[str], damage: str) -> None:
         """Assert that the node starts or says how, that it says what is lost, that the damaged files are kept, and that

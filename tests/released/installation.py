@@ -1,23 +1,32 @@
-"""An installation of HiveMesh in an environment of its own, as people have it: made from a wheel, and updated by pip.
+"""An installation of HiveMesh in an environment of its own, as people have it: made from a wheel.
 
 Everything else that it needs comes from the environment of the tests, so nothing is downloaded.
 """
 
 from __future__ import annotations
 
+import compileall
+import hashlib
 import os
 import shutil
 import subprocess
 import sys
 import sysconfig
 import venv
+import zipfile
+from configparser import ConfigParser
+from contextlib import suppress
+from importlib.util import cache_from_source
 from pathlib import Path
 
 import pytest
 
+from node.base.system.build import FOLDERS
 from tests import effort
-from tests.once import made_once
+from tests.once import SHARED, made_once
 from tests.process.nodes import PROGRAM, PYTHONPATH, ROOT, Node
+
+STARTUP = str(ROOT / "tests/startup")
 
 
 def version_of(wheel: Path) -> str:
@@ -78,57 +87,122 @@ def restart_updated(node: Node, *options: str) -> Node:
     return node.up(*options, listen=node.facts["listen"][0])
 
 
-class Installation:
-    """A virtual environment with one version of the program. Skips the test if that version does not run on this
-    Python.
+def _unpack(wheel: Path, packages: Path) -> None:
+    """Write what pip would, in a fraction of its time."""
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(packages)
+    (about,) = packages.glob("*.dist-info")
+    (about / "INSTALLER").write_text("pip\n")
+    with (about / "RECORD").open("a") as record:
+        record.write(f"../../../bin/hivemesh,,\n{about.name}/INSTALLER,,\n")
 
-    Args:
-        folder: Where it is made.
-        wheel: The version.
-        compiles: pip writes its byte code.
-        may_copy: A released version is copied from one that pip has installed before, which is much faster.
-    """
 
-    def __init__(self, folder: Path, wheel: Path, *, compiles: bool = True, may_copy: bool = True) -> None:
-        _skip_where_it_cannot_run(wheel)
-        self._options = [] if compiles else ["--no-compile"]
+def _borrow_byte_code(packages: Path) -> None:
+    """Give unchanged modules the checkout's byte code, which saves compiling them."""
+    made_once("compiled", lambda _: [compileall.compile_dir(ROOT / folder, quiet=2) for folder in FOLDERS])
+    for new in packages.rglob("*.py"):
+        old = ROOT / new.relative_to(packages)
+        with suppress(FileNotFoundError):
+            if old.read_bytes() == new.read_bytes():
+                (new.parent / "__pycache__").mkdir(exist_ok=True)
+                shutil.copyfile(cache_from_source(str(old)), cache_from_source(str(new)))
+                shutil.copystat(old, new)
+
+
+def _compiled(wheel: Path) -> Path:
+    """Return a folder with a wheel's files and their byte code, which is made once in a run."""
+
+    def fill(folder: Path) -> None:
+        _unpack(wheel, folder)
+        if wheel in RELEASED:
+            subprocess.run([sys.executable, "-I", "-m", "compileall", "-q", folder], check=True)
+        else:
+            _borrow_byte_code(folder / "hivemesh/packages")
+
+    return made_once(f"{wheel.stem}-{hashlib.sha256(wheel.read_bytes()).hexdigest()[:16]}", fill)
+
+
+class Environment:
+    """A virtual environment in a folder. Its processes have the cache of ``tests/startup``, whatever their options."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
         self._python = folder / "bin" / "python"
         self.program = folder / "bin" / "hivemesh"
-        venv.create(folder, symlinks=True)
         self.packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(folder), "platbase": str(folder)}))
+
+    def create(self, *places: Path) -> None:
+        """Make it; it finds the packages of the tests' environment, and those in ``places``."""
+        venv.create(self._folder, symlinks=True)
         # A folder that a .pth file names is only searched: the .pth files in it, one of which leads to this checkout,
         # are not read.
         ours = dict.fromkeys((sysconfig.get_path("purelib"), sysconfig.get_path("platlib")))
-        (self.packages / "tests.pth").write_text("".join(f"{place}\n" for place in ours))
-        if may_copy and compiles and wheel in RELEASED:
-            self._copy(made_once(wheel.stem, lambda original: Installation(original, wheel, may_copy=False)), folder)
-        else:
-            self.install(wheel)
+        first = f"import sys; sys.path.insert(0, {STARTUP!r})"
+        (self.packages / "tests.pth").write_text("".join(f"{line}\n" for line in (first, *ours, *places)))
 
-    def _copy(self, original: Path, folder: Path) -> None:
-        shutil.copytree(original / self.packages.relative_to(folder), self.packages, dirs_exist_ok=True)
-        program = original / self.program.relative_to(folder)
-        self.program.write_text(program.read_text().replace(str(original), str(folder)))
-        shutil.copymode(program, self.program)
+    def write_program(self, module: str) -> None:
+        """Write the console script, which calls a module's ``main``."""
+        self.program.write_text(f"#!{self._python}\nimport sys\nfrom {module} import main\nsys.exit(main())\n")
+        self.program.chmod(0o755)
 
-    def install(self, wheel: Path) -> None:
-        """Install this version over the one that is there."""
-        words = [
-            "--python",
-            str(self._python),
-            "install",
-            "--quiet",
-            "--no-index",
-            "--no-deps",
-            "--force-reinstall",
-            *self._options,
-            str(wheel),
-        ]
-        environ = os.environ | {"PIP_DISABLE_PIP_VERSION_CHECK": "1"}
-        subprocess.run([sys.executable, "-m", "pip", *words], env=environ, check=True, timeout=120)
+    def _set_up(self, wheel: Path) -> None:
+        """Give the unpacked files of a wheel their program, and a release a cache that no other version loads."""
+        (about,) = self.packages.glob("hivemesh-*.dist-info")
+        entry_points = ConfigParser()
+        entry_points.read(about / "entry_points.txt")
+        self.write_program(entry_points["console_scripts"]["hivemesh"].removesuffix(":main"))
+        cache = str(SHARED / f"{wheel.stem}.marshal")
+        # A sandbox hides the folder.
+        line = f"import os; os.path.isdir({STARTUP!r}) and setattr(__import__('sitecustomize'), 'CACHE', {cache!r})\n"
+        (self.packages / "version.pth").write_text(line if wheel in RELEASED else "")
 
     def given_to(self, node: Node) -> Node:
         """Have a machine run this version, from its next start on."""
         node.program = (str(self.program),)
         node.environ.pop("PYTHONPATH", None)
         return node
+
+
+def uncompiled(wheel: Path) -> Environment:
+    """Return the run's one installation of a release, which compiles a module when it first loads it.
+
+    That is cheaper for a release that few tests use. No test may update or change it.
+    """
+    _skip_where_it_cannot_run(wheel)
+
+    def fill(folder: Path) -> None:
+        environment = Environment(folder)
+        environment.create()
+        _unpack(wheel, environment.packages)
+        environment._set_up(wheel)
+
+    return Environment(made_once(wheel.stem, fill))
+
+
+class Installation(Environment):
+    """A test's own environment with one version of the program. Skips the test if that version does not run on this
+    Python.
+    """
+
+    def __init__(self, folder: Path, wheel: Path) -> None:
+        _skip_where_it_cannot_run(wheel)
+        super().__init__(folder)
+        self.create()
+        self.install(wheel)
+
+    def install(self, wheel: Path) -> None:
+        """Put this version in the place of the one that is there."""
+        for path in self.packages.iterdir():
+            if path.is_dir():
+                shutil.rmtree(path)
+        subprocess.run(["cp", "-pR", *_compiled(wheel).iterdir(), self.packages], check=True)
+        self._set_up(wheel)
+
+    def install_with_pip(self, wheel: Path) -> None:
+        """Let pip install a wheel of the checkout over the version that is there."""
+        words = ["install", "--quiet", "--no-index", "--no-deps", "--force-reinstall", "--no-compile", wheel]
+        environ = os.environ | {"PIP_DISABLE_PIP_VERSION_CHECK": "1"}
+        subprocess.run(
+            [sys.executable, "-m", "pip", "--python", self._python, *words], env=environ, check=True, timeout=120
+        )
+        _borrow_byte_code(self.packages / "hivemesh/packages")

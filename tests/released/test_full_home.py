@@ -27,7 +27,7 @@ from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, RELEASED_FAULT, until
 from tests.process.terminals import needs_tmux, open_terminal_network, wait_for
 from tests.released.comparison import lost
-from tests.released.damaged_home import DamagedHome
+from tests.released.damaged_home import GROUPS, DamagedHome
 from tests.released.full_home import OPTIONS, FullHome
 from tests.released.installation import V0_2_0, Installation
 
@@ -272,12 +272,19 @@ def test_the_node_starts_with_all_optional_files_damaged_at_once(damaged: Damage
     damaged.check(damaged.optional(), damage)
 
 
-@pytest.mark.parametrize("quarter", range(4))
-@pytest.mark.parametrize("shift", [0, *soak_only(*range(1, len(USUAL_DAMAGE)))])
-def test_the_node_starts_or_says_how_with_each_file_damaged(damaged: DamagedHome, shift: int, quarter: int) -> None:
-    """The files get the kinds of damage in turn, so all shifts together make the whole matrix."""
-    cases = zip(damaged.one_of_each(), islice(cycle(USUAL_DAMAGE), shift, None), strict=False)
-    for name, damage in islice(cases, quarter, None, 4):
+SHIFTS = [0, *soak_only(*range(1, len(USUAL_DAMAGE)))]
+"""The files get the kinds of damage in turn, so all shifts together make the whole matrix."""
+
+
+@pytest.mark.parametrize("shift", SHIFTS)
+def test_the_node_starts_with_each_optional_file_damaged_beside_sound_ones(damaged: DamagedHome, shift: int) -> None:
+    for number, damage in zip(range(GROUPS), islice(cycle(USUAL_DAMAGE), shift, None), strict=False):
+        damaged.check(damaged.group(number), damage)
+
+
+@pytest.mark.parametrize("shift", SHIFTS)
+def test_the_node_starts_or_says_how_with_each_needed_file_damaged(damaged: DamagedHome, shift: int) -> None:
+    for name, damage in zip(damaged.needed(), islice(cycle(USUAL_DAMAGE), shift, None), strict=False):
         damaged.check([name], damage)
 
 

@@ -16,7 +16,7 @@ from tests.fakes.service_managers import ServiceManagers
 from tests.process.learning.test_curriculum import delegated, worker
 from tests.process.nodes import ROOT, Node, open_network, repository, until
 from tests.released.installation import Installation
-from tests.released.updates import WAIT_S, saved, status, variant
+from tests.released.updates import BRIEF, WAIT_S, saved, status, variant
 
 RULE = "deny command=deploy"
 
@@ -61,7 +61,7 @@ def test_workers_of_the_guides_script_need_no_hand(tmp_path: Path, count: int, d
         laptop.run("rule", "add", RULE, "--everywhere")
         laptop.run("spend", "limit", "120", "--per", "day")
         link = laptop.ask("invite", "--role", "worker", "--uses", str(count))["link"]
-        wheel = saved(variant("0.7.99"), tmp_path)
+        wheel = saved(variant("0.7.99", BRIEF), tmp_path)
         workers = [worker(network, f"vm{number}") for number in range(count)]
         for node in workers:
             managers = ServiceManagers(node.user / "managers")

@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.fakes.commands import PYTHONPATH
 from tests.process.nodes import PROGRAM, Node, open_network, repository, until
 from tests.released.installation import RELEASED, Installation, version_of
-from tests.released.updates import WAIT_S, status
+from tests.released.updates import status
 
 LAST = RELEASED[-1]
 CURE = "machine update mini"
@@ -29,11 +29,8 @@ def state_of(node: Node, task: str) -> str:
 
 def test_both_ends_name_the_cause_and_an_update_brings_all_work_home(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        laptop, mini = (
-            Installation(tmp_path / f"{name}-installed", LAST).given_to(network.node(name))
-            for name in ("laptop", "mini")
-        )
-        mini.settings = f'updates = "mine"\n{mini.settings}'
+        old = Installation(tmp_path / "installed", LAST)
+        laptop, mini = (old.given_to(network.node(name)) for name in ("laptop", "mini"))
         network.pair(laptop.up("--runs", "mine"), mini.up("--runs", "mine"))
         shop = repository(laptop)
         try:
@@ -73,7 +70,7 @@ def test_both_ends_name_the_cause_and_an_update_brings_all_work_home(tmp_path: P
         offered = json.loads(refused.out.splitlines()[-1])["task"]
         assert (state_of(laptop, running), state_of(laptop, waiting)) == ("running", "queued")
 
-        assert "mini is updated" in laptop.run("machine", "update", "mini", timeout_s=WAIT_S).out
+        replace_program(mini)  # test_update.py updates this release by the command that both ends name.
         laptop.run("wait", running)
         laptop.run("apply", running, cwd=shop)
         assert (laptop.run("logs", running).out, (shop / "made.txt").read_text()) == ("done\n", "new\n")

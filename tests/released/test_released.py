@@ -275,7 +275,7 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
     preparing = desk.ask("run", "mini", "--detach", "--", "echo", "ready", cwd=shop)["task"]
     in_setup = marked(mini, "preparing")
 
-    fleet.released.install(build(tmp_path))
+    fleet.released.install_with_pip(build(tmp_path))
     mini.end()
     mini.up("--runs", "mine")
     desk.end()

@@ -12,7 +12,7 @@ from node.undo.deleted import list_deleted
 from tests.fakes.destroyed import shell
 from tests.process.nodes import PROGRAM, PYTHONPATH, Network, Node, git, open_network, repository, until
 from tests.process.troubles import set_clock
-from tests.released.installation import V0_4_0, V0_5_0, Installation, restart_updated
+from tests.released.installation import V0_4_0, V0_5_0, Environment, Installation, restart_updated, uncompiled
 
 UNHURRIED = """import sys
 from node.hooks import program, save_before_call as save, watchdog
@@ -21,7 +21,7 @@ program.Hook(sys.argv[1:]).run()
 """
 
 
-def fill_home(network: Network, old: Installation) -> tuple[Node, Node, Path, dict[Path, bytes]]:
+def fill_home(network: Network, old: Environment) -> tuple[Node, Node, Path, dict[Path, bytes]]:
     """Let an old worker save output and deleted files; returns the nodes, the built project and those files."""
     laptop, mini = old.given_to(network.node("laptop")).up(), old.given_to(network.node("mini")).up("--runs", "mine")
     network.pair(laptop, mini)
@@ -81,7 +81,7 @@ def test_copies_of_0_4_0_keep_their_term_while_new_ones_and_caches_go(tmp_path: 
 
 def test_copies_of_0_5_0_restore_and_its_saved_output_outlasts_a_later_run(tmp_path: Path):
     with open_network(tmp_path) as network:
-        laptop, mini, built, wanted = fill_home(network, Installation(tmp_path / "old", V0_5_0))
+        laptop, mini, built, wanted = fill_home(network, uncompiled(V0_5_0))
         before = mini.ask("undo", "--all")
         assert len(before) == 5
         mini.end()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.fakes.ports import free_port
 from tests.process.nodes import PROGRAM, PYTHONPATH, git, open_network, repository, until
-from tests.released.installation import V0_6_0, Installation
+from tests.released.installation import V0_6_0, uncompiled
 
 FILES = {
     "README.md": "# Export\n\nThe export writes a table.\n",
@@ -21,7 +21,7 @@ FILES = {
 
 def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        old = Installation(tmp_path / "released", V0_6_0)
+        old = uncompiled(V0_6_0)
         laptop, mini = (old.given_to(network.node(name)).up() for name in ("laptop", "mini"))
         network.pair(laptop, mini)
         shop = repository(laptop)

@@ -10,13 +10,13 @@ import pytest
 
 from tests.fakes.ports import free_port
 from tests.process.nodes import PROGRAM, PYTHONPATH, git, open_network, repository, until
-from tests.released.installation import V0_7_0, Installation
+from tests.released.installation import V0_7_0, uncompiled
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 def test_the_pin_and_the_token_of_an_old_link_still_work(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        old = Installation(tmp_path / "released", V0_7_0)
+        old = uncompiled(V0_7_0)
         laptop = old.given_to(network.node("laptop")).up()
         shop = repository(laptop)
         (shop / "README.md").write_text("# Shop\n\n## Get started\n\nPlug it in.\n")

@@ -9,7 +9,7 @@ import pytest
 from tests.features.machines.test_fleet_changes import id_of, join, runs_unasked, wait_for_link
 from tests.process.nodes import open_network, until
 from tests.process.terminals import ask
-from tests.released.installation import V0_8_0, Installation, restart_updated
+from tests.released.installation import V0_8_0, restart_updated, uncompiled
 
 
 @pytest.mark.parametrize(
@@ -17,7 +17,7 @@ from tests.released.installation import V0_8_0, Installation, restart_updated
 )
 def test_after_the_update(tmp_path: Path, past: str, keeps_rights: bool, warns: bool) -> None:
     with open_network(tmp_path) as network:
-        old = Installation(tmp_path / "installed", V0_8_0)
+        old = uncompiled(V0_8_0)
         admin, box = (old.given_to(network.node(name)).up() for name in ("ana", "box"))
         join(box, admin, "--managed")
         if past == "removed":

@@ -7,12 +7,12 @@ from pathlib import Path
 from tests.features.sessions.test_projects import make, questions
 from tests.process.coordination import operate
 from tests.process.nodes import open_network, until
-from tests.released.installation import V0_3_0, Installation, restart_updated
+from tests.released.installation import V0_3_0, restart_updated, uncompiled
 
 
 def test_carried_files_and_lessons_outlast_the_update_and_a_namesake_gets_neither(tmp_path: Path):
     with open_network(tmp_path) as network:
-        old = Installation(tmp_path / "installed", V0_3_0)
+        old = uncompiled(V0_3_0)
         laptop, mini = (old.given_to(network.node(name)) for name in ("laptop", "mini"))
         network.pair(laptop.up(), mini.up("--runs", "mine"))
         client, public = make(laptop, "client/api"), make(laptop, "public/api")

@@ -9,12 +9,12 @@ from tests.fakes.commands import PYTHONPATH
 from tests.fakes.transcripts import Codex, fake_uuid, write
 from tests.process.nodes import PROGRAM, open_network, until
 from tests.process.prompts import verb
-from tests.released.installation import V0_7_0, Installation
+from tests.released.installation import V0_7_0, uncompiled
 
 
 def test_its_rows_become_one_and_both_ids_find_it(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        old = Installation(tmp_path / "installed", V0_7_0).given_to(network.node("laptop"))
+        old = uncompiled(V0_7_0).given_to(network.node("laptop"))
         first, segment = Codex("thread", at_ms=int(1000 * time.time()) - 600_000), fake_uuid("segment")
         for word in ("kept", "abandoned"):
             kept_bytes = len(first.text)

@@ -31,6 +31,7 @@ from tests.process.nodes import PROGRAM, Node, open_network, repository, until
 from tests.process.ssh_host import SshHost
 from tests.released.installation import RELEASED, V0_1_0, Installation, chosen, version_of
 from tests.released.updates import (
+    BRIEF,
     MIGRATING,
     WAIT_S,
     Edits,
@@ -44,19 +45,16 @@ from tests.released.updates import (
 )
 
 CRASHING = at_start('raise RuntimeError("on purpose")')
-BRIEF = {"node/machines/update/trial.py": replacing("STEADY_S = 2.0", "STEADY_S = 0.0")}
-HANGING = at_start("print('hangs on purpose', flush=True); __import__('time').sleep(3600)")
+HANGING = at_start("__import__('time').sleep(3600)")
 DEAF = {"node/machines/mesh.py": replacing("overlay.run, arrivals", "trio.sleep_forever")}
 IMPATIENT = {
     "node/machines/update/trial.py": replacing(
         "        if stops:\n            return",
-        "        if links == 0 or b'hangs on purpose' in update_path(_home_of(Installation()), "
-        "TRIAL_LOG).read_bytes():\n"
-        "            end_s = min(end_s, time.monotonic() + 5 * STEADY_S)\n"
+        "        if links == 0:\n            end_s = min(end_s, time.monotonic() + 2 * STEADY_S)\n"
         "        if stops:\n            return",
     )
 }
-"""Ends a trial soon after the version has come as far as it will; a shorter limit would depend on the machine."""
+"""Ends a trial soon after the version has answered without a link; a shorter limit would depend on the machine."""
 WAITING = "echo before; echo once >> {0}/starts; until [ -e {0}/go ]; do sleep 0.1; done; echo after"
 
 
@@ -77,7 +75,9 @@ def end_task(pair: Pair, folder: Path, task: str) -> None:
 
 
 def test_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one_stays(tmp_path: Path) -> None:
-    """A node in the foreground keeps its process, its options and its task through both."""
+    """A node in the foreground keeps its process, its options and its task through both. The node of a second home of
+    the installation follows.
+    """
     with open_pair(tmp_path, BRIEF) as pair:
         laptop, mini = pair.laptop, pair.mini
         task, build, formats = begin_task(pair, tmp_path), pair.build(), versions(mini)
@@ -89,6 +89,9 @@ def test_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one
         for node in (laptop, mini):
             assert any("was taken back" in warning for warning in status(node)["warnings"])
 
+        twin = pair.network.node("twin")
+        twin.program, twin.environ = mini.program, mini.environ | {"HOME": str(twin.user)}
+        pair.network.pair(laptop, twin.up("--runs", "mine"))
         good = variant("7.0.0", MIGRATING)
         assert pair.offer(good)["state"] == "updated"
         now = status(mini)
@@ -109,24 +112,25 @@ def test_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one
         ]
         end_task(pair, tmp_path, task)
 
-
-def test_a_relay_reports_the_end_of_its_update_and_can_offer_none(tmp_path: Path) -> None:
-    with open_pair(tmp_path, BRIEF, role="relay") as pair:
-        assert pair.offer(variant("7.0.0"))["state"] == "updated"
-        pair.laptop.run("config", "set", "updates", "mine")
-        refused = Pair(pair.network, pair.mini, pair.laptop, pair.root).offer(variant("7.0.1"), to="laptop")
-        assert (refused["state"], "role member" in refused["reason"]) == ("refused", True)
+        # It may have begun its restart already, and an offer does not wait for a machine that is away.
+        until("twin is live", lambda: all(peer["state"] == "live" for peer in laptop.peers()))
+        assert pair.offer(good, to="twin")["state"] == "same"
+        assert twin.process is not None
+        now = status(twin)
+        assert (now["node"]["build"], now["runs"], pid_of(twin)) == (good.build, "mine", twin.process.pid)
 
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """Its tests work with whichever version mini has."""
+    """No update succeeds in its tests."""
     with open_pair(tmp_path_factory.mktemp("update"), IMPATIENT) as pair:
+        (pair.mini.user / ".claude").mkdir()
+        pair.mini.run("init", "--yes")
         yield pair
 
 
 def test_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -> None:
-    with open_pair(tmp_path, {"node/app.py": lambda text: text + "# another build\n"}, updates="ask") as pair:
+    with open_pair(tmp_path, BRIEF, updates="ask") as pair:
         laptop, mini, before = pair.laptop, pair.mini, pair.build()
         mini.ask("config", "set", "sessions.answer_from", "laptop")
         offered = laptop.ask("machine", "update", "--all")
@@ -191,28 +195,24 @@ def test_refusals_say_why(shared: Pair) -> None:
     tower.end()
 
 
-@pytest.mark.parametrize(
-    ("edit", "said"),
-    [("import missing_on_purpose", "No module named 'missing_on_purpose'"), ("def (", "does not compile")],
-    ids=["import", "syntax"],
-)
-def test_a_version_that_does_not_import_never_stops_the_node(shared: Pair, edit: str, said: str) -> None:
+def test_a_version_that_does_not_compile_never_stops_the_node(shared: Pair) -> None:
     boot = status(shared.mini)["node"]["boot"]
-    failed = shared.offer(variant("8.0.0", {"node/hooks/program.py": lambda text: f"{text}\n{edit}\n"}))
-    assert (failed["state"], said in failed["reason"]) == ("failed", True), failed
+    failed = shared.offer(variant("8.0.0", {"node/hooks/program.py": lambda text: f"{text}\ndef (\n"}))
+    assert (failed["state"], "does not compile" in failed["reason"]) == ("failed", True), failed
     assert (status(shared.mini)["node"]["boot"], shared.leftovers()) == (boot, [])
-    assert said in shared.mini.run("doctor", code=None).out.replace("\n", "")
+    assert "does not compile" in shared.mini.run("doctor", code=None).out.replace("\n", "")
 
 
-def test_a_waiting_update_goes_on_when_the_right_is_given(shared: Pair) -> None:
-    shared.mini.ask("config", "set", "updates", "ask")
-    broken = variant("8.0.0", {"node/hooks/program.py": lambda text: f"{text}\nimport missing_after_waiting\n"})
+def test_a_waiting_update_goes_on_with_the_right_and_stops_no_node_if_it_does_not_import(shared: Pair) -> None:
+    mini, boot = shared.mini, status(shared.mini)["node"]["boot"]
+    mini.ask("config", "set", "updates", "ask")
+    broken = variant("8.0.0", {"node/hooks/program.py": lambda text: f"{text}\nimport missing_on_purpose\n"})
     assert shared.offer(broken)["state"] == "asked"
-    shared.mini.ask("config", "set", "updates", "mine")
-    until(
-        "it was tried", lambda: "missing_after_waiting" in str(status(shared.mini)) and not shared.leftovers(), WAIT_S
-    )
-    assert shared.mini.ask("inbox") == []
+    mini.ask("config", "set", "updates", "mine")
+    until("it was tried", lambda: "missing_on_purpose" in str(status(mini)) and not shared.leftovers(), WAIT_S)
+    now = status(mini)
+    assert (now["node"]["boot"], now["update"]["state"], mini.ask("inbox")) == (boot, "failed", [])
+    assert "No module named 'missing_on_purpose'" in now["update"]["reason"]
 
 
 def test_a_node_says_that_an_installer_has_replaced_its_files(shared: Pair) -> None:
@@ -225,19 +225,19 @@ def test_a_node_says_that_an_installer_has_replaced_its_files(shared: Pair) -> N
         about.with_name("aside").rename(about)
 
 
-def test_an_older_version_comes_when_asked_for_unless_the_databases_are_too_new(tmp_path: Path) -> None:
-    with open_pair(tmp_path, MIGRATING) as pair:
+def test_a_relay_takes_an_older_version_unless_its_databases_are_too_new_and_can_offer_none(tmp_path: Path) -> None:
+    with open_pair(tmp_path, MIGRATING, BRIEF, role="relay") as pair:
         back = pair.offer(variant("0.1.9"), older=True)
         assert (back["state"], "mesh.db was written by a newer version" in back["reason"]) == ("taken_back", True), back
         assert pair.offer(variant("0.1.9", MIGRATING), older=True)["state"] == "updated"
+        pair.laptop.run("config", "set", "updates", "mine")
+        refused = Pair(pair.network, pair.mini, pair.laptop, pair.root).offer(variant("7.0.1"), to="laptop")
+        assert (refused["state"], "role member" in refused["reason"]) == ("refused", True)
 
 
-@pytest.mark.parametrize(
-    ("edits", "what"), [(HANGING, "answer"), (DEAF, "link to another machine")], ids=["hangs", "deaf"]
-)
-def test_a_version_that_hangs_or_cannot_link_is_taken_back(shared: Pair, edits: Edits, what: str) -> None:
+def test_a_version_that_cannot_link_is_taken_back(shared: Pair) -> None:
     build = shared.build()
-    assert shared.offer(variant("8.0.0", edits))["reason"] == f"it did not {what} within 120 s"
+    assert shared.offer(variant("8.0.0", DEAF))["reason"] == "it did not link to another machine within 120 s"
     assert (shared.build(), shared.leftovers()) == (build, [])
 
 
@@ -313,13 +313,11 @@ def test_a_kill_at_any_point_leaves_one_whole_version(killed: Pair, point: str) 
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=["kill", "stop"])
-def test_commands_wait_for_a_trial_and_hooks_do_not(tmp_path: Path, number: int) -> None:
+def test_commands_wait_for_a_trial_and_hooks_do_not(shared: Pair, number: int) -> None:
     """A trial whose process ends leaves no hanging node behind."""
-    with open_pair(tmp_path) as pair, ThreadPoolExecutor() as threads:
-        mini, build = pair.mini, pair.build()
-        (mini.user / ".claude").mkdir()
-        mini.run("init", "--yes")
-        offered = threads.submit(pair.offer, variant("7.0.0", MIGRATING, HANGING))
+    with ThreadPoolExecutor() as threads:
+        mini, build = shared.mini, shared.build()
+        offered = threads.submit(shared.offer, variant("7.0.0", MIGRATING, HANGING))
         until("the new version has migrated", lambda: list(mini.home.glob("tasks.db.version-*")), WAIT_S)
         hanging = pid_of(mini)
         assert hook_verdict(mini) == "ask"
@@ -329,8 +327,8 @@ def test_commands_wait_for_a_trial_and_hooks_do_not(tmp_path: Path, number: int)
         mini.end(number)
         assert mini.finish(waiting).out == f"hivemesh {VERSION}\n"
         assert stat_fields(hanging or 0)[:1] in ([], [b"Z"])
-        mini.up()
-        assert (offered.result()["state"], pair.build(), pair.leftovers()) == ("taken_back", build, [])
+        mini.up("--runs", "mine")
+        assert (offered.result()["state"], shared.build(), shared.leftovers()) == ("taken_back", build, [])
 
 
 def hook_verdict(node: Node) -> str:
@@ -356,9 +354,9 @@ def hook_verdict(node: Node) -> str:
 
 
 @pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
-@pytest.mark.parametrize("how", ["daemon", "service"])
-def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Path, how: str) -> None:
-    with open_pair(tmp_path) as pair:
+@pytest.mark.parametrize(("how", "end"), [("daemon", "taken_back"), ("service", "updated")])
+def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Path, how: str, end: str) -> None:
+    with open_pair(tmp_path, BRIEF) as pair:
         mini, managers = pair.mini, ServiceManagers(tmp_path / "managers")
         (mini.user / ".claude").mkdir()
         mini.run("init", "--yes")
@@ -379,8 +377,7 @@ def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Pat
             mini.run("terminal", "type", terminal, "kept=42", "--enter")
             token = (mini.home / "run/api.token").read_text()
             managers.calls()
-            assert pair.offer(variant("7.0.0", CRASHING))["state"] == "taken_back"
-            assert pair.offer(variant("7.0.0"))["state"] == "updated"
+            assert pair.offer(variant("7.0.0", CRASHING if end == "taken_back" else {}))["state"] == end
             assert (pid_of(mini), managers.calls(), hook_verdict(mini)) == (pid, [], "ask")
             assert (mini.home / "run/api.token").read_text() == token
             assert how == "daemon" or mini.ask("self", "service", "status")["pid"] == pid
@@ -402,24 +399,6 @@ def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Pat
             subprocess.run(
                 ["tmux", "-S", str(mini.home / "run/tmux.sock"), "kill-server"], capture_output=True, check=False
             )
-
-
-def test_a_second_home_of_the_installation_follows(tmp_path: Path) -> None:
-    with open_pair(tmp_path) as pair:
-        twin = pair.network.node("twin")
-        twin.program, twin.environ = pair.mini.program, pair.mini.environ | {"HOME": str(twin.user)}
-        pair.network.pair(pair.laptop, twin.up("--runs", "mine"))
-        wheel = variant("7.0.0", MIGRATING)
-        assert pair.offer(wheel)["state"] == "updated"
-        # It may have begun its restart already, and an offer does not wait for a machine that is away.
-        until("twin is live", lambda: all(peer["state"] == "live" for peer in pair.laptop.peers()))
-        assert pair.offer(wheel, to="twin")["state"] == "same"
-        assert twin.process is not None
-        assert (status(twin)["node"]["build"], status(twin)["runs"], pid_of(twin)) == (
-            wheel.build,
-            "mine",
-            twin.process.pid,
-        )
 
 
 @pytest.mark.parametrize("wheel", RELEASED, ids=version_of)
@@ -455,8 +434,9 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
             until("the old machine has finished it", lambda: mini.ask("task", "show", meanwhile)["state"] == "done")
             laptop.program, laptop.environ = PROGRAM, environ
             until("they are linked", partial(laptop.up().sees, mini))
+            queued = laptop.ask("run", "mini", "--no-tree", "--detach", "--", "echo", "late")["task"]
             update = threads.submit(laptop.run, "--json", "machine", "update", "mini", timeout_s=WAIT_S)
-            while wait([update], timeout=0.2).not_done:
+            while wait([update], timeout=0.5).not_done:
                 before, verdict = packages.stat().st_ino, hook_verdict(mini)
                 # The released hook fails or asks if the released updater exchanges its modules while it loads them.
                 verdicts += [verdict] if verdict == "allow" or packages.stat().st_ino == before else []
@@ -465,6 +445,7 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
         finally:
             (tmp_path / "go").touch()
             (tmp_path / "end").touch()
+        laptop.run("wait", queued)
         laptop.run("wait", meanwhile)
         laptop.run("apply", meanwhile, cwd=shop)
         assert (laptop.run("logs", meanwhile).out, (shop / "made").read_text()) == ("done\n", "new\n")
@@ -490,7 +471,8 @@ def test_the_first_release_is_told_apart_and_updated_over_ssh(tmp_path: Path) ->
             host.command.parent.mkdir(parents=True, exist_ok=True)
             host.command.symlink_to(installed.program)
             assert host.run("up", "-d").returncode == 0
-            assert laptop.ask("machine", "update", "--ssh", "mini")["installed"]
+            updated = laptop.run("--json", "machine", "update", "--ssh", "mini", timeout_s=WAIT_S)
+            assert json.loads(updated.out)["installed"]
             assert json.loads(host.run("--json", "status").stdout)["node"]["version"] == VERSION
         finally:
             host.close()

@@ -4,16 +4,13 @@ checkout with changed files.
 
 from __future__ import annotations
 
-import compileall
 import functools
 import io
 import os
-import shutil
 import zipfile
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +18,10 @@ from mesh.base.errors import MeshError
 from node import VERSION
 from node.base.home.lock import lock_holder
 from node.base.home.paths import find_home
-from node.base.system.build import FOLDERS
-from node.base.system.wheel import Wheel, build_wheel, pack_wheel
+from node.base.system.build import build_of
+from node.base.system.wheel import Wheel, build_wheel, record_row
 from node.cli.client import call
-from tests.process.nodes import ROOT, Network, Node, open_network, until
+from tests.process.nodes import Network, Node, open_network, until
 from tests.released.installation import Installation
 
 Edits = Mapping[str, Callable[[str], str]]
@@ -48,39 +45,43 @@ def replacing(old: str, new: str) -> Callable[[str], str]:
     return edit
 
 
+BRIEF: Edits = {"node/machines/update/trial.py": replacing("STEADY_S = 2.0", "STEADY_S = 0.0")}
+"""Ends this version's trial of another one as soon as that has linked."""
+
+
 @functools.cache
-def _files() -> dict[str, bytes]:
-    with zipfile.ZipFile(io.BytesIO(build_wheel().content)) as archive:
-        return {name: archive.read(name) for name in archive.namelist() if not name.endswith("/RECORD")}
+def _checkout() -> tuple[bytes, list[str]]:
+    """Return the checkout's wheel, and the rows of its list of files."""
+    content = build_wheel().content
+    with zipfile.ZipFile(io.BytesIO(content)) as archive:
+        return content, archive.read(f"hivemesh-{VERSION}.dist-info/RECORD").decode().splitlines(keepends=True)
 
 
 def variant(version: str = VERSION, *edits: Edits, requires: str = "") -> Wheel:
     """Make the wheel of another version; ``edits`` change files, by their paths in the repository."""
-    files = {name.replace(f"-{VERSION}.", f"-{version}."): content for name, content in _files().items()}
-    for path, edit in [
-        ("node/__init__.py", replacing(VERSION, version)),
-        *(pair for one in edits for pair in one.items()),
-    ]:
-        files[f"hivemesh/packages/{path}"] = edit(files[f"hivemesh/packages/{path}"].decode()).encode()
-    about = f"hivemesh-{version}.dist-info/METADATA"
-    files[about] = (
-        files[about].replace(f"Version: {VERSION}\n".encode(), f"Version: {version}\n".encode())
-        + (f"Requires-Dist: {requires}\n" * bool(requires)).encode()
-    )
-    return pack_wheel(version, files)
+    content, rows = _checkout()
+    old, new = (f"hivemesh-{one}.dist-info/" for one in (VERSION, version))
+    packed = io.BytesIO(content)
+    with zipfile.ZipFile(packed, "a") as archive:
+        files = {name: archive.read(name).decode() for name in archive.namelist() if name.startswith(old)}
+        for changes in ({"node/__init__.py": replacing(VERSION, version)}, *edits):
+            for path, edit in changes.items():
+                name = f"hivemesh/packages/{path}"
+                files[name] = edit(files[name] if name in files else archive.read(name).decode())
+        files[f"{old}METADATA"] = files[f"{old}METADATA"].replace(f"Version: {VERSION}\n", f"Version: {version}\n")
+        files[f"{old}METADATA"] += f"Requires-Dist: {requires}\n" * bool(requires)
 
-
-def _borrow_byte_code(packages: Path) -> None:
-    """Give unchanged modules the checkout's byte code, which saves compiling them."""
-    for folder in FOLDERS:  # Else each offer compiles the modules that no test has imported yet.
-        compileall.compile_dir(ROOT / folder, quiet=2)
-    for new in packages.rglob("*.py"):
-        old = ROOT / new.relative_to(packages)
-        with suppress(FileNotFoundError):
-            if old.read_bytes() == new.read_bytes():
-                (new.parent / "__pycache__").mkdir(exist_ok=True)
-                shutil.copyfile(cache_from_source(str(old)), cache_from_source(str(new)))
-                shutil.copystat(old, new)
+        # Packing all files again would take a second, so the changed ones are only unlisted and appended.
+        rows = [row for row in rows if row.partition(",")[0] not in files]
+        for name in files:
+            archive.filelist.remove(archive.NameToInfo.pop(name))
+        del files[f"{old}RECORD"]
+        files = {name.replace(old, new): text for name, text in files.items()}
+        rows += [record_row(name, text.encode()) for name, text in files.items()]
+        files[f"{new}RECORD"] = "".join([*rows, f"{new}RECORD,,\n"])
+        for name, text in files.items():
+            archive.writestr(zipfile.ZipInfo(name), text)
+    return Wheel(f"hivemesh-{version}-py3-none-any.whl", packed.getvalue(), build_of(rows))
 
 
 def saved(wheel: Wheel, folder: Path) -> Path:
@@ -147,10 +148,9 @@ def open_pair(
     """
     with open_network(folder) as network:
         laptop, mini = network.node("laptop").up(wait=False), network.node("mini")
-        wheel = saved(variant(VERSION, *edits), folder)
+        wheel = saved(variant(VERSION, *edits) if edits else build_wheel(), folder)
         if install is None:
-            installed = Installation(folder / "installed", wheel, compiles=False)
-            _borrow_byte_code(installed.packages / "hivemesh" / "packages")
+            installed = Installation(folder / "installed", wheel)
             installed.given_to(mini)
         site = installed.packages if install is None else install(mini, wheel)
         mini.settings = f'updates = "{updates}"\n{mini.settings}'

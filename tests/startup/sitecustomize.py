@@ -2,8 +2,8 @@
 ``PYTHONPATH``.
 
 Python compiles those methods anew in every process, which is a third of a node's start, and the tests start hundreds of
-nodes. The key is the source text, so an entry is never stale. An installed ``hivemesh`` ignores ``PYTHONPATH`` and is
-tested without this.
+nodes. The key is the source text, so an entry is never stale. An installed ``hivemesh`` ignores ``PYTHONPATH``, so
+``tests/released/installation.py`` names this folder in its environments.
 
 It also puts the check of ``loop_syncs.py`` into each node.
 """

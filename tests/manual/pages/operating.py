@@ -7,16 +7,14 @@ from tests.manual.machines import Machine
 from tests.manual.reader import Reader
 from tests.manual.scenes import scene
 from tests.released.installation import Installation
-from tests.released.updates import _borrow_byte_code, saved, variant
+from tests.released.updates import BRIEF, saved, variant
 
 
 def install_earlier_build(machine: Machine) -> None:
     """Give a machine a real installation, since a checkout takes no update."""
-    wheel = saved(variant(VERSION, {"node/__init__.py": lambda text: f"{text}# earlier\n"}), machine.user)
-    installed = Installation(machine.user / "venv", wheel, compiles=False)
-    _borrow_byte_code(installed.packages / "hivemesh/packages")
+    wheel = saved(variant(VERSION, BRIEF), machine.user)
+    installed = Installation(machine.user / "venv", wheel)
     (machine.programs / "hivemesh").symlink_to(installed.program)
-    del machine.environ["PYTHONPATH"]
 
 
 @scene("guides/operating.md")
