@@ -15,7 +15,7 @@ import apsw
 import pytest
 
 from mesh.base.errors import MeshError
-from mesh.records.kinds import HOLD, PRESENCE
+from mesh.records.kinds import HOLD
 from node.base.home.paths import find_home
 from node.hooks.gate.pauses import PAUSES, read_brakes
 from node.tasks.state.run_times import RunTimes
@@ -221,9 +221,3 @@ def test_an_agent_pauses_the_session_that_it_started_and_cannot_resume_it(networ
     finally:
         ask(mini, "cancel", task=task)
         mini.run("wait", task, code=None)
-
-
-def _records(node: Node) -> set[bytes]:
-    with closing(apsw.Connection(str(node.home / "mesh.db"), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
-        connection.set_busy_timeout(5_000)
-        return {id_ for (id_,) in connection.execute("SELECT id FROM record WHERE kind <> ?", (PRESENCE,))}

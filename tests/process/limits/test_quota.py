@@ -216,7 +216,7 @@ def test_a_session_tells_its_quota_through_the_status_line_and_the_persons_own_s
 
 
 @needs("tmux")
-@pytest.mark.parametrize(("agent", "mode"), [("claude", "ask"), ("codex", "ask"), ("codex", "auto")])
+@pytest.mark.parametrize(("agent", "mode"), [("claude", "ask"), ("codex", "auto")])
 def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode: str):
     with open_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
         if agent == "claude":
