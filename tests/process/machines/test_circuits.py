@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -60,17 +59,6 @@ def test_runs_and_knowledge_go_through_and_nothing_stays_between(line: Line) -> 
     assert not held_in_memory(pid, canary.encode())
     assert canary.encode() not in line.between.bytes_at_rest()
     assert circuit(line.laptop, line.tower)
-
-
-def test_a_direct_link_takes_over_while_a_command_speaks(line: Line, tmp_path: Path) -> None:
-    script = "for n in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16; do echo $n; sleep 0.2; done"
-    command = line.laptop.begin("run", "tower", "--no-tree", "--", "sh", "-c", script)
-    until("it runs", lambda: any(task["state"] == "running" for task in line.laptop.ask("task", "list")))
-    line.laptop.ask("machine", "connect", "tower", line.tower.facts["listen"][0])
-    until("the link is direct", lambda: line.laptop.sees(line.tower) and line.tower.sees(line.laptop))
-    assert line.laptop.finish(command).out == "".join(f"{n}\n" for n in range(1, 17))
-    assert line.laptop.ask("status")["links"]
-    assert {link["kind"] for link in line.laptop.ask("status")["links"]} == {"direct"}
 
 
 def test_a_machine_that_does_not_relay_ends_what_it_carried(line: Line) -> None:

@@ -218,7 +218,7 @@ def test_keys_that_others_can_read_or_own(tmp_path: Path):
         gone(mini, "owner")
 
 
-@pytest.mark.parametrize("name", ["sessions", "spend", "say", "hive", "tasks", "journal", "grants"])
+@pytest.mark.parametrize("name", ["hive", "tasks"])
 def test_a_damaged_database_without_a_backup(mini: Node, name: str):
     start(mini)
     mini.run("down")

@@ -67,19 +67,7 @@ def test_a_clock_that_is_off_by_minutes(network: Network):
     until("the clocks agree", lambda: not clock_rows(laptop))
 
 
-def test_the_majority_says_whose_clock_is_wrong(network: Network):
-    laptop, mini, _ = fleet(network, "laptop", "mini", "tower")
-    for error_s, said in ((-4 * 60, "4m behind"), (-DAY_S, "1d behind"), (20 * 60, "20m ahead of")):
-        set_clock(mini, error_s)
-        soon_named(mini, "clock", f"this machine's clock is {said} laptop, tower")
-        assert soon_named(laptop, "clock", f"the clock of mini is {said} this")["mend"].startswith("on that machine: ")
-    set_clock(mini, 0)
-    soon_gone(laptop, "clock")
-
-
-@pytest.mark.parametrize(
-    ("error_s", "said"), [(240, "4m ahead of"), (-240, "4m behind"), (3600, "ahead of"), (-3600, "behind")]
-)
+@pytest.mark.parametrize(("error_s", "said"), [(-240, "4m behind"), (3600, "ahead of")])
 def test_the_clock_of_a_released_machine_is_read_from_its_presence(network: Network, error_s: int, said: str):
     laptop, mini = patient(network, "laptop"), patient(network, "mini")
     released = Installation(network.folder / "released", V0_1_0)

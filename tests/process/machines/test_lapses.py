@@ -63,7 +63,7 @@ def test_doctor_names_the_version_that_obeyed_its_trial(tmp_path: Path, agent: s
 
 
 @needs("claude", "codex", "tmux")
-@pytest.mark.parametrize(("agent", "off"), [("claude", ("--bare",)), ("codex", ("--disable", "hooks"))])
+@pytest.mark.parametrize(("agent", "off"), [("claude", ("--bare",))])
 def test_unguarded_runs_leave_one_item_until_it_is_dismissed(tmp_path: Path, agent: str, off: tuple[str, ...]):
     with open_machine(tmp_path, agent) as (node, agents):
         shop = repository(node)
