@@ -69,6 +69,7 @@ class Models(ThreadingHTTPServer):
         self.quota: dict[str, tuple[int, int]] = {}
         self.holding: set[str] = set()
         self.scripts: dict[str, str] = {}
+        self._texts: dict[int, tuple[Any, str]] = {}
         self._released: set[str] = set()
         self._closing = False
         self._changed = threading.Condition()
@@ -87,7 +88,11 @@ class Models(ThreadingHTTPServer):
 
     def heard(self, text: str) -> bool:
         """Tell whether any request so far contains a text."""
-        return any(json.dumps(text)[1:-1] in json.dumps(body) for _, _, body in reversed(self.seen))
+        # Tests ask again and again, and a request has 100 kB. The body is kept too, so that its id stays its own.
+        texts = {id(body): self._texts.get(id(body)) or (body, json.dumps(body)) for _, _, body in list(self.seen)}
+        self._texts = texts
+        wanted = json.dumps(text)[1:-1]
+        return any(wanted in request for _, request in texts.values())
 
     def tools(self) -> dict[str, list[str]]:
         """List the tools that agents of ``tests.fakes.recipes`` have offered, each with its fields."""
