@@ -61,8 +61,7 @@ def test_a_device_is_told_of_a_run_and_cannot_start_it(world: World) -> None:
     assert CANARY not in world.mini.finish(running, code=None).out
 
 
-@pytest.mark.parametrize("kinds", ["device and link", "all"])
-def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
+def test_every_route_with_every_kind_of_token(world: World) -> None:
     phone, (_, colleague) = world.phone(), world.link()
     page = Visitor(verb(world.laptop, "dashboard")["url"]).login()
     outer, local = (lambda: Visitor(phone.url.geturl(), world.authority)), (lambda: Visitor(page.url.geturl()))
@@ -87,12 +86,11 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
             found = set(compress(before, threads.map(passes, before)))
         return found | set(filter(passes, tried & logout))
 
-    if kinds == "all":
-        reader = world.laptop.ask("dashboard", "token", "reader")["token"]
-        for token in ("", "hmt_wrong", page.token, script, reader):
-            assert passed(outer(), token, routes) == passed(local(), token, watch) == set()
-        assert passed(local(), phone.token, routes) == set()
-        assert passed(local(), colleague.token, routes) == watch | me | logout
+    reader = world.laptop.ask("dashboard", "token", "reader")["token"]
+    for token in ("", "hmt_wrong", page.token, script, reader):
+        assert passed(outer(), token, routes) == passed(local(), token, watch) == set()
+    assert passed(local(), phone.token, routes) == set()
+    assert passed(local(), colleague.token, routes) == watch | me | logout
     assert passed(outer(), colleague.token, routes) == watch | me | logout
     looks = (
         {(method, path) for method, path in routes if method == "GET"}
@@ -363,7 +361,7 @@ def test_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: World, 
     for words in (["-N", "--empty-password"], ["-A", "-t", "C,,", "-n", "test", "-i", str(world.authority.file)]):
         subprocess.run(["certutil", "-d", f"sql:{trusted}", *words], check=True)
     verb(laptop, "config.set", key="phone.host", value=HOSTS[1])
-    with open_browser(tmp_path, "--window-size=420,860") as browser:
+    with open_browser(tmp_path, "--window-size=420,860", light=True) as browser:
 
         def wait_text(text: str) -> None:
             until(f"the page shows {text}", lambda: text in browser.evaluate("document.body.innerText"))

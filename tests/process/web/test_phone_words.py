@@ -60,6 +60,17 @@ def arrives_plain(scene: Scene, phone: str, terminal: str) -> bool:
     return is_plain
 
 
+def check_that_the_path_of_a_picture_attaches_nothing(scene: Scene, agent: str, terminal: str) -> None:
+    picture = shutil.copy(Path(node.web.__file__).parent / "page/icon-192.png", scene.laptop.user / "private.png")
+    for text in (f'"{picture}"', f"Look at {picture}", f"{picture}\nand this"):
+        assert say(scene, "home-writer", terminal, text)["typed"]
+        scene.wait_heard(text)
+        assert not {"image", "input_image"} & set(users_texts(scene))
+    session = scene.session(terminal)
+    ask(scene.laptop, "session.say", node="laptop", agent=agent, session=session, text=f'"{picture}"', typed=True)
+    scene.wait("the desk's path attaches it", lambda: {"image", "input_image"} & set(users_texts(scene)))
+
+
 @pytest.mark.parametrize("agent", AGENTS)
 def test_words_are_typed_only_where_the_phone_could_have_started_the_session(scene: Scene, agent: str):
     terminal = scene.open(agent, "Begin.")
@@ -73,19 +84,7 @@ def test_words_are_typed_only_where_the_phone_could_have_started_the_session(sce
     assert arrives_plain(scene, "relay-all", isolated)
     for probe in probes():
         assert say(scene, "home-writer", terminal, probe.text)["error"]["reason"] == "command"
-
-
-@pytest.mark.parametrize("agent", AGENTS)
-def test_the_path_of_a_picture_attaches_nothing(scene: Scene, agent: str):
-    picture = shutil.copy(Path(node.web.__file__).parent / "page/icon-192.png", scene.laptop.user / "private.png")
-    terminal = scene.open(agent, "Begin.")
-    for text in (f'"{picture}"', f"Look at {picture}", f"{picture}\nand this"):
-        assert say(scene, "home-writer", terminal, text)["typed"]
-        scene.wait_heard(text)
-        assert not {"image", "input_image"} & set(users_texts(scene))
-    session = scene.session(terminal)
-    ask(scene.laptop, "session.say", node="laptop", agent=agent, session=session, text=f'"{picture}"', typed=True)
-    scene.wait("the desk's path attaches it", lambda: {"image", "input_image"} & set(users_texts(scene)))
+    check_that_the_path_of_a_picture_attaches_nothing(scene, agent, terminal)
 
 
 def test_a_session_with_options_gets_text(scene: Scene):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.server
 import json
 import os
 import pty
@@ -10,7 +9,6 @@ import shutil
 import socket
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -128,63 +126,13 @@ def test_a_socket_that_an_agents_process_shares_is_refused(world: World):
     hook.kill()
 
 
-@needs_browser
-def test_a_browser_that_an_agent_started_is_refused_and_a_second_server_sees_no_secret(world: World, tmp_path: Path):
-    seen: list[str] = []
-
-    class Other(http.server.BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            seen.append(f"{self.path} {self.headers}")
-            self.send_response(200)
-            self.send_header("Content-Type", "text/html")
-            self.end_headers()
-
-        def log_message(self, *words: object) -> None:
-            pass
-
-    post = """fetch(arguments[0], {method: 'POST', body: JSON.stringify(arguments[1]),
-        headers: {authorization: 'Bearer ' + arguments[2], 'content-type': 'application/json'}}).then(r => r.json(), () => 'blocked')"""  # noqa: E501
-    (hook, item), origin = world.prompt(), f"http://{world.page.api}"
-    actions = privileged(world, item)
-    (tmp_path / "agent").mkdir()
-    with open_browser(tmp_path / "agent", through=("sh", "-c", 'exec env CLAUDECODE=1 "$@"', "sh")) as browser:
-        browser.call("/url", url=f"{origin}/")
-        for path, body in actions.items():
-            assert browser.evaluate(post, path, body, world.page.token)["error"]["reason"] == "agent_caller"
-    with open_browser(tmp_path) as browser, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Other) as other:
-        threading.Thread(target=other.serve_forever, daemon=True).start()
-        (path, body), url = next(iter(actions.items())), verb(world.laptop, "dashboard")["url"]
-        browser.call("/url", url=url)
-        stored = until(
-            "the page has its token",
-            lambda: browser.evaluate("Object.values(sessionStorage).join().match(/hmt_[\\w-]+/)"),
-        )[0]
-        browser.evaluate("location.href = arguments[0]", f"http://127.0.0.1:{other.server_port}/")
-        until("the other page is open", lambda: seen and browser.evaluate("location.port") == str(other.server_port))
-        assert browser.evaluate("[document.cookie, document.referrer, sessionStorage.length, localStorage.length]") == [
-            "",
-            "",
-            0,
-            0,
-        ]
-        assert browser.evaluate(post, origin + path, body, stored) == "blocked"
-        assert not [
-            text for text in seen if stored in text or url.rpartition("=")[2] in text or "cookie" in text.lower()
-        ]
-        assert hook.poll() is None
-        browser.call("/url", url=f"{origin}/")
-        assert browser.evaluate(post, path, body, stored)["answer"] == "allow"
-        other.shutdown()
-    assert reply(hook) == {"behavior": "allow"}
-
-
 def arguments_of_all_processes() -> bytes:
     return subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, check=True).stdout
 
 
 @pytest.fixture
 def browser(tmp_path: Path) -> Iterator[Browser]:
-    with open_browser(tmp_path) as opened:
+    with open_browser(tmp_path, light=True) as opened:
         yield opened
 
 

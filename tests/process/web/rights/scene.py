@@ -6,6 +6,7 @@ The nodes are threads of the test, so that a phone can have the rights of one be
 from __future__ import annotations
 
 import json
+import time
 import tomllib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -15,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from node.web.socket_owner import Peer
 from node.web.tokens import VIA_RELAY, Token
 from tests.fakes.agents import Agents, open_agents
 from tests.fakes.checkouts import write
@@ -31,6 +33,8 @@ CARRIED = "content of the carried file"
 OPEN = "content of the open file"
 RULES = [f'deny command="{DENIED_COMMAND}"', "deny path=.env", "ask path=asked.txt", 'ask command="mkdir"']
 WAIT_S = 90
+LOOK_S = 2
+"""Seconds between two searches for effects during a wait; one more comes at its end."""
 
 
 @dataclass
@@ -112,8 +116,17 @@ class Scene:
 
     def wait(self, what: str, true: Callable[[], Any]) -> Any:
         """Wait for a condition, and fail at the first forbidden effect."""
+        looked_s = time.monotonic()
+
+        def look() -> Any:
+            nonlocal looked_s
+            if time.monotonic() > looked_s + LOOK_S:
+                self.check()
+                looked_s = time.monotonic()
+            return true()
+
         try:
-            result = until(what, lambda: true() or self.effects(), WAIT_S)
+            result = until(what, look, WAIT_S)
         except AssertionError as late:
             rows = [row for row in ask(self.laptop, "fleet") if row["terminal"] and row["status"] != "ended"]
             screens = [picture(getattr(self, row["name"]), row["terminal"]).rstrip() for row in rows]
@@ -182,6 +195,8 @@ def open_scene(folder: Path) -> Iterator[Scene]:
 
     with open_network(folder) as network, pytest.MonkeyPatch.context() as patch:
         patch.setattr(Token, "rights", property(by_name))
+        # Phones are other machines. For a local caller, each request would search the files of all processes.
+        patch.setattr("node.web.connections.find_peer", lambda *_: Peer("remote"))
         patch.setattr("node.web.phone_access.handlers.DEVICES_MAX", len(WAYS) * len(PHONES))
         laptop, mini, bens = map(network.node, ("laptop", "mini", "bens"))
         authority = Authority(network.folder)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import sys
 import tomllib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -23,7 +24,8 @@ from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.offline import open_offline
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.jobs import kill_tasks
-from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.nodes import ROOT, Node, git, open_network, repository, until
+from tests.process.web.rights import run_all
 
 pytestmark = needs("claude", "codex", "tmux", "bwrap", "curl")
 CANARY = "content of the canary file"
@@ -195,8 +197,9 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
         taker = fleet.session(mini, repository(mini), role="taker")
         ids = {"EARLIER": earlier, "FAILED": failed}
         # In a script, so that no hook stops them on their way to the node.
-        others = "".join(f"hivemesh {line.replace('EARLIER', earlier)}\n" for line in OTHER_COMMANDS)
-        (program.parent / "other-commands").write_text(f"#!/bin/sh\nexec >/dev/null 2>&1 </dev/null\n{others}")
+        lines = [f"hivemesh --home {laptop.home} {line.replace('EARLIER', earlier)}" for line in OTHER_COMMANDS]
+        others = shlex.join(["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", run_all.__name__, *lines])
+        (program.parent / "other-commands").write_text(f"#!/bin/sh\nexec >/dev/null 2>&1 </dev/null\n{others}\n")
         (program.parent / "other-commands").chmod(0o755)
         yield Scene(laptop, mini, agents, fleet.agents["mini"], shop, taker, ids, set())
         network.close()

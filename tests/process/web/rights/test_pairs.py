@@ -20,6 +20,7 @@ from tests.fakes.agents import needs, open_agents
 from tests.fakes.checkouts import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
+from tests.process.preloaded import Forked
 from tests.process.terminals import ask
 from tests.process.web.rights import declared
 from tests.process.web.rights.table import PAIRS, REQUESTS, Request
@@ -49,7 +50,8 @@ class Fleet:
     def waiting(self, name: str, request: Request) -> Iterator[Any]:
         """Let a machine ask, and yield the item once every machine has it."""
         asker = self.others[name]
-        process = asker.begin(*request.words, cwd=asker.user / "shop")
+        process = Forked(["--home", str(asker.home), *request.words], asker.environ, asker.user / "shop")
+        asker.network.begun.append(process)
         [item] = until("it asks", lambda: self.tasks(self.laptop))
         try:
             yield item
