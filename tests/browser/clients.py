@@ -140,6 +140,7 @@ class Dashboard(Client):
 def open_client(name: str, node: Node, top: Path, page: Page) -> Iterator[Client]:
     """Open one of ``CLIENTS`` in a clone."""
     if name == "dashboard":
+        page.log_in(node)
         yield Dashboard(page, top)
     elif name == "shell":
         with open_window(node, ["env", "PS1=ready>", "bash", "--norc"], (80, 100), top) as window:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 from node.base.system.late_keys import PAUSE_MS
 from tests.fakes.browser import CONTROL, Browser
 from tests.process.nodes import Node, until
+from tests.process.prompts import verb
 
 AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
 needs_axe = pytest.mark.skipif(not AXE.exists(), reason="needs axe-core in the npm folder that HIVEMESH_AGENTS names")
@@ -24,6 +26,7 @@ _WAIT = f"""new Promise(done => {{
   const end = Date.now() + 2000, look = () => {{ const found = {_FIND}; Boolean(found) === arguments[2] || Date.now() > end ? done(found) : setTimeout(look, 40); }};
   look();
 }})"""  # noqa: E501
+_WORDS_AND_KEYS = re.compile("([^\ue000-\ue05d]*)([\ue000-\ue05d]*)")
 _USABLE = ':not(:disabled, [aria-disabled="true"])'
 
 
@@ -40,8 +43,9 @@ class Page:
 
     def log_in(self, node: Node) -> str:
         """Follow the link of ``dashboard``; returns it."""
-        url = str(node.ask("dashboard")["url"])
-        self.leave(url)
+        url = str(verb(node, "dashboard")["url"])
+        if self.browser.call("/url", "GET").partition("#")[0] == url.partition("#")[0]:
+            self.leave(url)  # Another fragment alone would not load the page anew.
         self.open(url)
         self.find(".live .heading")
         return url
@@ -85,8 +89,13 @@ class Page:
         until(f"{selector} {text!r} is clicked", clicked)
 
     def type(self, selector: str, text: str) -> None:
+        """Click a field and enter a text. Words come at once, as from a phone's keyboard: each key costs a redraw."""
         self.click(selector)
-        self.browser.keys(text)
+        for words, special_keys in _WORDS_AND_KEYS.findall(text):
+            if words:
+                self.browser.devtools("Input.insertText", text=words)
+            if special_keys:
+                self.browser.keys(special_keys)
 
     def choose_file(self, selector: str, path: Path) -> None:
         """Give a file to an input for files, as its dialog does."""

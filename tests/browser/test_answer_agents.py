@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -61,7 +60,6 @@ class Desk:
     mini: Node
     agents: Agents
     page: Page
-    tui: Window
 
     def start(self, agent: str, place: str, prompts: int) -> Asker:
         folder = repository(self.mini, name := f"{agent}-{place}")
@@ -79,15 +77,15 @@ class Desk:
     def items(self, command: str) -> list[dict[str, Any]]:
         return [one for one in verb(self.laptop, "inbox") if one["command"] == command and one["can_answer"]]
 
-    def answer(self, screen: str, file: Path, word: str) -> None:
+    def answer(self, screen: str, tui: Window, file: Path, word: str) -> None:
         command = f"touch {file.name}"
         [item] = until(f"{command} can be answered", lambda: self.items(command))
         if screen == "command":
             self.laptop.run(word, item["id"][:12])
         elif screen == "tui":
-            self.tui.shows(command)
-            until("the item is chosen", partial(self._choose, command))
-            self.tui.keys(*(["y"] if word == "allow" else ["n", "Enter"]))
+            tui.shows(command)
+            until("the item is chosen", partial(choose, tui, command))
+            tui.keys(*(["y"] if word == "allow" else ["n", "Enter"]))
         else:
             self.page.browser.emulate(*((390, 844) if screen == "phone" else (1440, 900)))
             card = f".request:not(.over):has(a[href*='{item['session']}'])"
@@ -96,71 +94,77 @@ class Desk:
             self.page.click(f"{card} button", word.capitalize())
         until(f"{command} is answered on the {screen}", lambda: not self.items(command))
 
-    def _choose(self, command: str) -> bool:
-        self.tui.keys("End", "Home")
-        self.tui.click(command)
-        time.sleep(2 * SETTLE_S)  # The TUI refuses an earlier key.
-        return f"$ {command}" in self.tui.text()
+
+def choose(tui: Window, command: str) -> bool:
+    tui.keys("End", "Home")
+    tui.click(command)
+    time.sleep(2 * SETTLE_S)  # The TUI refuses an earlier key.
+    return f"$ {command}" in tui.text()
 
 
-@contextmanager
-def open_desk(folder: Path, browser: Browser) -> Iterator[Desk]:
+@pytest.fixture(scope="module")
+def shared_desk(tmp_path_factory: pytest.TempPathFactory, browser: Browser) -> Iterator[Desk]:
+    folder = tmp_path_factory.mktemp("desk")
     with open_terminal_network(folder) as network, open_agents(mini := network.node("mini")) as agents:
         mini.environ |= agents.environ
         laptop, _ = start_machines(network, ("laptop", mini))
         mini.run("init", "--yes")
         agents.trust_hooks()
-        page = Page(browser)
-        page.log_in(laptop)
-        page.go("inbox")
-        with open_window(laptop, laptop.words("fleet", "tui"), (120, 40)) as tui:
-            tui.shows("? help")
-            tui.keys("a")
-            yield Desk(laptop, mini, agents, page, tui)
+        agents.skip_offer_of_auto_mode()
+        for rule in ('deny command="git push"', 'ask command="git commit"'):
+            mini.run("rule", "add", rule)
+        yield Desk(laptop, mini, agents, Page(browser))
 
 
-def test_open_prompts_are_allowed_and_denied_on_every_screen(tmp_path: Path, browser: Browser):
+@pytest.fixture
+def desk(shared_desk: Desk) -> Iterator[Desk]:
+    url = shared_desk.page.log_in(shared_desk.laptop)
+    yield shared_desk
+    shared_desk.page.leave(url)
+    verb(shared_desk.mini, "terminal.close_all")
+
+
+def test_open_prompts_are_allowed_and_denied_on_every_screen(desk: Desk):
     words = ["deny", "allow"] * (len(SCREENS) if WAIT_S else 1)
-    with open_desk(tmp_path, browser) as desk:
+    desk.page.go("inbox")
+    with open_window(desk.laptop, desk.laptop.words("fleet", "tui"), (120, 40)) as tui:
+        tui.shows("? help")
+        tui.keys("a")
         askers = [desk.start(agent, place, len(words)) for place in ("hand", "terminal") for agent in DIALOG]
         for number, word in enumerate(words):
             for one in askers:
                 one.wait_dialog(number)
             time.sleep(WAIT_S)
             for at, one in enumerate(askers):
-                desk.answer(SCREENS[(at + number // 2) % len(SCREENS)], one.file(number), word)
+                desk.answer(SCREENS[(at + number // 2) % len(SCREENS)], tui, one.file(number), word)
         for one in askers:
             until("the turn is over", lambda one=one: "all over" in one.screen())
             assert ["allow" if one.file(number).exists() else "deny" for number in range(len(words))] == words
 
 
 @pytest.mark.parametrize("agent", DIALOG)
-def test_each_call_reads_as_what_became_of_it(tmp_path: Path, browser: Browser, agent: str):
-    with open_desk(tmp_path, browser) as desk:
-        page = desk.page
-        folder = repository(desk.mini)
-        for rule in ('deny command="git push"', 'ask command="git commit"'):
-            desk.mini.run("rule", "add", rule)
-        steps = ("DO git push", "ESCALATE touch no", "DO git commit -m x", "ESCALATE touch begun; sleep 300")
-        desk.agents.models.scripts["Try it."] = "\n".join([*steps, "SAY all over"])
-        desk.agents.terminal(agent, folder).prompt("Try it.")
-        [item] = until("it asks", lambda: desk.items("touch no"))
-        browser.emulate(390, 844)
-        page.go(f"sessions/{desk.mini.id}/{item['session']}")
-        for command in ("touch no", "git commit"):
-            page.find(".call:has(.badge.amber)", command)
-            if (agent, command) == ("codex", "git commit"):  # Codex goes on, and its next prompt takes the dock.
-                [put_off] = until("it is put off", lambda: desk.items("git commit -m x"))
-                desk.mini.run("deny", put_off["id"])
-                continue
-            page.find(".docked .request:not(.over)", command)
-            page.click(".docked button", "Deny")
-        page.find(".docked .request:not(.over)", "sleep 300")
-        page.click(".docked button", "Allow")
-        until("the command runs", (folder / "begun").exists)
-        page.click(".detail button", "Stop")
-        page.find(".call .badge", "stopped")
-        words = browser.evaluate(TEXTS, ".call .badge")
-        assert words == ["denied", "denied", "asked" if agent == "codex" else "denied", "stopped"]
-        assert set(browser.evaluate(TEXTS, ".call b")) == {"Bash"}
-        assert page.text(".cause") == "Your rule: never run git push"
+def test_each_call_reads_as_what_became_of_it(desk: Desk, browser: Browser, agent: str):
+    page, folder = desk.page, repository(desk.mini, f"calls-{agent}")
+    steps = ("DO git push", "ESCALATE touch no", "DO git commit -m x", "ESCALATE touch begun; sleep 300")
+    desk.agents.models.scripts["Try it."] = "\n".join([*steps, "SAY all over"])
+    desk.agents.terminal(agent, folder).prompt("Try it.")
+    [item] = until("it asks", lambda: desk.items("touch no"))
+    browser.emulate(390, 844)
+    page.go(f"sessions/{desk.mini.id}/{item['session']}")
+    for command in ("touch no", "git commit"):
+        page.find(".call:has(.badge.amber)", command)
+        if (agent, command) == ("codex", "git commit"):  # Codex goes on, and its next prompt takes the dock.
+            [put_off] = until("it is put off", lambda: desk.items("git commit -m x"))
+            desk.mini.run("deny", put_off["id"])
+            continue
+        page.find(".docked .request:not(.over)", command)
+        page.click(".docked button", "Deny")
+    page.find(".docked .request:not(.over)", "sleep 300")
+    page.click(".docked button", "Allow")
+    until("the command runs", (folder / "begun").exists)
+    page.click(".detail button", "Stop")
+    page.find(".call .badge", "stopped")
+    words = browser.evaluate(TEXTS, ".call .badge")
+    assert words == ["denied", "denied", "asked" if agent == "codex" else "denied", "stopped"]
+    assert set(browser.evaluate(TEXTS, ".call b")) == {"Bash"}
+    assert page.text(".cause") == "Your rule: never run git push"

@@ -118,27 +118,18 @@ def test_cards_name_no_command_and_offer_only_what_the_login_can_do(items: dict[
         assert drawn["badge"] == len(answerable if kind == "device" else items), login
 
 
-@pytest.mark.parametrize(
-    ("login", "title", "where", "buttons"),
-    [
+def test_one_sentence_says_where_to_answer(items: dict[str, Any], page: Page):
+    page.go("inbox")
+    may_not_write = "This phone may not write to agents. Answer this on laptop."
+    for login, title, where, buttons in (
         ("approvals", "Run make release?", None, ["Allow", "Deny"]),
-        (
-            "approvals",
-            "Claude Code asks a question",
-            "This phone may not write to agents. Answer this on laptop.",
-            ["Deny"],
-        ),
+        ("approvals", "Claude Code asks a question", may_not_write, ["Deny"]),
         ("computer", "Run make deploy?", NOT_TRUSTED, ["Deny", "Say why not…"]),
         ("full control", "Run make there?", "Answer this in Claude Code's window on laptop.", []),
         ("wall", "Run make release?", "This login is view-only. Answer this on laptop.", []),
-    ],
-)
-def test_one_sentence_says_where_to_answer(
-    items: dict[str, Any], page: Page, login: str, title: str, where: str | None, buttons: list[str]
-):
-    page.go("inbox")
-    [card] = draw(page, [items[title]], login)["cards"]
-    assert (card["where"], card["buttons"]) == (where, buttons)
+    ):
+        [card] = draw(page, [items[title]], login)["cards"]
+        assert (card["where"], card["buttons"]) == (where, buttons), (login, title)
 
 
 def test_refused_answers_name_no_command(items: dict[str, Any], page: Page):

@@ -51,7 +51,8 @@ async def test_from_the_tui_whose_choices_are_in_sight_at_80_by_24(machines: lis
 
 @needs_browser
 @pytest.mark.parametrize(("width", "seeds"), [(1440, range(10, 13)), (390, range(14, 17))])
-def test_from_the_page(page: Page, machines: list[Node], width: int, seeds: range):
+def test_from_the_page(blank_page: Page, machines: list[Node], width: int, seeds: range):
+    page = blank_page
     page.browser.emulate(width, 844)
     for item, numbers in asked(machines, seeds):
         page.log_in(machines[0])  # Else the answered card would leave, and move this one under the pointer.

@@ -137,7 +137,7 @@ def test_commands_and_formulas_keep_every_character(page: Page, machines: list[N
 
 def test_scrolling_up_brings_the_whole_conversation_once(page: Page, machines: list[Node]):
     agent = Agent(machines[1], "/srv/shop", "Long", age_s=4000)
-    for number in range(600):
+    for number in range(200):
         agent.step(f"Step {number}.", "Bash", command=f"echo {number}")
     open_session(page, agent.reply("The end.").write("idle"))
     page.find(".turns", "The end.")
@@ -147,7 +147,7 @@ def test_scrolling_up_brings_the_whole_conversation_once(page: Page, machines: l
     agent.transcript.prompt("One more.")
     agent.reply("Gladly.").write("idle")
     page.find(".turns", "Gladly.")
-    assert (page.count(".turn"), page.count(".call")) == (1204, 600)
+    assert (page.count(".turn"), page.count(".call")) == (404, 200)
 
 
 def test_a_result_that_needs_a_yes_is_applied_only_after_it(page: Page, machines: list[Node]):

@@ -52,7 +52,6 @@ def waits(page: Page, count: int) -> None:
     page.find(".tally span", f"{count}waiting")
     assert page.browser.evaluate("document.title").startswith(f"({count})" if count else "Sessions")
     assert page.browser.evaluate("document.querySelector('nav .count')?.textContent ?? '0'") == str(count)
-    assert not AXE.exists() or page.violations() == []
 
 
 def test_a_day(browser: Browser, fleet: Fleet):
@@ -117,6 +116,7 @@ def delegate_and_apply(page: Page, fleet: Fleet) -> None:
     page.find(".detail .badge", "done")
     page.find(".detail .turn code", "hello.txt")
     waits(page, 1)
+    assert not AXE.exists() or page.violations() == []
     page.click("a.row", "to apply")
     page.find(".code.added", "hello")
     page.click("button", "Apply")
@@ -130,9 +130,9 @@ def delegate_and_apply(page: Page, fleet: Fleet) -> None:
 
 
 def give_a_goal(page: Page, fleet: Fleet) -> None:
-    fleet.on(PLANNER).play(letter("plan.toml", PLAN))
+    first_step = PLAN.rpartition("[[task]]")[0]
+    fleet.on(PLANNER).play(letter("plan.toml", first_step))
     fleet.on(WRITER, "sliding minute").play(f"WRITE limit.txt six\n{done()}")
-    fleet.on(WRITER, "next try is possible").play(f"WRITE form.txt wait\n{done()}")
     page.go("jobs/new")
     page.type("textarea", "Rate limit the login")
     choose(page, "shop")

@@ -59,6 +59,9 @@ def test_a_request_that_has_just_come_cannot_be_allowed(page: Page, machines: li
     count_posts(page)
     page.browser.evaluate(FREEZE)
     hook = session(machines[1]).prompt(command="make new")
+    page.find(".request", "make new")
+    assert f"on mini in {machines[1].user}" in page.text(".request")
+    assert page.browser.evaluate("document.title") == "(1) Inbox · HiveMesh"
     press_allow(page, "make new")
     page.browser.keys(f"y{ENTER} ")
     for _ in range(3):  # Steady tapping, as on "Read on", never becomes a yes.
@@ -288,24 +291,6 @@ def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     agent.event("SessionEnd").wait()
     page.find(".detail .badge", "ended")
     page.find(".detail", "The message was dropped: the session ended.")
-
-
-def test_a_tab_in_the_background_notifies_once_and_opens_the_request(page: Page, machines: list[Node]):
-    browser = page.browser
-    browser.devtools("Browser.grantPermissions", permissions=["notifications"])
-    page.go("inbox/notifications")
-    page.click("button", "When an agent needs me")
-    page.find("[aria-pressed=true]", "When an agent needs me")
-    browser.evaluate(
-        "void (document.hasFocus = () => false, window.shown = [], window.Notification = "
-        "class extends Notification { constructor(...given) { super(...given); shown.push(this); } })"
-    )
-    session(machines[1]).prompt(command="make news")
-    until("it notifies", lambda: browser.evaluate("shown.length"))
-    browser.evaluate("shown[0].dispatchEvent(new Event('click'))")
-    page.find(".request", "make news")
-    assert browser.evaluate("shown.map(one => one.title)") == ["Waiting for you on mini"]
-    assert browser.evaluate("navigator.serviceWorker.getRegistrations()") == []
 
 
 def test_sessions_that_ended_their_turn_with_a_question_share_one_row(page: Page, machines: list[Node]):

@@ -16,7 +16,7 @@ def test_at_a_limit_the_message_box_leads_to_the_inbox_and_there_is_no_resume(ne
     (laptop,) = start_machines(network, ("laptop",))
     Agent(laptop, "/srv/shop", "Write the changelog").reply("Half done.", tokens=900_000).write("idle")
     laptop.run("rule", "add", "limit usd=1 per=session then=pause")
-    with open_browser(tmp_path) as browser:
+    with open_browser(tmp_path, light=True) as browser:
         page = Page(browser)
         browser.emulate(390, 844)
         page.log_in(laptop)

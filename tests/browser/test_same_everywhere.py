@@ -31,16 +31,15 @@ from tests.process.terminals import needs_tmux
 
 pytestmark = [needs_browser, needs_tmux, pytest.mark.skipif(not shutil.which("make"), reason="needs make")]
 CHECK = """\
-case $1 in
-  build) mkdir -p lib && cp source.txt lib/built.txt ;;
-  built) grep -q good lib/built.txt ;;
-  generated) test ! -e generated.txt || grep -q good generated.txt ;;
-  secret) test ! -e credentials.json ;;
-esac
-code=$?
+test $1 != build || { mkdir -p lib && cp source.txt lib/built.txt; }
+code=0
+grep -q good lib/built.txt || code=$((code + 1))
+test ! -e generated.txt || grep -q good generated.txt || code=$((code + 2))
+test ! -e credentials.json || code=$((code + 4))
 echo "run $2 gave $code."
 exit $code
 """
+"""Its code is a sum: 1 for a broken build, 2 for a broken file that is optional, 4 for a secret."""
 Caller = Callable[[str], str]
 """Runs a command on mini, and returns all that its caller is shown."""
 _numbers = itertools.count()
@@ -54,6 +53,12 @@ def machines(network: Network) -> list[Node]:
     Path(shutil.copy(tool_agent.__file__, mini.user / "bin/claude")).chmod(0o755)
     mini.environ |= {"PATH": f"{mini.user}/bin:{mini.environ['PATH']}", "ANTHROPIC_API_KEY": "key-of-the-test"}
     return start_machines(network, ("laptop", mini))
+
+
+@pytest.fixture
+def page(blank_page: Page) -> Page:
+    """``open_client`` logs in, for the dashboard alone: an open page costs time at each change."""
+    return blank_page
 
 
 def project(node: Node, name: str, files: dict[str, str]) -> Path:
@@ -118,9 +123,9 @@ def test_each_caller_gets_the_result_from_home_or_stops_with_the_cause(page: Pag
     def at_home(case: str) -> int:
         return subprocess.run(command(case).split(), cwd=top, capture_output=True, check=False).returncode
 
-    def compare(what: str, case: str, pattern: str) -> None:
+    def compare(what: str, pattern: str) -> None:
         for name, caller in callers.items():
-            shown = caller(command(case))
+            shown = caller(command("check"))
             if not re.search(pattern, shown, re.DOTALL):
                 wrong.append(f"{what}, from the {name}: {shown[-300:]}")
 
@@ -128,19 +133,18 @@ def test_each_caller_gets_the_result_from_home_or_stops_with_the_cause(page: Pag
         callers = stack.enter_context(scripts(laptop, top))
         clients = {name: stack.enter_context(open_client(name, laptop, top, page)) for name in reversed(CLIENTS)}
         assert at_home("build") == 0
-        compare("nobody has answered", "built", r"^(?!.* gave ).*ignored file")
+        compare("nobody has answered", r"^(?!.* gave ).*ignored file")
         from_client(clients["shell"], command("build"), "from now on")
         callers |= {name: partial(from_client, client) for name, client in clients.items()}
-        for quality, code in (("good", 0), ("broken", 1)):
-            callers["Makefile"](command("build"))  # The worker keeps a build of the earlier source.
-            write(top, {"source.txt": quality, "generated.txt": quality})
-            assert (at_home("build"), at_home("built"), at_home("generated")) == (0, code, code)
-            compare(f"a {quality} build", "built", f" gave {code}")
-        compare("a broken generated file that is optional", "generated", " gave 1")
+        write(top, {"generated.txt": "good", "credentials.json": '{"password": "walrus"}'})
+        assert at_home("check") == 4
+        from_client(clients["shell"], command("check"), r"credentials\.json.*Send it")
+        compare("good files and a declined secret", r"(?=.* gave 0)(?=.*(?i:not sent).{0,60}credentials\.json)")
 
-        write(top, {"credentials.json": '{"password": "walrus"}'})
-        from_client(clients["shell"], command("secret"), r"credentials\.json.*Send it")
-        compare("a declined secret", "secret", r"(?=.* gave 0)(?=.*(?i:not sent).{0,60}credentials\.json)")
+        callers["Makefile"](command("build"))  # The worker keeps a build of the earlier source.
+        write(top, {"source.txt": "broken", "generated.txt": "broken"})
+        assert at_home("build") == 7
+        compare("a broken build and a broken optional file", " gave 3")
         assert not wrong, "\n".join(wrong)
         page.browser.call("/refresh")
         page.find(".detail .banner", "credentials.json")

@@ -84,6 +84,7 @@ def test_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secret(
         0,
         "",
     ]
+    assert page.browser.evaluate("document.referrer") == ""
     page.browser.call("/frame", id=0)
     assert page.browser.evaluate("document.getElementById('page')") is None, "the page refuses to be framed"
     page.browser.call("/frame", id=None)
@@ -117,7 +118,7 @@ def test_a_browser_that_an_agent_started_cannot_answer_even_with_a_persons_token
         if mark == "variable"
         else (str(tmp_path / "claude"), "-c", '"$@" & trap "kill $!" TERM; wait', "sh")
     )
-    with open_browser(tmp_path, through=through) as browser:
+    with open_browser(tmp_path, through=through, light=True) as browser:
         theirs = Page(browser)
         theirs.open(laptop.ask("dashboard")["url"])
         theirs.find(".gate .problem")

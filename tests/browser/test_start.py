@@ -22,7 +22,7 @@ def test_a_phone_starts_hands_over_and_continues(scene: Scene, tmp_path: Path): 
     scene.project(scene.mini, "ledger")
     scene.project(laptop, "shop")
     ask(laptop, "phone.revoke", device="far")
-    with open_browser(tmp_path, "--ignore-certificate-errors") as browser:
+    with open_browser(tmp_path, "--ignore-certificate-errors", light=True) as browser:
         page = Page(browser)
         browser.emulate(390, 844)
         page.open(ask(laptop, "phone", name="plain")["url"])

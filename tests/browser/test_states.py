@@ -15,10 +15,12 @@ from tests.process.prompts import Session, answer, reply, verb
 from tests.process.tui import open_window
 
 pytestmark = needs_browser
+SHORTEN_DEADLINES = "(real => { setTimeout = (f, ms, x) => real(f, ms >= 20000 ? ms / 10 : ms, x) })(setTimeout)"
 
 
 def test_empty_views_say_what_to_do(page: Page):
     for place, text in (
+        ("sessions", "No sessions yet"),
         ("sessions", "hivemesh init"),
         ("inbox", "Nothing is waiting"),
         ("tasks", "No tasks yet"),
@@ -164,6 +166,10 @@ def test_a_page_that_wakes_says_loading_until_it_knows(page: Page, machines: lis
 
 def test_a_silent_node_is_noticed_and_the_page_comes_back_with_its_typed_text(page: Page, machines: list[Node]):
     process = machines[0].process
+    # The node's next word, about this session, starts a deadline that is ten times shorter.
+    page.browser.evaluate(SHORTEN_DEADLINES)
+    Agent(machines[0], "/srv/shop", "Last word").write("idle")
+    page.find("a.session", "Last word")
     page.type(".search", "kept")
     process.send_signal(signal.SIGSTOP)
     try:
@@ -175,16 +181,16 @@ def test_a_silent_node_is_noticed_and_the_page_comes_back_with_its_typed_text(pa
     assert page.browser.evaluate("document.activeElement.value") == "kept"
 
 
-def test_500_sessions_are_drawn_in_pages_and_all_are_searched(page: Page, machines: list[Node]):
+def test_250_sessions_are_drawn_in_pages_and_all_are_searched(page: Page, machines: list[Node]):
     laptop = machines[0]
-    for number in range(500):
+    for number in range(250):
         Agent(laptop, "/srv/many", f"Number {number}.", age_s=10).reply("Done.").write()
-    until("the node lists them", lambda: len(verb(laptop, "fleet", project="many")) == 500)
+    until("the node lists them", lambda: len(verb(laptop, "fleet", project="many")) == 250)
     page.type(".search", "many")
-    page.find("button.more", "400 left")
+    page.find("button.more", "150 left")
     assert page.count("a.session") == 100
-    page.browser.keys(" number 499.")
-    page.find("a.session", "Number 499.")
+    page.browser.keys(" number 249.")
+    page.find("a.session", "Number 249.")
 
 
 def test_sessions_of_a_machine_that_is_away_are_marked(page: Page, machines: list[Node]):

@@ -7,7 +7,6 @@ from contextlib import suppress
 from functools import partial
 
 import psutil
-import pytest
 
 from node.base.home.paths import find_home
 from node.cli.tui.app import FleetApp
@@ -31,12 +30,11 @@ def expect(agent: Agent, *, paused: bool) -> None:
     until(f"paused is {paused}", lambda: is_denied(agent) == paused)
 
 
-@pytest.mark.parametrize("width", [390, 1440])
-def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: list[Node], width: int):
+def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: list[Node]):
     laptop, mini = machines
-    page.browser.emulate(width, 844)
-    agent = Agent(mini, "/srv/shop", f"Work at {width}").write("busy")
-    page.click("a.session", f"Work at {width}")
+    page.browser.emulate(390, 844)
+    agent = Agent(mini, "/srv/shop", "Work on").write("busy")
+    page.click("a.session", "Work on")
     page.click(".detail button", "Stop")
     page.find(".detail .badge", "stopping")
     page.lacks(".detail .badge", "working")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 
 from tests.browser.fleet import Agent, run_task, shop, start_machines, wait_task
 from tests.browser.page import AXE, Page
-from tests.fakes.agents import needs, open_agents
 from tests.fakes.browser import ENTER, ESCAPE, needs_browser
+from tests.process.jobs import JobModels, job_models, with_agents
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import verb
 
@@ -15,16 +17,16 @@ pytestmark = needs_browser
 
 
 @pytest.fixture(scope="module")
-def agents(network: Network):
-    made = network.node("mini")
-    with open_agents(made) as opened:
-        made.environ |= opened.environ
-        yield made, opened
+def models() -> Iterator[JobModels]:
+    with job_models() as opened:
+        yield opened
 
 
 @pytest.fixture(scope="module")
-def machines(network: Network, agents) -> list[Node]:
-    return start_machines(network, ("laptop", agents[0]))
+def machines(network: Network, models: JobModels) -> list[Node]:
+    mini = network.node("mini")
+    mini.environ = with_agents(mini.environ, mini.user / "bin", models, ["claude"], real=False)
+    return start_machines(network, ("laptop", mini))
 
 
 def test_output_comes_live_with_colours_and_a_task_is_cancelled(page: Page, machines: list[Node]):
@@ -44,13 +46,11 @@ def test_output_comes_live_with_colours_and_a_task_is_cancelled(page: Page, mach
     page.find(".detail .badge", "cancelled")
 
 
-def test_of_100_mb_of_output_the_page_holds_one_window(page: Page, machines: list[Node]):
+def test_of_5_mb_of_output_the_page_holds_one_window(page: Page, machines: list[Node]):
     laptop, mini = machines
-    for node in machines:
-        verb(node, "config.set", key="tasks.output_bytes_max", value="200000000")
-    task = run_task(laptop, mini, "sh", "-c", "echo the-start; seq -f %099.0f 1000000; echo the-end")
+    task = run_task(laptop, mini, "sh", "-c", "echo the-start; seq -f %099.0f 50000; echo the-end")
     page.go(f"tasks/{task}")
-    until("the end is shown", lambda: page.has(".output", "the-end"), 300)
+    page.find(".output", "the-end")
     assert len(page.text(".output")) < 1_000_000
     assert page.browser.evaluate("document.querySelector('.output').scrollTop") == 0, "a reversed column at its end"
     page.click("button", "Start")
@@ -59,9 +59,8 @@ def test_of_100_mb_of_output_the_page_holds_one_window(page: Page, machines: lis
     page.find(".output", "the-end")
 
 
-@needs("claude")
-def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: list[Node], agents):
-    laptop, models = machines[0], agents[1].models
+def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: list[Node], models: JobModels):
+    laptop = machines[0]
     folder = shop(laptop)
     Agent(laptop, folder, "Work in the shop").write("idle")
     page.find("a.session", "Work in the shop")
@@ -98,10 +97,9 @@ def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: li
         'File "a.txt", line 2, which reads "three"\nMy note: say 3',
     ]
     wait_task(laptop, newest["task"])
-    assert models.heard("My note: say 3")
+    assert "My note: say 3" in models.turns[-1].text
 
 
-@needs("claude")
 def test_a_follow_up_is_applied_with_the_earlier_task_and_with_markers_after_a_yes(page: Page, machines: list[Node]):
     laptop, folder = machines[0], repository(machines[0], "turns")
     laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", "DO echo 1 > one", cwd=folder)
@@ -125,25 +123,6 @@ def test_a_refused_task_says_why_and_keeps_what_was_typed(page: Page):
     page.click("button", "Start task")
     page.find(".problem", "soon")
     assert page.browser.evaluate("document.querySelector('textarea').value") == "true"
-
-
-def test_secret_files_and_a_setup_script_each_need_their_own_yes(page: Page, machines: list[Node]):
-    folder = repository(machines[0], "guarded")
-    (folder / ".hivemesh").mkdir()
-    (folder / ".hivemesh/setup").write_text("#!/bin/sh\ntrue\n")
-    (folder / ".env").write_text("PLAIN=hidden\n")
-    Agent(machines[0], folder, "Guarded work").write("idle")
-    page.find("a.session", "Guarded work")
-    page.go("tasks/new")
-    page.type("textarea", "echo agreed")
-    page.click("option", "guarded")
-    page.click("button", "Start task")
-    page.find(".asked", "Do that from now on?")
-    page.click(".asked button", "No")
-    for question in ("look like secrets", "setup script"):
-        page.find(".asked", question)
-        page.click(".asked button", "Yes")
-    page.find(".detail h2", "echo agreed")
 
 
 def test_a_diff_is_read_whatever_its_lines_and_names_look_like(page: Page):

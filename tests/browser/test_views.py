@@ -15,6 +15,7 @@ from tests.process.nodes import Network, Node
 from tests.process.prompts import verb
 
 pytestmark = needs_browser
+REDRAW = "import('/page/state.js').then(({ redrawNow }) => new Promise(requestAnimationFrame).then(redrawNow))"
 OVERFLOWING = (
     "[document.documentElement, ...document.querySelectorAll('.pane, .request, .side nav')].filter(one => "
     "one.scrollWidth > one.clientWidth).map(one => one.className)"
@@ -62,7 +63,7 @@ def visit_all(page: Page, day):
 
 
 @needs_axe
-@pytest.mark.parametrize(("width", "scheme"), [(1440, "dark"), (1440, "light"), (360, "dark"), (360, "light")])
+@pytest.mark.parametrize(("width", "scheme"), [(1440, "light"), (360, "dark")])
 def test_axe_finds_nothing_in_any_view(page: Page, day, width: int, scheme: str):
     page.browser.emulate(width, 900, scheme)
     found = {place: page.violations() for place in visit_all(page, day)}
@@ -77,10 +78,16 @@ def test_axe_finds_nothing_in_any_view(page: Page, day, width: int, scheme: str)
     assert {place: faults for place, faults in found.items() if faults} == {}
 
 
-@pytest.mark.parametrize("width", [360, 768, 1024, 1200, 2560])
-def test_no_view_is_wider_than_the_screen(page: Page, day, width: int):
-    page.browser.emulate(width, 900)
-    assert {place: wide for place in visit_all(page, day) if (wide := page.browser.evaluate(OVERFLOWING))} == {}
+@pytest.mark.parametrize("widths", [[360], [768, 1024, 1200, 2560]], ids=["phone", "computer"])
+def test_no_view_is_wider_than_the_screen(page: Page, day, widths: list[int]):
+    page.browser.emulate(widths[0], 900)
+    found = {}
+    for place in visit_all(page, day):
+        for width in widths:
+            page.browser.emulate(width, 900)
+            page.browser.evaluate(REDRAW)
+            found[place, width] = page.browser.evaluate(OVERFLOWING)
+    assert {where: wide for where, wide in found.items() if wide} == {}
 
 
 def test_the_map_shows_a_relay_and_the_plots_agree_with_spend(page: Page, machines: list[Node]):

@@ -18,6 +18,8 @@ import pytest
 from tests.fakes.ports import free_port
 
 ENTER, ESCAPE, TAB, CONTROL = "\ue007", "\ue00c", "\ue004", "\ue009"
+HEADLESS_SHELL = Path("/usr/lib/chromium/chromium-headless-shell")
+"""Debian's program itself: the driver could not end one that the script on PATH has started."""
 needs_browser = pytest.mark.skipif(
     not (shutil.which("chromium") and shutil.which("chromedriver")), reason="needs chromium and chromedriver"
 )
@@ -100,8 +102,16 @@ class Browser:
 
 
 @contextlib.contextmanager
-def open_browser(home: Path, *flags: str, through: Sequence[str] = ()):
-    """Start a browser; ``through`` is a command that starts its driver."""
+def open_browser(home: Path, *flags: str, through: Sequence[str] = (), light: bool = False):
+    """Start a browser.
+
+    Args:
+        home: Its user's folder.
+        flags: Of Chromium.
+        through: A command that starts its driver.
+        light: Take Chromium's headless shell if it is installed. It has the same engine, but none of the browser's own
+            interface, such as notifications, and keeps no profile. It needs far less processor time.
+    """
     if os.geteuid() == 0:
         flags = (*flags, "--no-sandbox")  # Chromium's sandbox refuses to start as root.
     arguments = [
@@ -109,12 +119,17 @@ def open_browser(home: Path, *flags: str, through: Sequence[str] = ()):
         "--no-proxy-server",
         "--disable-dev-shm-usage",
         "--disable-background-networking",
-        f"--user-data-dir={home}/chromium",
         "--disable-gpu",
         "--disable-features=BackForwardCache,SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup",
         "--host-resolver-rules=MAP *.example.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
         *flags,
     ]
+    options: dict[str, object] = {"args": arguments}
+    if light and HEADLESS_SHELL.exists():
+        # The driver opens its first page only in a profile that it has made itself.
+        options["binary"] = str(HEADLESS_SHELL)
+    else:
+        arguments.append(f"--user-data-dir={home}/chromium")
     # With port 0 the driver takes a free port of IPv6, and exits if a connection has that port of IPv4.
     port = free_port()
     command = [*through, "chromedriver", f"--port={port}"]
@@ -128,7 +143,7 @@ def open_browser(home: Path, *flags: str, through: Sequence[str] = ()):
             browser = Browser(port)
             wanted = {
                 "timeouts": {"script": 110_000},
-                "goog:chromeOptions": {"args": arguments},
+                "goog:chromeOptions": options,
                 "goog:loggingPrefs": {"browser": "SEVERE"},
             }
             browser.session += "/" + browser.call("", capabilities={"alwaysMatch": wanted})["sessionId"]
