@@ -14,8 +14,9 @@ pytestmark = needs_browser
 
 
 def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
-    page: Page, browser: Browser, machines: list[Node], network: Network
+    blank_page: Page, browser: Browser, machines: list[Node], network: Network
 ):
+    page = blank_page
     with ExitStack() as stack:
         stack.enter_context(open_bad_line(page, machines[0]))
         fleet = Fleet(network, stack)

@@ -65,9 +65,9 @@ def foreign() -> Iterator[Foreign]:
 
 
 def test_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secret(
-    page: Page, machines: list[Node], foreign: Foreign
+    blank_page: Page, machines: list[Node], foreign: Foreign
 ):
-    laptop, mini = machines
+    page, (laptop, mini) = blank_page, machines
     session = Session(mini, mini.user)
     hook, item = session.prompt(command="make canary"), session.item(laptop)
     url = page.log_in(laptop)
@@ -213,7 +213,8 @@ def test_the_browser_refuses_markup_and_inline_code(page: Page):
     assert page.browser.console()
 
 
-def test_a_link_works_once_and_a_logout_ends_the_token(page: Page, machines: list[Node]):
+def test_a_link_works_once_and_a_logout_ends_the_token(blank_page: Page, machines: list[Node]):
+    page = blank_page
     url = page.log_in(machines[0])
     token = page.browser.evaluate(TOKEN)
     assert page.browser.evaluate("[document.cookie, location.hash]") == ["", ""]
