@@ -130,9 +130,9 @@ def delegate_and_apply(page: Page, fleet: Fleet) -> None:
 
 
 def give_a_goal(page: Page, fleet: Fleet) -> None:
-    first_step = PLAN.rpartition("[[task]]")[0]
-    fleet.on(PLANNER).play(letter("plan.toml", first_step))
+    fleet.on(PLANNER).play(letter("plan.toml", PLAN))
     fleet.on(WRITER, "sliding minute").play(f"WRITE limit.txt six\n{done()}")
+    fleet.on(WRITER, "next try is possible").play(f"WRITE form.txt wait\n{done()}")
     page.go("jobs/new")
     page.type("textarea", "Rate limit the login")
     choose(page, "shop")
