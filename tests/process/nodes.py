@@ -41,7 +41,8 @@ NEAR_S = 60.0
 """Deadlines for what takes a moment: they are reached only where something is wrong, however busy the machine is."""
 
 FORKED_SCRIPTS = {
-    str(Path(__file__).with_name(f"{name}.py")) for name in ("crashing", "job_faults", "move_faults", "points")
+    str(Path(__file__).with_name(f"{name}.py"))
+    for name in ("constants", "crashing", "job_faults", "move_faults", "points")
 }
 """Scripts for ``through`` that need no new interpreter, since they also work after the node's modules are loaded."""
 

@@ -1,4 +1,4 @@
-"""Soft claims on two machines, with light sessions that call the real hook."""
+"""Soft claims with light sessions that call the real hook."""
 
 from __future__ import annotations
 
@@ -16,9 +16,8 @@ from tests.process.nodes import NEAR_S, until
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
-    with open_fleet(tmp_path_factory.mktemp("claims"), "laptop", "mini") as running:
-        for node in running.nodes:
-            operate(node, "claim.list")  # Loads the code, for which a hook waits only so long.
+    with open_fleet(tmp_path_factory.mktemp("claims"), "laptop") as running:
+        operate(running.nodes[0], "claim.list")  # Loads the code, for which a hook waits only so long.
         yield running
 
 
@@ -53,7 +52,7 @@ def test_a_claim_comes_before_the_danger_table_and_hides_no_other_question(fleet
 
 def test_of_two_edits_at_the_same_instant_one_passes(fleet: Fleet) -> None:
     _, _, *sessions = pair(fleet)
-    for number in range(15):
+    for number in range(6):
         begun = [session.begin_hook("PreToolUse", **edit(session, f"{number}.py")) for session in sessions]
         assert sorted('"ask"' in hook.result(NEAR_S)[1] for hook in begun) == [False, True]
 

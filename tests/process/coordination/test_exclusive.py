@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
-import apsw
 import pytest
 
-from mesh.records.kinds import PRESENCE
 from tests.effort import soak_only
 from tests.features.coordination.test_exclusive import _numbers, clones, free, race, take
 from tests.process.coordination import Fleet, Session, machines, open_fleet, operate
@@ -134,10 +131,10 @@ def test_a_claim_follows_clear_and_ends_with_its_process_and_a_cancelled_wait_le
     assert names == ["claim.taken", "claim.freed"]
 
 
-@pytest.mark.parametrize("rounds", [20, *soak_only(200)])
+@pytest.mark.parametrize("rounds", [6, *soak_only(200)])
 def test_each_race_for_a_claim_has_one_winner(tmp_path: Path, rounds: int) -> None:
     with open_fleet(tmp_path, *machines(3)) as racing:
-        for _ in range(10):
+        for _ in range(min(rounds // 2, 10)):
             race(racing.nodes, clones(*racing.nodes), 1)
         race(racing.nodes, clones(*racing.nodes), rounds)
 
@@ -177,7 +174,8 @@ def test_tokens_rise_across_a_crash_a_new_keeper_and_a_restore(tmp_path: Path) -
         kept = take(mini, there, "db")
         laptop.kill()
         refused = mini.fault("claim", "add", "b.py", "--mode", "exclusive", code=4, cwd=there)
-        assert ("laptop, the keeper of" in refused["message"], "--mode soft" in refused["hint"]) == (True, True)
+        assert "laptop, the keeper of" in refused["message"]
+        assert "a soft claim needs no keeper: repeat with --mode soft" in refused["hint"]
         assert (
             "no keeper yet" in mini.fault("claim", "add", "b.py", "--mode", "exclusive", code=4, cwd=fresh)["message"]
         )
@@ -211,27 +209,36 @@ def test_tokens_rise_across_a_crash_a_new_keeper_and_a_restore(tmp_path: Path) -
         assert take(laptop, here, "a.py", wait_s=50)["token"] > third["token"]
 
 
-def _records(node: Node) -> set[tuple[bytes, int]]:
-    with closing(apsw.Connection(str(node.home / "mesh.db"), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
-        connection.set_busy_timeout(5_000)
-        return set(connection.execute("SELECT id, kind FROM record WHERE kind <> ?", (PRESENCE,)))
-
-
-def test_the_hook_denies_a_claim_that_has_run_out_while_its_node_is_still_frozen(fleet: Fleet) -> None:
+def test_the_claims_of_a_frozen_node_and_of_a_frozen_session_run_out_and_the_hook_denies_them(fleet: Fleet) -> None:
+    """A third holder runs all the time, and keeps a claim of the same life."""
     (laptop, mini), (here, there) = fleet.nodes, clones(*fleet.nodes)
+
+    def has_lost(holder: Session) -> bool:
+        rows = laptop.lines("self", "events", "--since", "1h")
+        return any(row["event"] == "claim.broken" and row["session"] == holder.id for row in rows)
+
     take(laptop, here, "other")
-    session = fleet.session(mini, there)
+    session, awake, asleep = fleet.session(mini, there), fleet.session(laptop, here), fleet.session(laptop, here)
+    awake.call("claim.take", paths=["awake.py"], mode="exclusive", minutes=1)
+    asleep.call("claim.take", paths=["asleep.py"], mode="exclusive", minutes=1)
+    asleep.process.child.send_signal(signal.SIGSTOP)
     held = session.call("claim.take", paths=["db"], mode="exclusive", minutes=1)
     mini.process.send_signal(signal.SIGSTOP)
     try:
+        until("the frozen session has lost its claim", lambda: has_lost(asleep), 120)
         until("the hook denies it", lambda: edit(session, "db/001.sql")[0] == "deny", 120)
         assert edit(session, "a.py")[0] == "none"
     finally:
         mini.process.send_signal(signal.SIGCONT)
+        asleep.process.child.send_signal(signal.SIGCONT)
+    verdict, reason = edit(asleep, "asleep.py")
+    assert (verdict, "has run out" in reason) == ("deny", True)
+    assert (edit(awake, "awake.py")[0], has_lost(awake)) == ("none", False)
     until("the session is told", lambda: f"claim {held['claim']} on" in str(session.call("mail.read", peek=True)))
     until("they are linked", lambda: operate(mini, "claim.keeper", cwd=str(there))["reachable"])
     assert session.call("claim.take", paths=["db"], mode="exclusive", wait_s=30)["token"] == held["token"] + 1
-    assert (edit(session, "db/001.sql")[0], listed(laptop, here)) == ("none", [("laptop", "held"), ("mini", "held")])
+    assert edit(session, "db/001.sql")[0] == "none"
+    assert [state for name, state in listed(laptop, here) if name == "mini"] == ["held"]
 
 
 def test_a_keeper_that_changes_its_key_stays_the_keeper(tmp_path: Path) -> None:

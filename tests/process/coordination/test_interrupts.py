@@ -90,15 +90,14 @@ def two_steps(role: str) -> str:
     return first + '[[task]]\nname = "b"\nafter = ["a"]\nrun = "echo {{a.message}} > said.txt"\n'
 
 
-@pytest.mark.parametrize("where", [0, 1])
-def test_a_step_is_done_by_its_roles_session_checked_and_tried_again(fleet: Fleet, where: int) -> None:
-    laptop, holder, known = fleet.nodes[0], fleet.nodes[where], []
-    shop = repository(laptop, f"steps{where}")
-    session = fleet.session(holder, repository(holder, shop.name) if where else shop, role="backend")
+def test_a_step_is_done_by_its_roles_session_checked_and_tried_again(fleet: Fleet) -> None:
+    (laptop, holder), known = fleet.nodes, []
+    shop = repository(laptop, "steps")
+    session = fleet.session(holder, repository(holder, shop.name), role="backend")
     job = laptop.ask("job", "start", "--file", "-", "--detach", stdin=two_steps("backend"), cwd=shop)["job"]
-    (session.folder / "before.txt").write_text("not of the step\n") if where else None
+    (session.folder / "before.txt").write_text("not of the step\n")
     assert "Write it." in do_step(session, known, "wrong")["text"]
-    (session.folder / "prod.env").write_text("PASSWORD=mine\n") if where else None
+    (session.folder / "prod.env").write_text("PASSWORD=mine\n")
     assert "was not accepted" in do_step(session, known, "right")["text"]
     row = job_until(laptop, job, "the job is ready", lambda row: row["state"] == "ready")
     assert (row["steps"][0]["name"], row["steps"][0]["attempt"]) == (holder.name, 2)

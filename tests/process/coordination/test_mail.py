@@ -119,8 +119,8 @@ def test_hops_and_rate_are_counted_by_the_node(fleet):
     for hops in range(1, 9):
         assert ring[(hops - 1) % 3].call("mail.send", to=f"ring-{hops % 3}", text="pass it on", hops=0)["hops"] == hops
         read(ring[hops % 3])
-    assert ring[2].fault("mail", "send", "ring-0", "pass it on", code=5)["reason"] == "hops"
-    assert ring[2].ask("mail", "list", "--sent")[0]["state"] == "refused"
+    assert ring[2].refused("mail.send", to="ring-0", text="pass it on")["reason"] == "hops"
+    assert ring[2].call("mail.sent")["messages"][0]["state"] == "refused"
     assert ring[2].call("mail.send", to="person", text="I am stuck")["state"] == "arrived"
     flood = start(fleet, 0)
     answers = [
@@ -190,7 +190,7 @@ def test_mail_waits_for_a_machine_that_is_off_and_expires(tmp_path):
         mini.kill()
         until("the link is gone", lambda: not laptop.sees(mini))
         kept, short = (
-            sender.ask("mail", "send", "impl", "hi"),
+            sender.call("mail.send", to="impl", text="hi"),
             sender.ask("mail", "send", "impl", "now or never", "--expires", "1s"),
         )
         assert (kept["state"], kept["reason"]) == (

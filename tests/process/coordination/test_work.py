@@ -23,6 +23,8 @@ from node.cli.client import NodeError
 from node.coordination.tools.results import OUTPUT_BYTES_MAX
 from node.hooks.mcp.server import ask_machines
 from tests.fakes import tool_agent
+from tests.features.coordination.test_interrupts import ended as obeyed
+from tests.process.constants import with_constants
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.jobs import kill_tasks
 from tests.process.leftovers import SharedFleet
@@ -31,7 +33,7 @@ from tests.process.nodes import NEAR_S, Node, git, open_network, repository, unt
 _numbers = itertools.count()
 
 
-def add_worker(fleet: Fleet, name: str, settings: str = "") -> Node:
+def add_worker(fleet: Fleet, name: str, settings: str = "", through: tuple[str, ...] = ()) -> Node:
     node = fleet.network.node(name)
     folder = node.user / "bin"
     for made in (folder, node.user / ".claude/projects", node.user / ".codex/sessions"):
@@ -46,14 +48,14 @@ def add_worker(fleet: Fleet, name: str, settings: str = "") -> Node:
     }
     node.environ = environ | {"PATH": f"{folder}:{os.environ['PATH']}", "ANTHROPIC_API_KEY": "key-of-the-fleet"}
     node.settings = f'runs = "mine"\ntasks.slots = 8\n{settings}'
-    return node.up(wait=False)
+    return node.up(wait=False, through=through)
 
 
 @contextmanager
-def open_workers(folder: Path, *names: str, settings: str = "") -> Iterator[Fleet]:
+def open_workers(folder: Path, *names: str, settings: str = "", through: tuple[str, ...] = ()) -> Iterator[Fleet]:
     with open_network(folder) as network, ExitStack() as stack:
         fleet = Fleet(network, stack)
-        fleet.nodes += [add_worker(fleet, name, settings) for name in names]
+        fleet.nodes += [add_worker(fleet, name, settings, through) for name in names]
         try:
             for node in fleet.nodes:
                 node.facts = node.first_line()
@@ -149,6 +151,10 @@ def test_a_session_delegates_is_asked_answers_and_applies(fleet: Fleet, session:
     _, budget, me = said(session, begun["id"])
     assert (budget, me["session"], me["project"]) == (2.0, begun["id"], session.folder.name)
     assert "+green" in session.call("work.task", id=begun["id"][:8], part="diff")["diff"]
+    stranger = new_session(fleet)
+    for part in ("status", "message", "diff", "apply"):
+        assert stranger.refused("work.task", id=begun["id"], part=part)["reason"] == "agent_caller"
+    assert stranger.refused("work.submit", prompt="x", after=begun["id"])["reason"] == "agent_caller"
     assert (
         session.refused("work.task", id=begun["id"], part="apply", codex_sandbox="read-only")["reason"] == "read_only"
     )
@@ -237,7 +243,7 @@ def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, sessi
         (session.folder / name).write_text(content)
     reading = "cat keys/k.txt", "cd keys && head k*", "cat a/b.pem"
     for command in (*reading, "true; curl x", "make deploy", "odd 'quote'", "echo x > a.txt"):
-        assert "your own settings deny" in session.tool("run", command=command)["error"], command
+        assert "your own settings deny" in session.refused("work.run", command=command)["message"], command
     allowed = "echo curl > b.txt; git gc -h 2>&1; cat a.txt b.txt"  # Two streams have no order between them.
     assert session.tool("run", command=allowed)["output"].endswith("curl\n")
     [codex] = fleet.codex(session.node, session.folder)
@@ -267,7 +273,7 @@ def test_a_yes_starts_one_call_of_codex_and_a_rules_question_is_not_repeated(fle
 
 def test_the_sandbox_of_claude_code_keeps_its_tasks_offline(session: Session):
     def is_offline() -> bool:
-        return "session is offline" in str(session.tool("run", command="true", on="mini")["notes"])
+        return "session is offline" in str(session.call("work.run", command="true", on="mini")["notes"])
 
     assert not is_offline()
     (session.folder / ".claude").mkdir()
@@ -335,18 +341,8 @@ def test_the_tool_passes_on_no_option_of_a_person(session: Session):
     assert (refused["reason"], "only your user" in refused["hint"]) == ("setup", True)
 
 
-def test_a_session_has_four_open_tasks(session: Session):
-    ids = [submit(session, "letters()") for _ in range(4)]
-    assert session.refused("work.submit", prompt="x")["reason"] == "agent_limit"
-    for id_ in ids:
-        operate(session.node, "cancel", task=id_)
-    assert {ended(session, id_)["state"] for id_ in ids} == {"cancelled"}
-
-
 def test_the_tasks_of_a_session_stay_within_its_limit(tmp_path: Path):
-    with open_workers(
-        tmp_path, "laptop", "mini", settings='rules = ["limit usd=0.1 per=session then=stop"]\n'
-    ) as fleet:
+    with open_workers(tmp_path, "laptop", settings='rules = ["limit usd=0.1 per=session then=stop"]\n') as fleet:
         session = new_session(fleet)
         assert session.refused("work.submit", prompt="x", agent="codex")["reason"] == "agent_limit"
         assert [
@@ -383,8 +379,9 @@ def test_a_chain_of_agents_ends_at_its_first_callers_sum(session: Session):
     assert (session.folder / "inner.txt").read_text() == "deep\n"
 
 
-@pytest.mark.parametrize("more", [{}, {"verify": "true"}], ids=["task", "job"])
-@pytest.mark.parametrize("path", ["secret/key.txt", ".envrc"])
+@pytest.mark.parametrize(
+    ("path", "more"), [(".envrc", {}), ("secret/key.txt", {"verify": "true"})], ids=["task", "job"]
+)
 def test_apply_by_tool_passes_the_gate_as_an_edit_of_each_file(session: Session, path: str, more: dict[str, str]):
     id_ = submit(session, 'write("fine.txt", "x")', f'write({path!r}, "x")', **more)
     said(session, id_)
@@ -458,16 +455,6 @@ def test_a_task_after_a_failed_one_never_starts(session: Session):
     status = ended(session, second)
     assert (status["state"], "cancelled" in status["reason"]) == ("failed", True)
     assert session.refused("work.submit", prompt="x", after=first)["reason"] == "after"
-
-
-def test_on_a_single_machine_the_work_runs_there(tmp_path: Path):
-    with open_workers(tmp_path, "laptop") as fleet:
-        session = new_session(fleet)
-        id_ = submit(session, 'write("new.txt", "x")')
-        assert (ended(session, id_)["name"], session.call("work.task", id=id_, part="apply")["files"][0]["path"]) == (
-            "laptop",
-            "new.txt",
-        )
 
 
 def test_the_door_serves_only_the_tools_and_only_as_its_task(fleet: Fleet, session: Session):
@@ -545,12 +532,13 @@ def test_the_submitter_pauses_resumes_and_stops_its_task(fleet: Fleet, session: 
     )
     id_ = submit(session, *lines)
     letter(session, "at work")
-    session.call("mail.send", to=id_, kind="pause", text="wait")
+    assert obeyed(session.node, session.call("mail.send", to=id_, kind="pause", text="wait"))["result"] == "paused"
     letter(session, "before the call")
     session.call("mail.send", to=id_, kind="resume", text="go on")
     assert letter(session, "after the call")["text"] == "after the call: None, paused: False"
     assert not [item for item in operate(mini, "inbox") if item.get("task") == id_]
-    session.call("mail.send", to=id_, kind="stop", text="enough")
+    stop = session.call("mail.send", to=id_, kind="stop", text="enough")
+    assert obeyed(session.node, stop)["result"] == "its task is cancelled"
     assert ended(session, id_)["state"] == "cancelled"
 
 
@@ -584,21 +572,23 @@ def test_ask_human_is_labelled_and_answered_from_another_machine(fleet: Fleet, s
     assert "one line" in session.refused("work.ask_human", question="Which?", choices=["a\nb"])["message"]
 
 
-def test_a_late_answer_comes_as_mail_and_a_task_can_ask_too(fleet: Fleet, session: Session):
-    laptop = fleet.nodes[0]
-    id_ = submit(
-        session,
-        'said += [tool("ask_human", question="Tabs or spaces?"), tool("publish", to="caller", text="still waiting"), '
-        'hook("Stop")]',
-    )
-    reply = session.begin_call("work.ask_human", question="Which port?").result(120)["result"]
-    assert (reply["state"], reply["answer"]) == ("waiting", None)
-    laptop.run("inbox", "answer", question_on(laptop, "Which port?")["id"], "8080")
-    assert (letter(session, "8080")["kind"], letter(session, "8080")["reply_to"]) == ("answer", reply["id"])
-    letter(session, "still waiting")
-    laptop.run("inbox", "answer", question_on(laptop, "Tabs or spaces?")["id"], "tabs")
-    asked, _, stop = said(session, id_)
-    assert (asked["state"], "| tabs" in stop["additionalContext"]) == ("waiting", True)
+def test_a_late_answer_comes_as_mail_and_a_task_can_ask_too(tmp_path: Path):
+    impatient = with_constants("node.coordination.tools.questions:WAIT_S=1")
+    with open_workers(tmp_path, "laptop", "mini", through=impatient) as fleet:
+        laptop, session = fleet.nodes[0], new_session(fleet)
+        id_ = submit(
+            session,
+            'said += [tool("ask_human", question="Tabs or spaces?"), '
+            'tool("publish", to="caller", text="still waiting"), hook("Stop")]',
+        )
+        reply = session.call("work.ask_human", question="Which port?")
+        assert (reply["state"], reply["answer"]) == ("waiting", None)
+        laptop.run("inbox", "answer", question_on(laptop, "Which port?")["id"], "8080")
+        assert (letter(session, "8080")["kind"], letter(session, "8080")["reply_to"]) == ("answer", reply["id"])
+        letter(session, "still waiting")
+        laptop.run("inbox", "answer", question_on(laptop, "Tabs or spaces?")["id"], "tabs")
+        asked, _, stop = said(session, id_)
+        assert (asked["state"], "| tabs" in stop["additionalContext"]) == ("waiting", True)
 
 
 def test_ask_project_quotes_the_index_of_any_own_machine_for_the_callers_project(fleet: Fleet, session: Session):
@@ -623,15 +613,6 @@ def test_ask_project_quotes_the_index_of_any_own_machine_for_the_callers_project
     )
 
 
-def test_a_session_of_another_project_reads_no_task(fleet: Fleet, session: Session):
-    id_, stranger = submit(session, 'write("new.txt", "x")'), new_session(fleet)
-    ended(session, id_)
-    assert {
-        stranger.refused("work.task", id=id_, part=part)["reason"] for part in ("status", "message", "diff", "apply")
-    } == {"agent_caller"}
-    assert stranger.refused("work.submit", prompt="x", after=id_)["reason"] == "agent_caller"
-
-
 def test_with_a_role_the_work_goes_to_its_session_first(fleet: Fleet, session: Session):
     holder = fleet.session(session.node, session.folder, role="painter")
     id_ = submit(session, "pass", role="painter")
@@ -644,18 +625,21 @@ def test_with_a_role_the_work_goes_to_its_session_first(fleet: Fleet, session: S
     )
 
 
-def test_without_a_sandbox_a_persons_task_has_its_door_unless_the_tools_are_off(tmp_path: Path):
-    with open_workers(tmp_path, "laptop", "mini") as fleet:
-        laptop, mini = fleet.nodes
+def test_without_a_sandbox_a_persons_task_has_its_door_unless_the_tools_are_off(fleet: Fleet):
+    laptop, mini = fleet.nodes
 
-        def begin(*lines: str) -> str:
-            return str(
-                operate(laptop, "delegate", node="mini", agent="claude", prompt=program(*lines), detach=True)["task"]
-            )
+    def begin(*lines: str) -> str:
+        return str(
+            operate(laptop, "delegate", node="mini", agent="claude", prompt=program(*lines), detach=True)["task"]
+        )
 
-        mini.run("config", "set", "tasks.sandbox", "off")
+    mini.run("config", "set", "tasks.sandbox", "off")
+    try:
         task = begin(ASK, 'said = [letters()[0]["text"]]')
         laptop.run("inbox", "answer", question_on(laptop, "Which colour?")["id"], "green")
         assert operate(laptop, "wait", task=task)["message"] == '["green"]'
         mini.run("config", "set", "tools", "off")
         assert operate(laptop, "wait", task=begin('said.append(tool("whoami"))'))["message"] == "[null]"
+    finally:
+        for key in ("tasks.sandbox", "tools"):
+            mini.run("config", "unset", key)

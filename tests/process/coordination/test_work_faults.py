@@ -4,6 +4,7 @@ old.
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -16,6 +17,7 @@ from node.coordination.handoffs.attachment import Attachment
 from node.coordination.handoffs.last_handoff import LastHandoffs
 from node.coordination.handoffs.service import Handoffs
 from node.tasks.agent.task_gate import has_tools
+from tests.process.constants import with_constants
 from tests.process.coordination import Session, operate
 from tests.process.coordination.test_work import letter, new_session, open_workers, program, said, submit
 from tests.process.nodes import Node, repository, until
@@ -110,15 +112,17 @@ def test_a_letter_of_another_machine_opens_no_tree_of_this_one(tmp_path: Path):
 
 
 def test_apply_by_tool_has_the_rules_and_claims_of_its_own_session_in_a_server(tmp_path: Path):
-    with open_workers(tmp_path, "laptop", "mini", settings='rules = ["deny tool=Edit role=reviewer"]\n') as fleet:
+    """On a single machine, the work runs there."""
+    with open_workers(tmp_path, "laptop", settings='rules = ["deny tool=Edit role=reviewer"]\n') as fleet:
         laptop = fleet.nodes[0]
         writer, reviewer = fleet.codex(laptop, *[repository(laptop)] * 2)
         operate(laptop, "role.bind", role="reviewer", session=reviewer.id)
         writer.run("claim", "add", "a.txt", "--mode", "exclusive")
         laptop.run("rule", "add", "allow tool=mcp__hivemesh__submit_task")
         said(writer, id_ := submit(writer, 'write("a.txt", "x")'))
+        assert writer.call("work.task", id=id_)["name"] == "laptop"
         assert reviewer.refused("work.task", id=id_, part="apply")["reason"] in ("gate", "claimed")
-        writer.call("work.task", id=id_, part="apply")
+        assert writer.call("work.task", id=id_, part="apply")["files"][0]["path"] == "a.txt"
         said(writer, id_ := submit(writer, 'write("b.txt", "x")', verify="true"))
         assert reviewer.refused("work.task", id=id_, part="apply")["reason"] == "gate"
         writer.call("work.task", id=id_, part="apply")
@@ -171,21 +175,30 @@ def test_a_node_starts_and_serves_with_damaged_files(tmp_path: Path):
                     path.mkdir()
 
 
+def offer_step(session: Session) -> str:
+    """Start a job whose step is offered to a session."""
+    session.call("role.bind", role="backend")
+    words = ("--single", program('write("by-agent.txt", "x")'), "--role", "backend", "--detach")
+    return str(session.node.ask("job", "start", *words, cwd=session.folder)["job"])
+
+
+def log_when_ready(node: Node, job: str) -> str:
+    until("the job is ready", lambda: operate(node, "job.show", job=job)["state"] == "ready", 180)
+    return node.run("job", "show", job, "--log").out
+
+
 def test_a_step_goes_to_an_agent_when_its_session_dies(tmp_path: Path):
-    with open_workers(tmp_path, "laptop") as fleet:
-        (laptop,), session = fleet.nodes, new_session(fleet)
-        session.call("role.bind", role="backend")
-        job = laptop.ask(
-            "job",
-            "start",
-            "--single",
-            program('write("by-agent.txt", "x")'),
-            "--role",
-            "backend",
-            "--detach",
-            cwd=session.folder,
-        )["job"]
+    with open_workers(tmp_path, "laptop", through=with_constants("node.jobs.work.role_run:GONE_S=1")) as fleet:
+        job = offer_step(session := new_session(fleet))
         session.call("mail.take", message=letter(session, "is offered to the role")["message"])
         session.kill()
-        until("the job is ready", lambda: operate(laptop, "job.show", job=job)["state"] == "ready", 180)
-        assert "the session that took it has ended" in laptop.run("job", "show", job, "--log").out
+        assert "the session that took it has ended" in log_when_ready(session.node, job)
+
+
+def test_a_step_that_its_role_does_not_take_is_delegated(tmp_path: Path):
+    with open_workers(tmp_path, "laptop", through=with_constants("node.jobs.work.role_run:TAKE_S=1")) as fleet:
+        job = offer_step(session := new_session(fleet))
+        log = log_when_ready(session.node, job)
+        assert "the role backend has not taken it" in log
+        message = re.findall(r"as message (\w+)", log)[0]
+        assert session.refused("mail.take", message=message)["reason"] == "expired"
