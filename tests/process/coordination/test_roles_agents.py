@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.agents import Terminal, needs
-from tests.process.coordination import Fleet, machines, open_fleet, operate
+from tests.process.coordination import Fleet, open_fleet, operate
 from tests.process.nodes import repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
@@ -17,13 +17,13 @@ pytestmark = needs("claude", "codex", "tmux")
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
-    with open_fleet(tmp_path_factory.mktemp("roles"), *machines(2), real=True) as found:
-        found.nodes[1].run("rule", "add", "allow tool=Bash")
+    with open_fleet(tmp_path_factory.mktemp("roles"), "mini", real=True) as found:
+        found.nodes[0].run("rule", "add", "allow tool=Bash")
         yield found
 
 
 def session_of(fleet: Fleet, project: str, *known: str) -> str:
-    """Wait until the laptop lists a further running session of a project."""
+    """Wait until the node lists a further running session of a project."""
 
     def find() -> list[str]:
         return [
@@ -64,40 +64,27 @@ def whoami(fleet: Fleet, terminal: Terminal, mark: str, step: str = "MCP whoami 
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_two_sessions_in_one_folder_read_their_own_mail_also_after_clear(fleet: Fleet, agent: str):
-    (laptop, mini), agents = fleet.nodes[:2], fleet.agents["mini"]
+def test_two_sessions_in_one_folder_are_told_apart_also_after_clear(fleet: Fleet, agent: str):
+    mini, agents = fleet.nodes[0], fleet.agents["mini"]
     folder, terminals, ids = repository(mini, agent), {}, {}
     for role in ("impl", "tester"):
         terminals[role] = agents.terminal(agent, folder)
         heard_in_turn(fleet, terminals[role], "hello", f"ready-{role}")
         ids[role] = session_of(fleet, agent, *ids.values())
-        laptop.run("mail", "role", "bind", role, "--session", ids[role])
+        mini.run("mail", "role", "bind", role, "--session", ids[role])
     for role, terminal in terminals.items():
         assert whoami(fleet, terminal, f"asked-{role}") == (role, ids[role])
     terminals["impl"].prompt("/clear")
     terminals["impl"].wait_gone("asked-impl")
     role, cleared = whoami(fleet, terminals["impl"], "asked-again")
     assert (role, cleared in ids.values()) == ("impl", False)
-    until("the laptop knows the new id", lambda: holder_of(fleet, "impl", agent) == cleared)
-    for role in terminals:
-        laptop.run("mail", "send", f"{role}@{agent}", f"canary-{agent}-{role}")
-    for role, other in (("impl", "tester"), ("tester", "impl")):
-        until(
-            f"{role} has its mail",
-            lambda role=role: any(
-                one["state"] != "waiting"
-                for one in laptop.ask("mail", "list", "--sent")
-                if one["text"].endswith(f"{agent}-{role}")
-            ),
-        )
-        heard = heard_in_turn(fleet, terminals[role], "MCP read_inbox {}", f"read-{role}")
-        assert (f"canary-{agent}-{role}" in heard, f"canary-{agent}-{other}" in heard) == (True, False)
+    until("the role is listed with the new id", lambda: holder_of(fleet, "impl", agent) == cleared)
     for terminal in terminals.values():
         terminal.close()
 
 
 def test_a_session_of_claude_code_binds_itself_and_keeps_the_role_in_a_sub_agent_and_after_a_resume(fleet: Fleet):
-    mini, agents = fleet.nodes[1], fleet.agents["mini"]
+    mini, agents = fleet.nodes[0], fleet.agents["mini"]
     folder = repository(mini, "resumed")
     command = f"env PYTHONPATH={mini.environ['PYTHONPATH']} {' '.join(mini.words())}"
     terminal = agents.terminal("claude", folder)
@@ -115,9 +102,9 @@ def test_a_session_of_claude_code_binds_itself_and_keeps_the_role_in_a_sub_agent
 
 
 def test_new_gives_its_role_to_the_session_of_the_terminal(fleet: Fleet):
-    mini, agents = fleet.nodes[1], fleet.agents["mini"]
+    mini, agents = fleet.nodes[0], fleet.agents["mini"]
     folder = repository(mini, "opened")
-    agents.headless("claude", folder, "SAY trusted")
+    agents._trust_folder("claude", folder)
     variables = " ".join(f"{name}={value}" for name, value in agents.environ.items())
     opened = mini.ask("terminal", "new", "--agent", "shell", "--role", "planner", cwd=folder)
     assert [

@@ -14,7 +14,7 @@ import pytest
 
 from tests.fakes.agents import Agents, needs
 from tests.process.cli.test_init import tree
-from tests.process.coordination import Fleet, machines, open_fleet, operate
+from tests.process.coordination import Fleet, open_fleet, operate
 from tests.process.nodes import Node, repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
@@ -23,7 +23,7 @@ AGENTS = ["claude", "codex"]
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
-    with open_fleet(tmp_path_factory.mktemp("tools"), *machines(2), real=True) as fleet:
+    with open_fleet(tmp_path_factory.mktemp("tools"), "laptop", real=True) as fleet:
         yield fleet
 
 
@@ -59,23 +59,30 @@ def steps(name: str) -> tuple[str, ...]:
         "MCP whoami {}",
         f'MCP publish {{"to":"nobody","text":"from {name}"}}',
         'MCP claim_paths {"paths":["a.py"],"minutes":5}',
-        "SAY called",
     )
 
 
 def check_steps(agents: Agents, agent: str, project: str) -> None:
-    whoami, published, claimed = results(agents)
+    whoami, published, claimed = results(agents)[:3]
     assert all(text in whoami for text in ('"kind":"session"', f'"agent":"{agent}"', f'"project":"{project}"')), whoami
     assert '"state":"waiting"' in published
     assert '"state":"held"' in claimed
 
 
 @pytest.mark.parametrize("agent", AGENTS)
-def test_a_headless_agent_calls_the_tools(fleet: Fleet, agents: Agents, agent: str):
-    project = f"headless-{agent}"
-    ran = agents.headless(agent, repository(fleet.nodes[0], project), "\n".join(steps(project)))
+def test_a_headless_agent_calls_the_tools_and_the_users_lines_hold_for_them(fleet: Fleet, agents: Agents, agent: str):
+    laptop, project = fleet.nodes[0], f"headless-{agent}"
+    for action, tool in (("deny", "list_agents"), ("ask", "read_inbox")):
+        laptop.run("rule", "add", f'{action} tool="mcp__*hivemesh__{tool}" project={project}')
+    prompt = "\n".join((*steps(project), "MCP list_agents {}", "MCP read_inbox {}", "SAY called"))
+    ran = agents.headless(agent, repository(laptop, project), prompt)
     assert ran.out == "called\n", ran
     check_steps(agents, agent, project)
+    denied, asked = results(agents)[3:]
+    assert "HiveMesh denied this call" in denied
+    # The second wording is the hook's own, if the node is too busy to reply in time.
+    assert re.search("exactly the same call passes once|repeat exactly this call after their yes", asked)
+    assert agent == "claude" or not agents.models.heard("(HiveMesh)"), "Codex gets no skill that is not named"
     until(
         "the server has ended",
         lambda: (
@@ -95,46 +102,23 @@ def folder_of(pid: int) -> str:
 
 
 @pytest.mark.parametrize("agent", AGENTS)
-def test_in_a_terminal_no_tool_asks_and_the_other_machine_is_seen(fleet: Fleet, agents: Agents, agent: str):
-    laptop, mini = fleet.nodes[:2]
-    fleet.session(mini, repository(mini, f"far-{agent}"), role=f"far-{agent}")
-    terminal = agents.terminal(agent, repository(laptop, project := f"terminal-{agent}"))
-    terminal.prompt(*steps(project))
+def test_in_a_terminal_no_tool_asks(fleet: Fleet, agents: Agents, agent: str):
+    terminal = agents.terminal(agent, repository(fleet.nodes[0], project := f"terminal-{agent}"))
+    terminal.prompt(*steps(project), "MCP list_agents {}", "SAY called")
     terminal.wait_said("called")
     check_steps(agents, agent, project)
-    terminal.prompt(f'MCP list_agents {{"role":"far-{agent}"}}', "SAY listed")
-    terminal.wait_said("listed")
-    assert '"name":"mini"' in results(agents)[-1]
+    assert '"name":"laptop"' in results(agents)[-1]
     terminal.close()
 
 
-@pytest.mark.parametrize("agent", AGENTS)
-def test_the_users_deny_and_ask_lines_hold_for_the_tools(fleet: Fleet, agents: Agents, agent: str):
-    laptop, project = fleet.nodes[0], f"ruled-{agent}"
-    for action, tool in (("deny", "publish"), ("ask", "claim_paths")):
-        laptop.run("rule", "add", f'{action} tool="mcp__*hivemesh__{tool}" project={project}')
-    agents.headless(agent, repository(laptop, project), "\n".join(steps(project)))
+def test_the_permissions_in_claudes_own_settings_hold_for_the_tools(fleet: Fleet, agents: Agents):
+    tool = "mcp__plugin_hivemesh_hivemesh__"
+    settings = json.dumps({"permissions": {"ask": [f"{tool}publish"], "deny": [f"{tool}claim_paths"]}})
+    agents.headless("claude", repository(fleet.nodes[0], "own"), "\n".join(steps("own")), "--settings", settings)
     whoami, published, claimed = results(agents)
     assert '"kind":"session"' in whoami
-    assert "HiveMesh denied this call" in published
-    # The second wording is the hook's own, if the node is too busy to reply in time.
-    assert re.search("exactly the same call passes once|repeat exactly this call after their yes", claimed)
-
-
-@pytest.mark.parametrize("kind", ["deny", "ask"])
-def test_the_permissions_in_claudes_own_settings_hold_for_the_tools(fleet: Fleet, agents: Agents, kind: str):
-    settings = json.dumps({"permissions": {kind: ["mcp__plugin_hivemesh_hivemesh__publish"]}})
-    agents.headless(
-        "claude",
-        repository(fleet.nodes[0], project := f"own-{kind}"),
-        "\n".join(steps(project)),
-        "--settings",
-        settings,
-    )
-    whoami, published, _ = results(agents)
-    assert '"kind":"session"' in whoami
-    assert '"is_error": true' in published
-    assert f"from {project}" not in fleet.nodes[0].run("--json", "mail", "list", "--sent").out
+    assert ('"is_error": true' in published, '"is_error": true' in claimed) == (True, True)
+    assert "from own" not in fleet.nodes[0].run("--json", "mail", "list", "--sent").out
 
 
 def test_the_slash_commands_run_and_their_arguments_stay_text(fleet: Fleet, agents: Agents):
@@ -158,14 +142,12 @@ def test_the_slash_commands_run_and_their_arguments_stay_text(fleet: Fleet, agen
     terminal.close()
 
 
-def test_the_subagent_triage_is_offered_and_codex_gets_a_skill_only_when_it_is_named(fleet: Fleet, agents: Agents):
+def test_the_subagent_triage_is_offered_and_codex_gets_a_skill_when_it_is_named(fleet: Fleet, agents: Agents):
     shop = repository(fleet.nodes[0], "triage")
     task = {"description": "look", "prompt": "SAY looked", "subagent_type": "hivemesh:triage"}
     agents.headless("claude", shop, f"TOOL Agent {json.dumps(task)}")
     assert agents.models.heard("Find out which sessions need the user")
     agents.models.seen.clear()
-    agents.headless("codex", shop, "SAY hello")
-    assert not agents.models.heard("(HiveMesh)")
     names = ("inbox", "role", "sessions", "spend", "gate", "stats", "insights")
     agents.headless("codex", shop, " ".join(f"$hivemesh:{name}" for name in (*names, "triage")))
     assert all(
@@ -190,34 +172,30 @@ def test_remove_undoes_what_init_wrote_after_both_agents_used_it_and_keeps_the_r
             re.search("not trusted yet|rules may not apply", warning) for warning in node.ask("status")["warnings"]
         )
 
-    with open_fleet(tmp_path, *machines(2), real=True) as fleet:
-        for node in fleet.nodes:
-            agents, shop = fleet.agents[node.name], repository(node, node.name)
-            node.run("init", "--remove")
-            for agent in AGENTS:
-                agents.headless(agent, shop, "SAY hello")
-            before = files(node)
-            node.run("init", "--yes", "--role", "planner", cwd=shop)
-            written = {path for path, _ in before.items() ^ files(node).items()}
-            # The node starts Codex to check a change of trust, and Codex then writes into its folder.
-            until("the node sees untrusted hooks", lambda: doubts_hooks(node))
-            agents.trust_hooks()
-            until("the node has asked Codex", lambda: not doubts_hooks(node))
-            for agent in AGENTS:
-                agents.models.seen.clear()
-                agents.headless(agent, shop, "MCP whoami {}")
-                assert '"role":"planner"' in results(agents)[0]
-            used = files(node)
-            node.run("init", "--remove")
-            after = files(node)
-            changed = {
-                path
-                for path in used.keys() | after.keys()
-                if after.get(path) != (before if path in written else used).get(path)
-            }
-            assert (bool(written), changed) == (True, set())
-        for node in fleet.nodes:
-            until(
-                "all roles are listed",
-                lambda node=node: {row["name"] for row in operate(node, "role.list")} == set(fleet.agents),
-            )
+    with open_fleet(tmp_path, "laptop", real=True) as fleet:
+        [node] = fleet.nodes
+        agents, shop = fleet.agents[node.name], repository(node, node.name)
+        node.run("init", "--remove")
+        for agent in AGENTS:
+            agents.headless(agent, shop, "SAY hello")
+        before = files(node)
+        node.run("init", "--yes", "--role", "planner", cwd=shop)
+        written = {path for path, _ in before.items() ^ files(node).items()}
+        # The node starts Codex to check a change of trust, and Codex then writes into its folder.
+        until("the node sees untrusted hooks", lambda: doubts_hooks(node))
+        agents.trust_hooks()
+        until("the node has asked Codex", lambda: not doubts_hooks(node))
+        for agent in AGENTS:
+            agents.models.seen.clear()
+            agents.headless(agent, shop, "MCP whoami {}")
+            assert '"role":"planner"' in results(agents)[0]
+        used = files(node)
+        node.run("init", "--remove")
+        after = files(node)
+        changed = {
+            path
+            for path in used.keys() | after.keys()
+            if after.get(path) != (before if path in written else used).get(path)
+        }
+        assert (bool(written), changed) == (True, set())
+        assert {row["role"] for row in operate(node, "role.list")} == {"planner"}

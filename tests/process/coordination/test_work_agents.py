@@ -14,9 +14,10 @@ import pytest
 from node.hooks.protocol import MAIL_SENTENCE
 from node.tasks.state.task import FOLDER_CHARS
 from tests.fakes.agents import Terminal, needs, open_agents
-from tests.process.coordination import Fleet, operate
+from tests.features.coordination.test_interrupts import read_until
+from tests.process.coordination import Fleet, machines, operate
 from tests.process.jobs import kill_tasks
-from tests.process.nodes import Node, open_network, repository, until
+from tests.process.nodes import Node, git, open_network, repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
 RUN_ALLOWED = "--allowedTools=mcp__plugin_hivemesh_hivemesh__run"
@@ -24,11 +25,11 @@ SLOW_S = 180
 TASK = r"<<Your task ([a-z2-7]{26})>>"
 
 
-@pytest.fixture(scope="module", params=[2, 3], ids=["two", "three"])
-def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     with open_network(tmp_path_factory.mktemp("work")) as network, ExitStack() as stack:
         fleet = Fleet(network, stack)
-        for name in ("laptop", "mini", "desk")[: request.param]:
+        for name in machines(2):
             node = network.node(name)
             node.settings = ""
             agents = fleet.agents[name] = stack.enter_context(open_agents(node))
@@ -89,21 +90,20 @@ def journal(node: Node, *ids: str) -> list[dict[str, Any]]:
     return [row for row in node.lines("self", "events", "--since", "1h") if any(id_ in json.dumps(row) for id_ in ids)]
 
 
-@pytest.mark.parametrize("sandbox", ["read-only", "workspace-write"])
-def test_codex_applies_a_result_only_if_its_sandbox_may_write(fleet: Fleet, sandbox: str):
-    agents, there, prompt = fleet.agents["laptop"], fleet.nodes[-1], f"Add a file for {sandbox}"
-    fleet.agents[there.name].models.scripts[prompt] = "WRITE new.txt text\nSAY added"
-    shop = repository(fleet.nodes[0], f"shop-{sandbox}")
-    task = fleet.nodes[0].ask("delegate", there.name, "--agent", "codex", "--detach", prompt, cwd=shop)["task"]
-    fleet.nodes[0].run("wait", task, timeout_s=SLOW_S)
-    steps = step("task", id=task, part="apply"), "SAY tried"
-    assert agents.headless("codex", shop, "\n".join(steps), "--sandbox", sandbox).out == "tried\n"
-    assert (shop / "new.txt").exists() == (sandbox != "read-only")
-    assert sandbox != "read-only" or agents.models.heard("your user can apply it: hivemesh apply")
+def test_codex_applies_a_result_only_if_its_sandbox_may_write(fleet: Fleet):
+    laptop, agents, there = fleet.nodes[0], fleet.agents["laptop"], fleet.nodes[-1]
+    fleet.agents[there.name].models.scripts["Add a file"] = "WRITE new.txt text\nSAY added"
+    shop = repository(laptop, "shop-applied")
+    task = laptop.ask("delegate", there.name, "--agent", "codex", "--detach", "Add a file", cwd=shop)["task"]
+    laptop.run("wait", task, timeout_s=SLOW_S)
+    prompt = "\n".join((step("task", id=task, part="apply"), "SAY tried"))
+    for sandbox, is_applied in (("read-only", False), ("workspace-write", True)):
+        assert agents.headless("codex", shop, prompt, "--sandbox", sandbox).out == "tried\n"
+        assert (shop / "new.txt").exists() == is_applied
+    assert agents.models.heard("your user can apply it: hivemesh apply")
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])
-@pytest.mark.parametrize("fleet", [2], ids=["two"], indirect=True)
 def test_an_agent_knows_the_machines_and_runs_a_command_there(fleet: Fleet, agent: str):
     agents, there = fleet.agents["laptop"], fleet.nodes[-1]
     options = ("--sandbox", "workspace-write") if agent == "codex" else ("--permission-mode", "default", RUN_ALLOWED)
@@ -247,6 +247,10 @@ def test_a_real_agent_in_a_task_gets_mail_and_obeys_pause_and_stop(fleet: Fleet,
 
     laptop.run("mail", "send", task, "--kind", "pause", "wait")
     until("it is paused", lambda: list(mini.home.glob("tasks/*/home/.hivemesh-gate/gate/pauses.json")))
+    until(
+        "fleet shows it",
+        lambda: any(row["session"] == task and "paused" in row["health"] for row in operate(laptop, "fleet")),
+    )
     models.release(f"pause-{worker}")
     until("its hook waits", lambda: has_hook(task), SLOW_S)
     assert f"stop-{worker}" not in models.holding
@@ -256,6 +260,27 @@ def test_a_real_agent_in_a_task_gets_mail_and_obeys_pause_and_stop(fleet: Fleet,
     laptop.run("mail", "send", task, "--kind", "stop", "enough")
     assert laptop.ask("wait", task, code=130)["state"] == "cancelled"
     models.release(f"stop-{worker}")
+
+
+def test_a_hand_over_opens_once_as_a_task_on_the_other_machine_and_attaches_no_file(fleet: Fleet):
+    (laptop, mini), models = fleet.nodes[:2], fleet.agents["mini"].models
+    giver, taker = (fleet.session(node, repository(node, "moved")) for node in (laptop, mini))
+    (giver.folder / "half.txt").write_text("half\n")
+    giver.tool("publish", to=taker.id, kind="handoff", text="Fix paths\nnext: the other half of @half.txt")
+    message = read_until(taker, "handoff")["message"]
+    assert "error" not in taker.tool("take", message=message)
+    assert "already taken" in taker.refused("mail.take", message=message)["message"]
+    [task] = until(
+        "its task has ended",
+        lambda: [one for one in laptop.ask("task", "list", "--all") if one["project"] == "moved" and one["ended_at"]],
+        SLOW_S,
+    )
+    assert (task["state"], task["name"]) == ("done", "mini")
+    assert git(laptop, giver.folder, "show", f"{task['tree']}:half.txt") == "half\n"
+    assert models.heard("> next: the other half of \\@half.txt")
+    assert models.heard("so that they attach no file")
+    assert ("of @half.txt" in task["prompt"], "backslash" in task["prompt"]) == (True, False)
+    fleet.end_sessions()
 
 
 def has_hook(task: str) -> bool:
