@@ -259,6 +259,8 @@ WITH_SESSIONS = {
 prints.
 """
 TRANSLATED = {
+    "claudectl demo": "demo",
+    "claudectl --demo": "demo",
     "claudectl init --plugin-only --skip-skills": "init --hooks",
     (
         "claudectl init --non-interactive --skip-plugin --budget 50 --bus-role impl"
@@ -336,7 +338,6 @@ ANSWERED = {
 IN_THE_WALK = ("claudectl --brain-mark-canonical ID", "claudectl --clean")
 """Lines that ``tests/process/cli/test_claudectl_readme.py`` runs besides those of the README."""
 WITH_THE_DRILL = ("claudectl coord eval",)
-WITH_THE_DEMO = ("claudectl demo", "claudectl --demo")
 README_RULES = """\
 [[rules]]
 name = "approve-cargo"

@@ -45,16 +45,6 @@ def test_an_item_dies_with_its_dialog_and_a_late_answer_says_so(nodes: list[Node
     assert refusal(nodes[2], item, "allow").message.startswith("too late: ")
 
 
-def test_an_item_outlasts_more_answered_ones_than_the_mesh_keeps_records(nodes: list[Node], session: Session) -> None:
-    session.prompt(command="make")
-    other = Session(session.node, session.cwd)
-    for number in range(70):
-        hook = other.prompt(command=f"make {number}")
-        answer(nodes[2], other.item(nodes[2], command=f"make {number}"), "allow")
-        assert reply(hook) == ALLOWED
-    assert session.item(nodes[2])["command"] == "make"
-
-
 def test_with_the_other_machine_offline_the_prompt_stays_here(nodes: list[Node], session: Session) -> None:
     laptop, _, tower = nodes
     tower.kill()

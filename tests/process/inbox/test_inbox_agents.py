@@ -140,7 +140,7 @@ def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk
     claude.close()
 
 
-def test_a_background_sub_agent_waits_for_the_inbox_until_somebody_is_at_its_terminal(desk: Desk) -> None:
+def test_a_background_sub_agent_waits_for_the_inbox_until_a_key_or_the_focus_is_at_its_terminal(desk: Desk) -> None:
     shop = repository(desk.laptop, "helped")
     claude = desk.agents.terminal("claude", shop)
     claude.prompt("AGENT HOLD left ;; DO touch first ;; DO touch second ;; SAY helped", "SAY begun")
@@ -154,23 +154,20 @@ def test_a_background_sub_agent_waits_for_the_inbox_until_somebody_is_at_its_ter
     desk.item(shop, claude, command="touch second", mode="there")
     claude.answer("Enter")
     claude.until("both ran", lambda: (shop / "first").exists() and (shop / "second").exists() and not desk.items(shop))
+    claude.until("all rests", lambda: verb(desk.laptop, "fleet", project="helped", status="your_turn"))
 
-
-def test_a_window_that_loses_the_focus_leaves_a_sub_agents_prompt_in_the_inbox(desk: Desk) -> None:
-    shop = repository(desk.laptop, "blurred")
-    claude = desk.agents.terminal("claude", shop)
-    claude.prompt("AGENT HOLD blurred ;; DO touch first ;; DO touch second ;; SAY helped", "SAY begun")
-    claude.wait_said("begun")
+    claude.prompt("AGENT HOLD blurred ;; DO touch third ;; DO touch fourth ;; SAY helped", "SAY again")
+    claude.wait_said("again")
     terminal = Path(f"/proc/{claude.pid}/fd/0")
     os.utime(terminal, (0, 0))
-    claude.keys("-l", "\x1b[O")
+    claude.keys("-l", "\x1b[O")  # The window loses the focus.
     claude.until("it has read that as input", lambda: terminal.stat().st_atime)
     desk.agents.models.release("blurred")
-    answer(desk.tower, desk.item(shop, claude, command="touch first", mode="dialog", until=None), "allow")
-    desk.item(shop, claude, command="touch second", mode="dialog", until=None)
+    answer(desk.tower, desk.item(shop, claude, command="touch third", mode="dialog", until=None), "allow")
+    desk.item(shop, claude, command="touch fourth", mode="dialog", until=None)
     claude.keys("-l", "\x1b[I")
     claude.answer("Enter")
-    claude.until("both ran", lambda: (shop / "first").exists() and (shop / "second").exists())
+    claude.until("both ran", lambda: (shop / "third").exists() and (shop / "fourth").exists())
     claude.close()
 
 
@@ -278,6 +275,10 @@ def test_codex_takes_its_lasting_choices_through_its_server(desk: Desk, tmp_path
     answer(desk.laptop, offering(form="diff"), "allow", also="edits")
     codex.wait_said("over")
     assert outside.read_text() == "three\n"
+    codex.until(
+        "keys count as typing",
+        lambda: codex.keys("End") or any(row["typing"] for row in verb(desk.laptop, "fleet", project="lasting")),
+    )
     codex.close()
 
 
@@ -332,9 +333,11 @@ def test_claude_shows_a_servers_question_and_a_message_and_works_on_after_clear(
     claude.close()
 
 
-def test_without_its_server_the_item_of_codex_has_a_command_that_opens_the_dialog(desk: Desk) -> None:
+def test_without_its_server_the_items_of_codex_have_their_choices_and_a_command_that_opens_the_dialog(
+    desk: Desk,
+) -> None:
     shop = repository(desk.laptop, "waited")
-    codex = desk.agents.terminal("codex", shop, "--no-daemon")
+    codex = desk.agents.terminal("codex", shop, "--no-daemon", "-m", "gpt-5-codex")
     codex.prompt("ESCALATE touch made", "SAY over")
     codex.wait_dialog()
     item = codex.until(
@@ -345,11 +348,6 @@ def test_without_its_server_the_item_of_codex_has_a_command_that_opens_the_dialo
     codex.wait_said("over")
     assert (shop / "made").exists()
     until("the item is gone", lambda: not desk.items(shop))
-
-
-def test_a_question_of_codex_is_listed_with_its_choices(desk: Desk) -> None:
-    shop = repository(desk.laptop, "asked")
-    codex = desk.agents.terminal("codex", shop, "--no-daemon", "-m", "gpt-5-codex")
     codex.prompt("ASK Which? / This / That")
     item = desk.item(shop, codex, mode="there", kind="question")
     assert item["command"] == "Which?\n  - This: take This\n  - That: take That"
@@ -368,6 +366,7 @@ def test_a_session_without_hooks_is_listed_with_its_prompt_and_as_a_problem(desk
     until("the prompt is gone", lambda: not desk.items(shop, mode="there"))
     answer(desk.tower, desk.item(shop, claude, kind="problem"), "deny")
     until("nothing is left", lambda: not desk.items(shop))
+    claude.close()
 
 
 def test_an_agent_applies_only_what_it_may_edit_and_reads_only_its_project(desk: Desk) -> None:

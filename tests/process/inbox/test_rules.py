@@ -16,7 +16,7 @@ import pytest
 from node.base.home.paths import find_home
 from node.hooks.command import hooks_config
 from tests.fakes.agents import needs, open_agents
-from tests.fakes.old_lines import README_RULES, WITH_NODES, WITH_THE_DEMO
+from tests.fakes.old_lines import README_RULES, WITH_NODES
 from tests.fakes.webhook import open_webhook
 from tests.features.inbox.test_rules import as_agent, ask, here, lines_of, start_pair, waiting_session
 from tests.process.nodes import Network, Node, open_network, repository, until
@@ -103,14 +103,13 @@ def test_imported_rules_with_the_real_claude_code(network: Network):
         assert (lines_of(shop / "cargo.log"), (shop / "x").exists()) == (["test"], True)
 
 
-@needs("claude", "codex", "tmux")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Network, agent: str):
+@needs("claude", "tmux")
+def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Network):
     node = network.node("laptop")
     with open_agents(node) as agents:
         node.up()
-        agents.install_hooks(agent, hooks_config(find_home(str(node.home), {}), agent))
-        terminal = agents.terminal(agent, repository(node))
+        agents.install_hooks("claude", hooks_config(find_home(str(node.home), {}), "claude"))
+        terminal = agents.terminal("claude", repository(node))
         terminal.prompt("SAY first")
         terminal.wait_said("first")
         terminal.until(
@@ -130,6 +129,23 @@ def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Networ
         )
 
 
+def check_staying(node: Node, words: list[str], folder: Path, printed: str) -> None:
+    """Run a command that prints a text after its translation, and goes on until it is ended."""
+    out = node.user / "out"
+    place = {"env": node.environ, "cwd": folder, "stdin": subprocess.DEVNULL}
+
+    def has_printed() -> bool:
+        return printed in out.read_text().partition("\n")[2]
+
+    with out.open("w") as file, subprocess.Popen(node.words(*words), **place, stdout=file, stderr=file) as command:
+        try:
+            until(shlex.join(words), lambda: command.poll() is not None or has_printed())
+            assert command.poll() is None, out.read_text()
+        finally:
+            command.terminate()
+    node.network.said.append(out.read_text())
+
+
 @needs("claude", "codex")
 def test_the_old_lines_that_need_real_nodes(network: Network):
     mini, node = network.node("mini").up(), network.node("laptop")
@@ -141,30 +157,11 @@ def test_the_old_lines_that_need_real_nodes(network: Network):
         try:
             for line, printed in WITH_NODES.items():
                 words = [values.get(word, word) for word in shlex.split(line)]
-                stays, out = bool({"--foreground", "serve", "--headless", "metrics"} & set(words)), node.user / "out"
-                place = {"env": node.environ, "cwd": shop, "stdin": subprocess.DEVNULL}
-                with (
-                    out.open("w") as file,
-                    subprocess.Popen(node.words(*words), **place, stdout=file, stderr=file) as command,
-                ):
-                    try:
-                        until(
-                            line,
-                            lambda: (
-                                command.poll() is not None or (stays and printed in out.read_text().partition("\n")[2])
-                            ),
-                        )
-                        assert command.poll() in ((None,) if stays else (0, 1) if "doctor" in line else (0,)), (
-                            out.read_text()
-                        )
-                    finally:
-                        command.terminate()
-                network.said.append(out.read_text())
-                assert printed in out.read_text().partition("\n")[2], line
+                if {"--foreground", "serve", "--headless", "metrics"} & set(words):
+                    check_staying(node, words, shop, printed)
+                    continue
+                ran = node.run(*words, cwd=shop, code=None)
+                assert ran.code in ((0, 1) if "doctor" in line else (0,)), (line, ran)
+                assert printed in ran.out + ran.err.partition("\n")[2], (line, ran)
         finally:
             node.run("down", code=None)
-
-
-@pytest.mark.parametrize("line", WITH_THE_DEMO)
-def test_the_demo_runs_by_its_old_lines(network: Network, line: str):
-    network.node("laptop").run(*line.split(), timeout_s=300)

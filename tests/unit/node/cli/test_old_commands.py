@@ -24,7 +24,6 @@ from tests.fakes.old_lines import (
     WITH_NODES,
     WITH_SESSIONS,
     WITH_TERMINALS,
-    WITH_THE_DEMO,
     WITH_THE_DRILL,
 )
 
@@ -49,7 +48,6 @@ def test_every_row_has_a_line_that_is_run():
             *WITH_NODES,
             *WITH_TERMINALS,
             *WITH_SESSIONS,
-            *WITH_THE_DEMO,
             *WITH_THE_DRILL,
         ],
     )

@@ -14,7 +14,7 @@ from mesh.base.errors import Refused, Usage
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import Answer, AnswerBody, Answered, TaskSpec, WaitingBody
 from node.inbox.check_answer import ALLOW, DENY
-from node.inbox.records import WAITING_KIND
+from node.inbox.records import QUOTA, WAITING_KIND, WaitingRecords
 from node.tasks.service import Tasks
 from node.tasks.state.task import WORKED, Key, Task
 from tests.fakes.machines import MESH, Fleet, Machine
@@ -74,6 +74,24 @@ async def test_records_are_encrypted_for_the_owners_machines(tmp_path: Path):
         await works.queue.approvals.withdraw(task)
         assert seen.inbox.items() == []
         assert len(works.inbox.items()) == 1, "here the ledger counts, not the record"
+
+
+async def test_a_request_outlasts_more_answered_ones_than_the_mesh_keeps_records(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr("tests.fakes.records.QUOTA", QUOTA)
+    fleet = Fleet(tmp_path)
+    machines = fleet.machine("mini"), fleet.machine("phone")
+    here, there = (WaitingRecords(one.directory, one.records, one.sealer, tuple) for one in machines)
+    waiting, *answered = (
+        WaitingBody("task", bytes([number]) * 16, None, None, None, "w", "c", True, b"d" * 32, 5)
+        for number in range(QUOTA + 6)
+    )
+    await here.publish(waiting)
+    for body in answered:
+        await here.publish(body)
+        await here.withdraw(body.request)
+    assert [body for _, body in there.of_others()] == [waiting]
 
 
 async def test_malformed_requests_are_not_shown(tmp_path: Path):
