@@ -173,6 +173,8 @@ def main():
     if WORDS == ["--version"]:
         print("2.1.357 (Claude Code)" if IS_CLAUDE else "codex-cli 0.177.3")
         return
+    if WORDS[:1] == ["app-server"]:  # Else a node that asks for the models would wait until its time is up.
+        return
     talk, cost = Conversation(), 0.01
     talk.state["prompts"].append(sys.stdin.read())
     tell({"type": "system", "subtype": "init", "session_id": talk.id}, {"type": "thread.started", "thread_id": talk.id})

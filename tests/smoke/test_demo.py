@@ -27,7 +27,7 @@ def test_all_seven_steps_pass_in_a_hostile_environment(tmp_path: Path) -> None:
         "http_proxy": "http://127.0.0.1:1",
         "PYTHONDONTWRITEBYTECODE": "1",
     }
-    demo = begin(tmp_path, "--json", **hostile)
+    demo = begin(tmp_path, "--json", "demo", **hostile)
     out, err = demo.communicate(timeout=2 * DEMO_S)
     assert demo.returncode == 0, err
     found = json.loads(out)

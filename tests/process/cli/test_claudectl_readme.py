@@ -43,8 +43,8 @@ FILES = {
     "tasks.toml": CLAUDECTL_TOML,
     "tasks.json": CLAUDECTL_JSON,
 }
-ELSEWHERE = {"claudectl relay discover": "tests/lan/test_nodes.py"}
-"""Lines that need a LAN of their own, with the test that runs them."""
+ELSEWHERE = {"claudectl demo": "tests/process/cli/test_demo.py", "claudectl relay discover": "tests/lan/test_nodes.py"}
+"""Lines that need nodes or a LAN of their own, with the test that runs them."""
 
 
 @dataclass
@@ -507,13 +507,11 @@ def test_a_reader_of_claudectl_s_readme_gets_what_it_promises(tmp_path: Path, tm
         record(you)
 
 
-@pytest.mark.parametrize(
-    ("line", "promised"), [("claudectl demo", "[7/7]"), ("claudectl coord eval", "10 of 10 scenarios passed")]
-)
-def test_the_lines_that_bring_their_own_nodes_need_none_and_leave_none(tmp_path: Path, line: str, promised: str):
+def test_the_drill_needs_no_node_and_leaves_none(tmp_path: Path):
+    line = "claudectl coord eval"
     with open_network(tmp_path) as network:
         ran = (node := network.node("laptop")).run(*line.split(), timeout_s=600)
-        assert (promised in ran.out + ran.err, node.home.exists()) == (True, False)
+        assert ("10 of 10 scenarios passed" in ran.out + ran.err, node.home.exists()) == (True, False)
 
 
 @needs("tmux", "claude")

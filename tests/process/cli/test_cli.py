@@ -18,6 +18,7 @@ import pytest
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home, control_address, find_home
 from tests.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran
+from tests.process.preloaded import Forked
 
 UP = ["up", "-d", "--listen", "127.0.0.1:0", "--no-discovery"]
 STATUS_KEYS = {"node", "mesh", "listen", "api", "discovery", "links", "runs", "sandbox", "warnings"}
@@ -39,12 +40,18 @@ class Machine:
         }
 
     def __call__(self, *words: str, stdin: str = "", code: int | None = 0) -> Ran:
-        done = subprocess.run(
-            [*PROGRAM, *words], env=self.environ, input=stdin, capture_output=True, text=True, timeout=60, check=False
-        )
-        assert code is None or done.returncode == code, (words, done)
-        assert "Traceback" not in done.stderr
-        return Ran(done.returncode, done.stdout, done.stderr)
+        if {"up", "join"} & set(words):  # These tests are about how a node starts, as a child of its command.
+            done = subprocess.run(
+                [*PROGRAM, *words], env=self.environ, input=stdin.encode(), capture_output=True, timeout=60, check=False
+            )
+            out, err = done.stdout, done.stderr
+        else:
+            done = Forked(words, self.environ, Path.cwd())
+            out, err = done.communicate(stdin.encode(), timeout=60)
+        ran = Ran(done.returncode, out.decode(), err.decode())
+        assert code is None or ran.code == code, (words, ran)
+        assert "Traceback" not in ran.err
+        return ran
 
     def json(self, *words: str, code: int = 0):
         return json.loads(self("--json", *words, code=code).out)

@@ -20,7 +20,7 @@ ENVIRON = {key: value for key, value in os.environ.items() if not key.startswith
 
 
 def begin(folder: Path, *words: str, **environ: str) -> subprocess.Popen[str]:
-    """Begin a demo whose temporary folder lies in ``folder``."""
+    """Begin the command of a demo whose temporary folder lies in ``folder``."""
     (folder / "tmp").mkdir()
     (folder / "user").mkdir()
     surroundings = {
@@ -32,13 +32,7 @@ def begin(folder: Path, *words: str, **environ: str) -> subprocess.Popen[str]:
     }
     pipe = subprocess.PIPE
     return subprocess.Popen(
-        [*PROGRAM, *words, "demo"],
-        env=surroundings,
-        cwd=folder,
-        stdin=subprocess.DEVNULL,
-        stdout=pipe,
-        stderr=pipe,
-        text=True,
+        [*PROGRAM, *words], env=surroundings, cwd=folder, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, text=True
     )
 
 
@@ -62,10 +56,12 @@ def assert_clean(folder: Path) -> None:
     assert list((folder / "user").iterdir()) == []
 
 
-@pytest.mark.parametrize(("step", "number"), [(1, signal.SIGINT), (4, signal.SIGTERM)])
-def test_an_interrupt_in_the_middle_leaves_nothing(tmp_path: Path, step: int, number: int) -> None:
+@pytest.mark.parametrize(
+    ("words", "step", "number"), [(["claudectl", "demo"], 1, signal.SIGINT), (["demo"], 4, signal.SIGTERM)]
+)
+def test_an_interrupt_in_the_middle_leaves_nothing(tmp_path: Path, words: list[str], step: int, number: int) -> None:
     """Also where it is pressed again and again while everything is cleaned up."""
-    demo = begin(tmp_path)
+    demo = begin(tmp_path, *words)
     assert demo.stdout is not None
     for line in demo.stdout:
         if line.startswith(f"[{step}/7]"):
@@ -82,7 +78,7 @@ def test_an_interrupt_in_the_middle_leaves_nothing(tmp_path: Path, step: int, nu
 
 
 def test_a_demo_without_git_says_so(tmp_path: Path) -> None:
-    demo = begin(tmp_path, "--json", PATH=str(tmp_path / "user"))
+    demo = begin(tmp_path, "--json", "demo", PATH=str(tmp_path / "user"))
     out, _ = demo.communicate(timeout=30)
     assert demo.returncode == 1
     assert "git" in json.loads(out)["error"]["message"]
