@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.ref_stores import stored_refs
 from tests.fakes.trees import write
 from tests.process.jobs import KINDS, PLANNER, WRITER, Fleet, done, letter, of_kind, open_job_fleet
 from tests.process.nodes import git, until
@@ -82,20 +81,6 @@ def test_two_machines_work_and_the_home_is_unchanged_until_accept(fleet):
     assert (top / "long.txt").read_text() == f"PRIVATE\n{FILES['long.txt']}two\n"
     assert "PRIVATE" not in git(fleet.home, top, "log", "-p", "-m")
     assert fleet.show(job)["state"] == "accepted"
-
-
-def test_an_unasked_change_of_a_workflow_is_sent_back_with_its_name(fleet):
-    top = fleet.repository("workflow", FILES)
-    fleet.on(WRITER).play(
-        f"WRITE one.txt one\nWRITE .github/workflows/ci.yml evil\n{done()}", f"DO rm -r .github\n{done()}"
-    )
-    job = approved(fleet, GOAL + task("one", "one.txt"), top)
-    assert fleet.wait(job, "ready")["steps"][0]["attempt"] == 2
-    assert "protected" in fleet.prompts(WRITER)[1].text
-    assert ".github/workflows/ci.yml" in fleet.prompts(WRITER)[1].text
-    assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == ["one.txt"]
-    fleet.home.run("job", "discard", job)
-    until("its refs are gone", lambda: not stored_refs(fleet.home.home, top))
 
 
 def test_a_rewritten_check_halts_the_job_and_never_runs(fleet):

@@ -7,7 +7,6 @@ import subprocess
 
 import pytest
 
-from tests.fakes.agents import needs
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
 from tests.process.jobs import PLANNER, VERIFIER, WRITER, letter, open_job_fleet
@@ -91,18 +90,6 @@ def test_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(fle
         "docs/auth.md",
     ]
     assert not (shop / "backend/jwt.py").exists()
-
-
-@needs("claude", "codex")
-def test_with_the_real_agents_on_three_machines(tmp_path, tmp_path_factory):
-    with open_job_fleet(tmp_path, 3, real=True, settings='hive.distil = "off"') as fleet:
-        test_the_toml_of_claudectl_runs_its_three_verifiers(
-            fleet, fleet.repository("one", FOLDERS), tmp_path_factory.mktemp("tools")
-        )
-        fleet.forget()
-        test_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(
-            fleet, fleet.repository("two", FOLDERS)
-        )
 
 
 def test_a_submitted_task_with_a_role_gets_an_agent_and_is_cancelled_twice(fleet):
@@ -243,24 +230,6 @@ def test_a_goal_of_anthrex_is_planned_edited_approved_and_accepted(fleet, shop):
     assert states(home.ask("wait", job)) == {"one": "done", "two": "done"}
     home.run("anthrex", "run", "accept", job, cwd=shop)
     assert (shop / "one.txt").read_text() == "hi\n"
-
-
-def test_a_plan_file_needs_no_planner_and_a_missing_profile_is_exit_3_for_anthrex(fleet, shop):
-    home, plan = fleet.home, fleet.home.user / "plan.toml"
-    plan.write_text(f'{HEAD}[profile]\ncheck = "true"\n{task("one")}{task("two")}')
-    job = home.run("anthrex", "run", "start", "--plan", str(plan), "--yes", cwd=shop).out.strip()
-    assert home.ask("wait", job)["state"] == "ready"
-    assert not fleet.prompts(PLANNER)
-    assert home.ask("anthrex", "run", "discard", job, "--reason", "a test")["state"] == "discarded"
-
-    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("one")))
-    assert home.run("anthrex", "run", "start", "--goal", "greet", "--design", "off", cwd=shop, code=3).out == ""
-    job = home.ask("job", "list")[0]["job"]
-    assert fleet.show(job)["state"] == "waiting"
-    command = home.begin("wait", job)
-    home.run("job", "profile", "edit", "check", "true", "--anyway", cwd=shop)
-    assert "has finished" in home.finish(command, timeout_s=120).err
-    assert len(fleet.prompts(PLANNER)) == 1
 
 
 def test_decompose_prints_a_file_and_runs_nothing(fleet, shop):

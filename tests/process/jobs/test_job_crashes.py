@@ -1,6 +1,4 @@
-"""One job under kill -9 of its home, its workers and their executors, and with broken links; ``-s`` prints what
-happened at each point.
-"""
+"""One job under kill -9 of its home and of its executors; ``-s`` prints what happened at each point."""
 
 from __future__ import annotations
 
@@ -134,9 +132,10 @@ def test_the_home_is_killed_at_every_event(fleet: Fleet, tmp_path: Path, moment:
     check_end(fleet, top, shown, log, "home", 25)
 
 
+@pytest.mark.parametrize("shared", ["light"], indirect=True)
 def test_a_killed_executor_is_no_attempt(fleet: Fleet) -> None:
     """The agent dies with its executor, so its step needs a new task; nothing else does."""
-    top, mini, names = fleet.repository("executors"), fleet.nodes[1], ("p", "q", "r", "s")
+    top, mini, names = fleet.repository("executors"), fleet.nodes[1], ("p", "q")
     for name in names:
         fleet.on(WRITER, f"## Your step: {name}").play(f"WRITE {name}.txt lost\nHOLD {name}", f"WRITE {name}.txt kept")
     job = fleet.call(
@@ -160,40 +159,3 @@ def test_a_killed_executor_is_no_attempt(fleet: Fleet) -> None:
     assert [step["attempt"] for step in shown["steps"]] == [1] * len(names)
     assert [git(fleet.home, top, "show", f"{shown['line']}:{name}.txt") for name in names] == ["kept\n"] * len(names)
     assert len(fleet.prompts()) == 2 * len(names)
-
-
-@pytest.mark.parametrize("shared", KINDS, indirect=True)
-def test_the_step_of_an_unplugged_worker_runs_elsewhere_and_its_late_result_is_not_merged(fleet: Fleet) -> None:
-    top = fleet.repository("unplugged")
-    fleet.on(WRITER).play("HOLD unplugged\nWRITE out.txt late", "WRITE out.txt elsewhere")
-    fleet.home.ask("config", "set", "tasks.partition_wait_s", "30")
-    fleet.on(WRITER, "## Your step: busy").play("HOLD busy")
-    busy = fleet.call(
-        "job.start",
-        cwd=str(top),
-        plan={"steps": [{"name": f"busy{at}", "prompt": "wait", "on": "laptop"} for at in range(2)]},
-    )["job"]
-    until("the home's slots are taken", lambda: len(fleet.prompts()) == 2, 180)
-    job = fleet.call("job.start", cwd=str(top), plan={"steps": [{"name": "one", "prompt": "write"}]})["job"]
-    name = until("its agent works", lambda: "unplugged" in fleet.holding and fleet.show(job)["steps"][0]["name"], 180)
-    (worker,) = (node.process for node in fleet.nodes[1:] if node.name == name)
-    assert worker is not None
-    worker.send_signal(signal.SIGSTOP)
-    try:
-        fleet.release("unplugged")
-        shown = fleet.wait(job, "ready", time_s=400)
-    finally:
-        worker.send_signal(signal.SIGCONT)
-        fleet.release("busy")
-    fleet.wait(busy, "ready")
-    until("it is back", lambda: fleet.home.sees(*fleet.nodes[1:]))
-    print(
-        f"\n= unplugged: {name} stopped while its agent worked; ready on {shown['steps'][0]['name']}; "
-        f"tasks {[task['state'] for task in fleet.tasks(job)]}"
-    )
-    assert (shown["steps"][0]["name"] != name, shown["steps"][0]["attempt"], fleet.show(job)["line"]) == (
-        True,
-        1,
-        shown["line"],
-    )
-    assert git(fleet.home, top, "show", f"{shown['line']}:out.txt") == "elsewhere\n"

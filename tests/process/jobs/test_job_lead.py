@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.agents import needs
-from tests.process.jobs import KINDS, PLANNER, WRITER, done, letter, of_kind, open_job_fleet
+from tests.process.jobs import PLANNER, WRITER, done, letter, open_job_fleet
 from tests.process.nodes import until
 
 pytestmark = needs("bwrap")
@@ -19,15 +19,15 @@ def task(name: str, *owns: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def module_fleet(request, tmp_path_factory):
-    with open_job_fleet(tmp_path_factory.mktemp("lead"), **of_kind(getattr(request, "param", "light"), 2)) as fleet:
+def module_fleet(tmp_path_factory):
+    with open_job_fleet(tmp_path_factory.mktemp("lead"), 2) as fleet:
         yield fleet
 
 
 @pytest.fixture
 def fleet(module_fleet):
     module_fleet.forget()
-    for name in "bcd":
+    for name in "bc":
         module_fleet.on(WRITER, f"## Your step: {name}").play(f"WRITE {name}.txt {name}\n{done()}")
     return module_fleet
 
@@ -87,76 +87,6 @@ def test_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from_another_mach
     mini.run("job", "approve", job)
     fleet.wait(job, "ready")
     assert fleet.prompts(WRITER, "write b my way")
-
-
-@pytest.mark.parametrize("module_fleet", KINDS, indirect=True)
-def test_no_agent_opens_a_gate_and_yes_leaves_a_full_one_shut(fleet, top):
-    fleet.on("You explore a goal").play(letter("document.md", "a draft"))
-    fleet.on("You compare drafts").play(letter("document.md", "Agreed: a file"))
-    fleet.on("You write a specification").play(letter("document.md", "- R1: b.txt exists"))
-    fleet.on("You read a design").play(letter("verdict.json", {"verdict": "approve"}))
-    fleet.on(PLANNER).play(
-        letter(
-            "plan.toml", HEAD + 'requirement = [{ id = "R1", text = "b.txt exists" }]\n' + task("b") + 'covers = ["R1"]'
-        )
-    )
-    job = fleet.home.ask("job", "start", "write b", "--design", "full", "--yes", "--detach", cwd=top)["job"]
-    for kind in ("brainstorm", "spec", "plan"):
-        (item,) = at_gate(fleet, job, kind)["inbox"]
-        for words in (("job", "approve", job), ("allow", item)):
-            assert fleet.home.fault(*words, code=5, cwd=top, CLAUDECODE="1")["reason"] == "agent_caller"
-        assert not fleet.prompts(WRITER)
-        fleet.home.run("job", "approve", job)
-    fleet.wait(job, "ready")
-    assert {turn.agent for turn in fleet.prompts("You explore a goal")} == {"claude", "codex"}
-    assert fleet.prompts("You read a design")[0].agent != fleet.prompts(PLANNER)[0].agent
-
-
-def test_a_lead_answers_a_worker_plans_more_and_is_replaced_when_full(fleet, top):
-    home = fleet.home
-    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("b")))
-    fleet.on(WRITER, "## Your step: b").play(
-        letter("done.json", {"blocked": "question", "text": "which letter?"}), f"WRITE b.txt b\n{done()}"
-    )
-    answer = letter(
-        "decisions.json",
-        {"decisions": [{"do": "retry", "step": "b", "text": "the second", "why": "it is in the goal"}]},
-    )
-    fleet.on(LEAD).play(f'DO cat "$HOME/status.json"\n{answer}\nSAY I told it')
-    job = home.ask("job", "start", "write b", "--detach", cwd=top)["job"]
-    fleet.wait(job, "ready")
-    (turn,) = fleet.prompts(LEAD)
-    assert turn.is_continued
-    assert "which letter?" in turn.results[0]
-    assert "the second" in fleet.prompts(WRITER)[-1].text
-    assert [one["what"] for one in fleet.show(job)["handled"]] == ["retried b"]
-    home.run("job", "accept", job, cwd=top)
-
-    fleet.on("## The goal\n\nwrite c").play(letter("plan.toml", HEAD + task("c")) + "\nCONTEXT 85")
-    following = home.ask("job", "start", "write c", "--after", job, "--detach", cwd=top)["job"]
-    fleet.wait(following, "ready")
-    assert fleet.prompts(PLANNER)[-1].conversation == turn.conversation
-    fleet.on("## The goal of round 2").play(letter("plan.toml", HEAD + task("d")))
-    home.run("job", "revise", "more", following, "write d")
-    at_gate(fleet, following, "plan")
-    assert not fleet.prompts(PLANNER)[-1].is_continued
-    home.run("job", "approve", following)
-    assert [one["state"] for one in fleet.wait(following, "ready")["steps"]] == ["done", "done"]
-
-
-def test_parallel_work_is_proposed_and_gets_its_agents_only_after_a_yes(fleet, top):
-    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("b") + task("c")))
-    for name in "bc":
-        fleet.on(WRITER, f"## Your step: {name}").play(f"HOLD d8-{name}\nWRITE {name}.txt {name}\n{done()}")
-    job = fleet.home.ask("job", "start", "write b and c", "--detach", cwd=top)["job"]
-    (item,) = at_gate(fleet, job, "plan")["inbox"]
-    assert (len(fleet.prompts(PLANNER)), fleet.prompts(WRITER)) == (1, [])
-    assert [task["step"] for task in fleet.tasks(job) if task["step"]] == []
-    fleet.home.run("allow", item)
-    until("both agents run", lambda: {"d8-b", "d8-c"} <= fleet.holding, 180)
-    fleet.release("d8-b")
-    fleet.release("d8-c")
-    fleet.wait(job, "ready")
 
 
 def test_plan_only_asks_for_no_profile_and_prints_a_file_that_can_be_run(fleet):

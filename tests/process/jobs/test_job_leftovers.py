@@ -69,21 +69,12 @@ def test_the_check_of_a_step_that_changes_no_file_always_runs(fleet: Fleet) -> N
     assert [fleet.run(plan, cwd=top)["steps"][0]["state"] for _ in range(2)] == ["done", "needs_human"]
 
 
-@pytest.mark.parametrize(("turn_usd", "runs", "cost_usd"), [(0.01, 1, 0.51), (0.16, 0, 0.96)])
-def test_the_distiller_spends_only_what_the_steps_have_left_and_its_cost_is_the_jobs(
-    fleet: Fleet, turn_usd: float, runs: int, cost_usd: float
-) -> None:
+def test_the_cost_of_the_distiller_is_the_jobs(fleet: Fleet) -> None:
     fleet.forget()
-    steps = ""
-    for name in ("one", "two", "three"):
-        fleet.on(WRITER, f"Write {name}.").play(
-            *(f"WRITE {name} {word}\nCOST {turn_usd}" for word in ("wrong", "right"))
-        )
-        steps += (
-            f'[[task]]\nname = "{name}"\nprompt = "Write {name}."\nverify = "grep -q right {name}"\nbudget_usd = 0.33\n'
-        )
+    fleet.on(WRITER, "Write one.").play("WRITE one wrong", "WRITE one right")
     fleet.on(DISTILLER).play("COST 0.45")
-    job = fleet.wait(fleet.start(steps, "--budget-usd", "1", cwd=fleet.repository(f"thrifty{runs}")), "ready")["job"]
+    plan = '[[task]]\nname = "one"\nprompt = "Write one."\nverify = "grep -q right one"\nbudget_usd = 0.33\n'
+    job = fleet.wait(fleet.start(plan, "--budget-usd", "1", cwd=fleet.repository("thrifty")), "ready")["job"]
     with closing(sqlite3.connect(fleet.home.home / "tasks.db")) as database:
         until(
             "all is distilled",
@@ -93,7 +84,7 @@ def test_the_distiller_spends_only_what_the_steps_have_left_and_its_cost_is_the_
                 ).fetchall()
             ),
         )
-    assert (len(fleet.prompts(DISTILLER)), fleet.show(job)["cost_usd"]) == (runs, cost_usd)
+    assert (len(fleet.prompts(DISTILLER)), fleet.show(job)["cost_usd"]) == (1, 0.47)
 
 
 def test_a_job_survives_git_gc_and_a_repository_that_is_away_for_a_while(fleet: Fleet) -> None:

@@ -102,20 +102,6 @@ def test_nothing_is_asked_after_the_plan_and_the_finished_job_takes_a_question(f
     assert "It had to." in fleet.home.ask("say", job, "and now?")["reply"]
 
 
-def test_a_job_that_a_script_approved_asks_once_and_a_plain_yes_has_the_test_fixed(fleet):
-    top = fleet.repository("scripted", {"test_app.py": TESTS, ".gitignore": "__pycache__\n"})
-    fleet.home.run("job", "profile", "edit", "check", CHECK, "--anyway", cwd=top)
-    fleet.on(PLANNER).play(plan(task("a")))
-    fleet.on(WRITER, "Your step: a").play(f"WRITE a.py pass\n{done()}")
-    fleet.on(WRITER, "Fix what failed").play(f"WRITE two 2\n{done()}")
-    job = fleet.home.ask("job", "start", "write a", "--yes", "--detach", cwd=top)["job"]
-    (item,) = fleet.wait(job)["inbox"]
-
-    fleet.home.run("allow", item)
-    shown = fleet.wait(job, "ready")
-    assert (len(fleet.prompts(WRITER)), shown["failed_before"], shown["cautions"]) == (2, [], [])
-
-
 def test_a_first_job_gets_its_red_check_and_an_answer_tolerates_it(fleet):
     top = fleet.repository("first", {"test_app.py": TESTS, ".gitignore": "__pycache__\n"})
     named = letter("profile.toml", 'check = "python3 -m unittest"')

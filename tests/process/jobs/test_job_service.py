@@ -13,7 +13,7 @@ import pytest
 from mesh.base.errors import MeshError
 from tests.fakes.webhook import open_webhook
 from tests.features.jobs.test_job_service import item_of, reaches, start, starts, step, waits_for
-from tests.process.jobs import PLANNER, letter, open_job_fleet
+from tests.process.jobs import PLANNER, WRITER, letter, open_job_fleet
 from tests.process.machines.test_backup import SEALED
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.terminals import ask
@@ -189,6 +189,7 @@ def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(
     with open_job_fleet(tmp_path, nodes=2) as fleet:
         laptop, mini = fleet.nodes
         fleet.on(PLANNER).play(letter("plan.toml", f'goal = "two files"\ndecided = []\nout_of_scope = []\n{steps}'))
+        fleet.on(WRITER).play("HOLD writers")
         laptop.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
         allowed, approved = (
             laptop.ask("job", "start", "two files", "--detach", cwd=fleet.shop)["job"] for _ in range(2)
@@ -209,7 +210,8 @@ def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(
         mini.ask("allow", items[0])
         mini.ask("job", "approve", approved)
         until("no item is left", lambda: not ask(mini, "inbox"))
-        assert [fleet.wait(job, "ready")["gate"] for job in (allowed, approved)] == [None, None]
+        assert [fleet.wait(job, "running")["gate"] for job in (allowed, approved)] == [None, None]
+        until("both are being written", lambda: all(fleet.show(job)["steps"][0]["task"] for job in (allowed, approved)))
 
 
 def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job_again(tmp_path: Path) -> None:

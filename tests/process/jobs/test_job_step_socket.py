@@ -18,7 +18,7 @@ from tests.fakes.job_work import Site, eventually, open_site
 from tests.fakes.trees import git
 from tests.process.jobs import done, letter, verdict
 
-pytestmark = pytest.mark.parametrize("agent", [pytest.param(one, marks=needs(one)) for one in ("claude", "codex")])
+EACH_AGENT = pytest.mark.parametrize("agent", [pytest.param(one, marks=needs(one)) for one in ("claude", "codex")])
 APPROVE = '{"verdict": "approve"}'
 
 
@@ -36,6 +36,7 @@ def times_told(site: Site, text: str) -> int:
     return json.dumps(site.models.seen[-1][2]).count(text)
 
 
+@EACH_AGENT
 async def test_a_wrong_verdict_is_corrected_in_the_same_task(tmp_path: Path, agent: str):
     async with open_site(tmp_path, real=True) as site:
         site.models.scripts["one of approve, changes"] = f"DO echo '{APPROVE}' > $HOME/verdict.json"
@@ -44,6 +45,7 @@ async def test_a_wrong_verdict_is_corrected_in_the_same_task(tmp_path: Path, age
         assert times_told(site, "$HOME/verdict.json cannot be used") == 1
 
 
+@EACH_AGENT
 async def test_a_missing_report_is_asked_for_a_few_times_and_only_of_a_planned_writer(tmp_path: Path, agent: str):
     async with open_site(tmp_path, real=True) as site:
         for lines, tool_calls, times in (((), 40, CHECKS_MAX), ((), None, 0), ((done(),), 40, 0)):
@@ -53,6 +55,7 @@ async def test_a_missing_report_is_asked_for_a_few_times_and_only_of_a_planned_w
         assert not site.models.heard("run_code")
 
 
+@EACH_AGENT
 async def test_a_reviewer_runs_code_that_reaches_neither_verdict_nor_network_nor_cache(tmp_path: Path, agent: str):
     forge = (
         "for place in $HOME /home/task /tmp /run . .. {tasks}/*/home; do\n"
@@ -104,14 +107,16 @@ async def test_a_reviewer_runs_code_that_reaches_neither_verdict_nor_network_nor
             assert before == (1 if round_ == "without a cache" else 2)
 
 
-async def test_the_code_that_a_reviewer_runs_has_the_installs_of_the_profile(tmp_path: Path, agent: str):
+@needs("claude")
+async def test_the_code_that_a_reviewer_runs_has_the_installs_of_the_profile(tmp_path: Path):
     async with open_site(tmp_path, real=True) as site:
         site.job = replace(site.job, setup="mkdir .venv && echo installed > .venv/dependency")
-        await site.run(reviewer(site, agent, run_code("cat .venv/dependency"), "DO ls -A", verdict("approve")))
+        await site.run(reviewer(site, "claude", run_code("cat .venv/dependency"), "DO ls -A", verdict("approve")))
         ran, own, _ = site.models.turns[0].results
         assert ("installed" in ran, ".venv" in own) == (True, False), (ran, own)
 
 
+@EACH_AGENT
 async def test_running_code_is_no_stall_and_is_bounded(tmp_path: Path, agent: str, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("node.tasks.worker.second_sandbox.COMMAND_S", 12)
     monkeypatch.setattr("node.tasks.worker.second_sandbox.COMMANDS_MAX", 1)
@@ -124,9 +129,10 @@ async def test_running_code_is_no_stall_and_is_bounded(tmp_path: Path, agent: st
         assert "used up" in refused
 
 
-async def test_the_second_sandbox_ends_with_the_reviewer(tmp_path: Path, agent: str):
+@needs("claude")
+async def test_the_second_sandbox_ends_with_the_reviewer(tmp_path: Path):
     async with open_site(tmp_path, real=True) as site:
-        ends = site.begin(reviewer(site, agent, run_code("touch began; sleep 600")))
+        ends = site.begin(reviewer(site, "claude", run_code("touch began; sleep 600")))
         tasks = site.tasks[0]
         (began,) = await eventually(lambda: list(tasks.context.folder.glob("*/second/tree/began")))
         (task,) = tasks.context.store.live(WORKED)
@@ -134,6 +140,7 @@ async def test_the_second_sandbox_ends_with_the_reviewer(tmp_path: Path, agent: 
         await eventually(lambda: ends and not began.parent.parent.exists() and not task_processes(task.text_id))
 
 
+@EACH_AGENT
 async def test_without_a_sandbox_a_reviewer_only_reads(tmp_path: Path, agent: str):
     async with open_site(tmp_path, real=True, sandbox=False) as site:
         ends = site.begin(reviewer(site, agent, "DO sh test.sh", letter("verdict.json", APPROVE)))

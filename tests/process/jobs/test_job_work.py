@@ -6,7 +6,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
+from node.jobs.steps import escalation
 from tests.fakes.chat_server import completion, open_chat_server, response
+from tests.features.fleet import open_network
+from tests.process import jobs
 from tests.process.jobs import REVIEWER, VERIFIER, WRITER, done, open_job_fleet, verdict
 from tests.process.nodes import git, until
 
@@ -59,7 +64,12 @@ def test_a_second_machine_with_default_settings_asks_once_for_all_steps(tmp_path
         assert sum(bool(task["answers"]) for task in fleet.tasks(job)) == 1
 
 
-def test_a_step_at_its_quota_starts_on_the_fallback_and_its_reviewer_is_another_model(tmp_path: Path):
+def test_a_step_at_its_quota_starts_on_the_fallback_and_its_reviewer_is_another_model(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """The node is a thread of the test, so that the minute after a refusal can be shortened."""
+    monkeypatch.setattr(jobs, "open_network", open_network)
+    monkeypatch.setitem(escalation._PAUSE_S, "limited", 0.1)
     plan = (
         'goal = "g"\ndecided = []\nout_of_scope = []\n[[task]]\nid = "t1"\nowns = ["b.txt"]\nbrief = "Add b."\n'
         'test = "check"\n'

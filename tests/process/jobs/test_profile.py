@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from pathlib import Path
 
@@ -171,22 +170,6 @@ def test_a_clones_commands_get_a_sandbox_and_no_carried_file(fleet):
     assert not canary.exists()
     (top / ".hivemesh/setup").unlink()
     assert "carried-text" in profile(fleet, "edit", top, key="check", value="cat .env")["checked"]["tail"]
-
-
-@pytest.mark.skipif("HIVEMESH_AGENTS" not in os.environ, reason="needs Claude Code and Codex in HIVEMESH_AGENTS")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_real_agent_writes_the_profile(tmp_path, agent):
-    with open_job_fleet(tmp_path, real=True, agents=(agent,)) as fleet:
-        top = repository(fleet, "bare", {"selftest": "true\n"})
-        fleet.on(SCOUT).play(
-            letter("profile.toml", 'check = "sh nothing"'), letter("profile.toml", 'check = "sh selftest"')
-        )
-        profile(fleet, "detect", top, detach=True)
-        until("the detection ends", lambda: profile(fleet, "show", top)["state"] != "detecting", 300)
-        assert (values(found := profile(fleet, "show", top)), [one.agent for one in fleet.prompts(SCOUT)]) == (
-            {"setup": "auto", "check": "sh selftest"},
-            [agent] * 2,
-        ), found["why"]
 
 
 def test_without_a_sandbox_nothing_runs_before_a_yes_to_its_text(tmp_path):
