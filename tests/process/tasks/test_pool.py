@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-import random
 import signal
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +19,8 @@ usage = shutil.disk_usage
 shutil.disk_usage = lambda path: usage(path)._replace(free=1_000_000)
 sys.exit(main())
 """
+TASKS, RUNNING = 14, 6
+"""Three workers have room, each with two slots; so each also gets tasks that wait."""
 
 
 def lines_in(path: Path) -> list[str]:
@@ -41,9 +43,9 @@ def kill_tasks_of(worker: Node) -> None:
                         os.kill(int(pid), signal.SIGKILL)
 
 
-def test_fifty_tasks_get_past_a_full_a_slow_and_a_rebooted_worker(tmp_path: Path) -> None:
+def test_tasks_get_past_a_full_a_slow_and_a_rebooted_worker(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        laptop, *workers = network.mesh("laptop", "full", "slow", "rebooted", "fourth", "fifth", "sixth")
+        laptop, *workers = network.mesh("laptop", "full", "slow", "rebooted", "fourth")
         full, slow, rebooted = workers[:3]
         for worker in workers:
             worker.ask("config", "set", "tasks.slots", "2")
@@ -51,21 +53,28 @@ def test_fifty_tasks_get_past_a_full_a_slow_and_a_rebooted_worker(tmp_path: Path
         full.end()
         full.up("--runs", "mine", through=(str(tmp_path / "full_disk.py"),))
         until("the full worker is back", lambda: laptop.sees(full))
-        top, lengths, gate = repository(laptop), random.Random(117), tmp_path / "gate"
+        top, gate, slow_gate = repository(laptop), tmp_path / "gate", tmp_path / "slow-gate"
 
-        def send(number: int, length_s: float) -> str:
+        def send(number: int) -> str:
             script = (
-                f"echo $PWD:$PPID:$$ >> {tmp_path}/began-{number}; until [ -e {gate} ]; do sleep 0.3; done; "
-                f"sleep {length_s}; case $PWD in {slow.home}/*) sleep {3 * length_s};; esac; "
-                f"echo x >> {tmp_path}/ended-{number}"
+                f"echo $PWD:$PPID:$$ >> {tmp_path}/began-{number}; "
+                f"case $PWD in {slow.home}/*) gate={slow_gate};; *) gate={gate};; esac; "
+                f"until [ -e $gate ]; do sleep 0.3; done; echo x >> {tmp_path}/ended-{number}"
             )
             args = {"node": "any", "argv": ["sh", "-c", script], "cwd": str(top), "tree": True, "detach": True}
             return operate(laptop, "run", **args)["task"]
 
+        def have_all_arrived() -> bool:
+            states = Counter(row["state"] for row in operate(laptop, "tasks"))
+            return states == {"running": RUNNING, "accepted": TASKS - RUNNING}
+
+        def has_one_left_the_slow_worker() -> bool:
+            return any(earlier["name"] == "slow" for row in operate(laptop, "tasks") for earlier in row["moved_from"])
+
         with ThreadPoolExecutor(4) as threads:
-            tasks = list(threads.map(send, range(50), [lengths.uniform(0.1, 1.5) for _ in range(50)]))
-        until("every slot is taken", lambda: len(list(tmp_path.glob("began-*"))) == 10)
-        until("all have arrived", lambda: {row["state"] for row in operate(laptop, "tasks")} == {"accepted", "running"})
+            tasks = list(threads.map(send, range(TASKS)))
+        until("every slot is taken", lambda: sum(len(lines_in(path)) for path in tmp_path.glob("began-*")) == RUNNING)
+        until("all have arrived", have_all_arrived)
         cut = {
             row["task"] for row in operate(laptop, "tasks") if (row["name"], row["state"]) == ("rebooted", "running")
         }
@@ -73,14 +82,15 @@ def test_fifty_tasks_get_past_a_full_a_slow_and_a_rebooted_worker(tmp_path: Path
         kill_tasks_of(rebooted)
         gate.touch()
         rebooted.up("--runs", "mine")
+        until("a waiting task has left the slow worker", has_one_left_the_slow_worker, 120)
+        slow_gate.touch()
 
         rows = {row["task"]: row for row in until("all have ended", lambda: ended_rows(laptop), 120)}
-        assert (len(rows), len(cut)) == (50, 2)
+        assert (len(rows), len(cut)) == (TASKS, 2)
         for number, task in enumerate(tasks):
             counts = [len(lines_in(tmp_path / f"{what}-{number}")) for what in ("began", "ended")]
             assert (rows[task]["state"], counts) == (("lost", [1, 0]) if task in cut else ("done", [1, 1]))
         assert full.ask("task", "list") == []
-        assert any(earlier["name"] == "slow" for row in rows.values() for earlier in row["moved_from"])
         until("the inbox has both", lambda: "2 tasks did not finish: 2 lost" in str(laptop.ask("inbox")))
         [item] = laptop.ask("inbox")
         assert {task for task in tasks if task[:12] in item["command"]} == cut
