@@ -131,9 +131,8 @@ def test_as_me_shares_neither_workspace_nor_setup_with_other_tasks(scene: Scene)
     assert seen == ["mine\nx", "\nx", "mine\nxx", "\nxx"]
 
 
-@pytest.mark.parametrize(("key", "reached"), [(b"", {"env", "port"}), (b"y", {"env", *WORKER})])
-def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached: set[str]):
-    shop = scene.clone(f"answer-{key.decode()}")
+def test_the_answer_holds_for_the_person_alone(scene: Scene):
+    shop = scene.clone("answer")
     (shop / "compose.yml").write_text("services:\n  db:\n    image: postgres\n")
     screen = scene.answer(shop)
     assert "5432" not in screen.replace(str(scene.port), ""), ".env names another port for that service"
@@ -141,9 +140,9 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached
     assert f"port {scene.port}" in screen
     assert str(shop) in screen.split(), "on a terminal, pwd shows the local path"
     hidden = ("--", "cat", str(scene.mini.user / "data.csv"))
-    assert ("rows" in scene.typed(shop, hidden, ("Run this one again", key), code=0 if key else 1)) == bool(key)
-    assert "again" not in scene.typed(shop, hidden, code=0 if key else 1), "it is offered once"
-    assert scene.reached(shop) == reached
+    assert "rows" in scene.typed(shop, hidden, ("Run this one again", b"y"))
+    assert "again" not in scene.typed(shop, hidden), "it is offered once"
+    assert scene.reached(shop) == {"env", *WORKER}
     assert scene.reached(shop, **AGENT) == set()
     assert scene.reached(shop, "--ref", "HEAD") == set()
     assert scene.laptop.ask("task", "list")[0]["workspace"] == "fresh"
@@ -155,9 +154,14 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached
     assert "links are sent only if" in scene.run(shop, "--", "test", "!", "-e", ".env").err
 
 
-def test_a_run_asks_once_about_the_folder_and_about_its_secrets(scene: Scene):
+def test_a_run_asks_once_about_the_workers_home_the_folder_and_its_secrets(scene: Scene):
     shop = scene.clone("later")
     scene.answer(shop)
+    hidden = ("--", "cat", str(scene.mini.user / "data.csv"))
+    assert "rows" not in scene.typed(shop, hidden, ("Run this one again", b""), code=1)
+    assert "again" not in scene.typed(shop, hidden, code=1)
+    assert scene.reached(shop) == {"env", "port"}
+
     names = ["local_settings.py", "deploy.pem", "later.cfg"]
     (shop / ".git/info/exclude").write_text("\n".join(names))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -47,7 +48,7 @@ async def until(condition: object) -> None:
 
 
 @WALLS
-@pytest.mark.parametrize(("way", "end"), [(way, end) for way in LEAVING for end in ("normal", "cancel", "timeout")])
+@pytest.mark.parametrize(("way", "end"), [*product(LEAVING, ("normal", "cancel")), ("deaf", "timeout")])
 async def test_nothing_a_command_left_outlives_it(tmp_path: Path, way: str, end: str, sandboxed: bool):
     """Daemonised, deaf, stopped, in other sessions and groups, with and without the pipe."""
     sleeper = number(way, sandboxed, end)

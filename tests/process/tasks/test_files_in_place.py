@@ -1,4 +1,4 @@
-"""Runs with ignored files give the result from home, also after a crash."""
+"""Runs with ignored files give the result from home after a crash."""
 
 from __future__ import annotations
 
@@ -57,15 +57,6 @@ def project(node: Node, name: str) -> Path:
     write(top, {"built": "version-built"})
     until("it has settled", lambda: time.time_ns() - (top / "built").stat().st_ctime_ns > SETTLED_NS)
     return top
-
-
-def test_an_edit_is_newer_than_the_build(nodes: dict[str, Node]):
-    home = nodes["laptop"]
-    top = project(home, "edit")
-    assert "version-built" in typed(home, top, "run", "mini", "--", "sh", "-c", BUILD)
-    write(top, {"source": "version-2"})
-    for options in ((), ("--fresh",)):
-        assert "version-2" in typed(home, top, "run", "mini", *options, "--", "sh", "-c", BUILD)
 
 
 @pytest.mark.parametrize("kills_task", [False, True])

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from node.cli.commands.run.send_input import KEPT_BYTES_MAX
 from tests.fakes.commands import interrupt
 from tests.process.nodes import Network, Node, open_network, until
 
@@ -45,12 +46,13 @@ def test_input_reaches_the_command_only_with_i(laptop: Node) -> None:
 def test_everything_arrives_once_though_both_nodes_are_killed_meanwhile(
     laptop: Node, mini: Node, tmp_path: Path
 ) -> None:
-    size, part = 100_000_000, 30_000_000
-    content = os.urandom(size)
+    part = KEPT_BYTES_MAX + 1_000_000
+    content = os.urandom(4 * part)
     (tmp_path / "dump").write_bytes(content)
     script = (
         f"head -c {part} | sha256sum; touch {tmp_path}/one; until [ -e {tmp_path}/go ]; do sleep 0.05; done; "
-        f"head -c {part} | sha256sum; touch {tmp_path}/two; sha256sum"
+        f"head -c {part} | sha256sum; touch {tmp_path}/two; until [ -e {tmp_path}/on ]; do sleep 0.05; done; "
+        "sha256sum"
     )
     with open(tmp_path / "dump", "rb") as dump:
         words = laptop.words("run", "-i", "mini", "--", "sh", "-c", script)
@@ -62,6 +64,7 @@ def test_everything_arrives_once_though_both_nodes_are_killed_meanwhile(
     mini.up("--runs", "mine", listen=mini.facts["listen"][0])
     (tmp_path / "go").touch()
     until("the second part is there", (tmp_path / "two").exists)
+    (tmp_path / "on").touch()
     laptop.kill()
     laptop.up("--runs", "mine", listen=laptop.facts["listen"][0])
     out, err = command.communicate(timeout=120)

@@ -28,6 +28,13 @@ uv pip install -q --no-index ./libs/tax
 cd libs/fast
 for site in ../../.venv/lib/*/site-packages; do cat *.c >$site/speed.py; echo "$PWD/src" >$site/fast.pth; done
 """
+_IDLE_PIP = """import os, subprocess, sys
+subprocess.check_call([sys.executable, "-I", "-m", "venv", "--without-pip", ".venv"])
+with open(".venv/bin/pip", "w") as pip:
+    pip.write("#!/bin/sh\\n")
+os.chmod(pip.name, 0o755)
+"""
+"""As a project's ``venv.py``, it saves the seconds for installing pip where only the start of an install counts."""
 
 
 @dataclass(frozen=True)
@@ -136,7 +143,10 @@ def test_each_run_has_the_result_of_a_clean_install(laptop: Node, tmp_path: Path
 def test_a_further_sent_file_installs_again_only_if_an_installer_reads_it(laptop: Node, options: list[str]):
     top = repository(laptop, f"further{len(options)}")
     write(top, PROJECTS["pip"].files | {"conf/a.py": "", "conf/b.py": "", "constraints.txt": ""})
-    write(top, {".git/info/exclude": "conf\nconstraints.txt\n", "requirements.txt": f"# {options}\n"})
+    write(
+        top,
+        {".git/info/exclude": "conf\nconstraints.txt\n", "requirements.txt": f"# {options}\n", "venv.py": _IDLE_PIP},
+    )
     mark = "test -e .venv/pyvenv.cfg"
 
     def installs(*paths: str) -> bool:

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from tests.process.base.test_odd_systems import after
 from tests.process.nodes import Node, open_network, repository, until
 
 SPLIT = ("--split", "--parts")
@@ -138,7 +139,11 @@ def test_a_late_machine_helps_and_its_death_between_two_parts_loses_none(fleet: 
 
 
 def test_a_machine_killed_during_a_part_makes_the_run_red_and_the_part_is_not_repeated(fleet: list[Node]) -> None:
-    laptop, _, tower = fleet
+    laptop, mini, tower = fleet
+    laptop.end()
+    patience = after("from node.tasks.several import dispatcher; dispatcher.SILENT_S_MAX = 5")
+    laptop.up("--runs", "mine", listen=laptop.facts["listen"][0], through=patience)
+    until("all are linked again", lambda: laptop.sees(mini, tower))
     top = repository(laptop, "killed")
     script = "echo $HIVEMESH_SHARD; test $HIVEMESH_SHARD != 2/3 || sleep 40"
     command = laptop.begin("run", "mini,tower", *SPLIT, "3", "--", "sh", "-c", script, cwd=top)

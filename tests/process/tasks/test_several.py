@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.ref_stores import stored_refs
+from tests.process.base.test_odd_systems import after
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.watch import watching
 
@@ -143,17 +144,19 @@ def test_ctrl_c_says_what_becomes_of_the_tasks(fleet: list[Node], watches: bool)
 
 
 def test_a_killed_machine_makes_the_run_red_also_after_a_restart_here(fleet: list[Node]) -> None:
-    laptop, _, tower = fleet
+    laptop, mini, tower = fleet
     top = repository(laptop, "killed")
     script = "echo begun; test $HIVEMESH_SHARD = 1/2 || sleep 40"
     command = laptop.begin("run", "mini,tower", "--split", "--", "sh", "-c", script, cwd=top)
     until("both have printed", lambda: [task["output_bytes"] for task in tasks_of(laptop, top)] == [6, 6], 60)
+    until("one has ended", lambda: "done" in [task["state"] for task in tasks_of(laptop, top)])
     tower.kill()
     laptop.kill()
-    laptop.up()
+    laptop.up(through=after("from node.tasks.several import parts; parts.SILENT_S_MAX = 5"))
     ran = laptop.finish(command, code=125, timeout_s=120)
     assert sorted(ran.out.splitlines()) == ["mini 1/2  | begun", "tower 2/2 | begun"]
     assert ran.err.endswith("missing: tower 2/2\n")
+    until("mini is linked again", lambda: laptop.sees(mini))
     assert laptop.run("run", "any", "--all", "--", "true", cwd=top, code=125).err.endswith("missing: tower\n")
     ran = laptop.run("run", "any", "--all", "--split", "--", "echo", cwd=top)
     assert (ran.out, "not on tower" in ran.err) == ("mini 1/1 | \n", True)

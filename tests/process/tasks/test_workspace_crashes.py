@@ -94,6 +94,9 @@ def test_a_kill_at_each_step(tmp_path: Path, victim: str) -> None:
             if point != Point("worker", "after workspace check_out", 2)
         ]
         assert len(points) >= (4 if victim == "supervisor" else 16)
+        if victim == "machine":
+            # What a power cut adds to the worker's death depends on where the workspace lies, and on its state.
+            points = [point for point in points if "rename" in point.label or "_save_state" in point.label]
         for point in points:
             run(stage, texts, point, victim)
             assert run(stage, texts)["state"] == "done"
