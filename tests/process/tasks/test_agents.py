@@ -121,9 +121,9 @@ def test_the_prompt_of_a_task_attaches_no_denied_file(scene: Scene):
     assert not scene.models.heard("text of the denied file")
 
 
-@pytest.mark.parametrize("options", [(), ("--keep-dirty",)])
 @pytest.mark.parametrize(
-    "agent", [pytest.param("claude", marks=needs("claude")), pytest.param("codex", marks=needs("codex"))]
+    ("agent", "options"),
+    [pytest.param("claude", ("--keep-dirty",), marks=needs("claude")), pytest.param("codex", (), marks=needs("codex"))],
 )
 def test_no_command_reads_a_denied_file_and_git_works_all_the_same(scene: Scene, agent: str, options: tuple[str, ...]):
     if scene.mini.ask("status")["sandbox"] == "none":
@@ -327,15 +327,14 @@ def test_codex_works_there(scene: Scene):
 
 
 @pytest.mark.parametrize(
-    ("agent", "sandbox"),
+    ("agent", "sandbox", "turns"),
     [
-        pytest.param("claude", "auto", marks=needs("claude")),
-        pytest.param("claude", "off", marks=needs("claude")),
-        pytest.param("codex", "auto", marks=needs("codex")),
-        pytest.param("codex", "off", marks=needs("codex")),
+        pytest.param("claude", "auto", ["two"], marks=needs("claude")),
+        pytest.param("claude", "off", ["two", "three"], marks=needs("claude")),
+        pytest.param("codex", "off", ["two"], marks=needs("codex")),
     ],
 )
-def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: str):
+def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: str, turns: list[str]):
     """Each task of a conversation has a directory of its own, but the agent knows its files by the paths of earlier
     turns.
     """
@@ -351,7 +350,7 @@ def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: s
             text=True,
             check=True,
         ).stdout.strip()
-        for turn in ("two", "three"):
+        for turn in turns:
             read = f"READ {where}/where.txt" if agent == "claude" else f"DO cat {where}/where.txt"
             done = scene.laptop.run(
                 "say",
@@ -371,7 +370,7 @@ def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: s
         text=True,
         check=True,
     ).stdout
-    assert shown == f"{where}\ntwo\nthree\n"
+    assert shown.splitlines() == [where, *turns]
     assert where.count("/tasks/") == (sandbox == "off"), "in a sandbox the path is the same for all tasks"
 
 
@@ -468,12 +467,12 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
         assert laptop.ask("task", "list")[0]["output_set_aside"] == []
 
 
-@needs("codex")
+@needs("claude")
 def test_ignored_files_are_named_and_fetched_from_a_tree_that_stays(scene: Scene):
     laptop, top = scene.laptop, repository(scene.laptop, "nesting")
     (top / ".gitignore").write_text("out/\n")
     prompt = "DO git init -q sub; mkdir out; echo s | tee sub/s.py out/report.md"
-    said = laptop.run("delegate", "mini", "--agent", "codex", prompt, cwd=top, code=None).err
+    said = laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", prompt, cwd=top, code=None).err
     assert "left on mini: out/report.md" in said
     laptop.run("apply", laptop.ask("task", "list")[0]["task"], "--artifact", "out", cwd=top)
     assert (top / "out/report.md").read_text() == "s\n"

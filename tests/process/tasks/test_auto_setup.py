@@ -83,30 +83,18 @@ def test_neither_a_script_nor_an_agent_changes_the_answer(scene: Scene):
 
 
 @pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
-def test_a_real_agent_has_the_projects_programs_but_none_in_place_of_its_own(scene: Scene, agent: str):
+def test_an_agent_has_the_projects_programs_beside_its_own_and_a_workspace_for_its_conversation(
+    scene: Scene, agent: str
+):
+    laptop, count = scene.laptop, "DO printf x >>node_modules/runs; cp node_modules/runs seen"
     script = "echo found-$(dep | tr ' ' -); cp node_modules/.bin/dep node_modules/.bin/git; hash -r; git --version"
-    scene.laptop.run(
-        "delegate",
-        "mini",
-        "--agent",
-        agent,
-        *["--allow", "Bash"] * (agent == "claude"),
-        f"Test.\nDO {script}",
-        cwd=scene.shop,
-        timeout_s=120,
-    )
+    words = ("delegate", "mini", "--agent", agent, *["--allow", "Bash"] * (agent == "claude"))
+    laptop.run(*words, f"Test.\nDO {script}\n{count}", cwd=scene.shop, timeout_s=120)
     asked = json.dumps(scene.models.seen[-1][2])
     assert ("found-dep-1.0.0" in asked, "git version" in asked) == (True, True)
 
-
-@pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
-def test_an_agents_workspace_lasts_through_its_conversation_and_no_further(scene: Scene, agent: str):
-    laptop, prompt = scene.laptop, "Count.\nDO printf x >>node_modules/runs; cp node_modules/runs seen"
-    words = ("delegate", "mini", "--agent", agent, *["--allow", "Bash"] * (agent == "claude"))
-    for _ in range(2):
-        laptop.run(*words, prompt, cwd=scene.shop, timeout_s=120)
-        task = laptop.ask("task", "list")[0]
-        words = ("say", task["task"])
+    laptop.run("say", laptop.ask("task", "list")[0]["task"], f"Count.\n{count}", cwd=scene.shop, timeout_s=120)
+    task = laptop.ask("task", "list")[0]
     assert (task["workspace"], git(laptop, scene.shop, "show", f"{task['result']['ref']}:seen")) == ("warm", "xx")
     laptop.run("run", "mini", "--", "test", "!", "-e", "node_modules/runs", cwd=scene.shop)
 
