@@ -29,27 +29,23 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
 
 @contextmanager
 def private_disk(node: Node) -> Iterator[None]:
-    """Put a node's home on a small disk of its own, in a mount namespace that its commands enter."""
+    """Put a node's home on a small, empty disk of its own."""
     node.home.mkdir(mode=0o700)
-    script = f"mount -t tmpfs -o size={SMALL_BYTES},mode=0700 none {node.home} && echo mounted && exec sleep 600"
-    holder = subprocess.Popen(
-        ["unshare", "-m", "--propagation", "private", "sh", "-c", script],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
-    assert holder.stdout is not None
+    words = ["mount", "-t", "tmpfs", "-o", f"size={SMALL_BYTES},mode=0700", "none", node.home]
+    mounted = subprocess.run(words, capture_output=True, text=True, check=False)
+    if mounted.returncode:
+        pytest.skip(f"no disk of one's own can be mounted here: {mounted.stderr.strip()}")
     try:
-        if (said := holder.stdout.readline()) != "mounted\n":
-            pytest.skip(f"no disk of one's own can be mounted here: {said.strip()}")
-        node.prefix = ["nsenter", f"--mount=/proc/{holder.pid}/ns/mnt", "--"]
         yield
         if node.process is not None:
             node.end()
     finally:
-        holder.kill()
-        holder.wait()
-        holder.stdout.close()
+        subprocess.run(["umount", "--lazy", node.home], check=True)
+
+
+def up(node: Node, *options: str) -> None:
+    """Start a node whose home has no settings."""
+    node.up(*options, "--name", node.name)
 
 
 def on_disk(node: Node, *words: str) -> str:
@@ -59,9 +55,7 @@ def on_disk(node: Node, *words: str) -> str:
 def fill(node: Node, name: str = "ballast") -> Path:
     """Leave not one block free."""
     ballast = node.home / name
-    subprocess.run(
-        [*node.prefix, "sh", "-c", f"cat /dev/zero > {ballast}"], capture_output=True, timeout=20, check=False
-    )
+    subprocess.run(["sh", "-c", f"cat /dev/zero > {ballast}"], capture_output=True, timeout=20, check=False)
     return ballast
 
 
@@ -70,7 +64,7 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
     """What was acknowledged is there afterwards, also after a kill in between."""
     node, friend = network.node("small"), network.node("friend").up("--runs", "mine")
     with private_disk(node):
-        node.up("--runs", "mine")
+        up(node, "--runs", "mine")
         kept = node.ask("invite", "--trust", "--uses", "2")["link"]
         friend.ask("join", kept)
         until("linked", lambda: node.sees(friend) and friend.sees(node))
@@ -99,8 +93,8 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
         assert friend.run("run", "small", "--", "true", code=None).code in (0, 125)
         listed = {grant["grant"]: grant["state"] for grant in node.ask("share", "list", "--outsider")}
         node.kill()
-        on_disk(node, "rm", str(ballast))
-        node.up("--runs", "mine")
+        ballast.unlink()
+        up(node, "--runs", "mine")
         assert {
             grant["grant"]: grant["state"] for grant in node.ask("share", "list", "--outsider")
         }.items() >= listed.items()
@@ -109,7 +103,7 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
         node.ask("share", "add", "--outsider", "shop", "--no-index", "--expires", "1h")
         assert friend.run("run", "small", "--", "echo", "again").out == "again\n"
         ballast = fill(node)
-        on_disk(node, "rm", str(ballast))
+        ballast.unlink()
         assert node.ask("invite", "--trust")["link"], "no restart is needed"
         friend.end()
 
@@ -118,18 +112,18 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
 def test_output_and_result_wait_for_room_on_the_requester(network: Network, tmp_path: Path) -> None:
     node, worker = network.node("cramped"), network.node("roomy").up("--runs", "mine")
     with private_disk(node):
-        node.up()
+        up(node)
         worker.ask("join", node.ask("invite", "--trust")["link"])
         until("linked", lambda: node.sees(worker) and worker.sees(node))
         wait = f"until [ -e {tmp_path}/go ]; do sleep 0.05; done"
         scripts = (f"{wait}; seq 50000", f"{wait}; head -c 300000 /dev/urandom > made")
-        node.prefix += ["env", "-C", str(repository(node))]  # nsenter changes the folder.
-        tasks = [node.ask("run", "roomy", "--detach", "--", "sh", "-c", one)["task"] for one in scripts]
+        top = repository(node)
+        tasks = [node.ask("run", "roomy", "--detach", "--", "sh", "-c", one, cwd=top)["task"] for one in scripts]
         until("both run", lambda: [row["state"] for row in node.ask("task", "list")] == ["running"] * 2)
         ballast = fill(node)
         (tmp_path / "go").touch()
         until("both say so", lambda: node.run("task", "list").out.count("running, disk full") == 2)
-        on_disk(node, "rm", str(ballast))
+        ballast.unlink()
         printed, changed = (node.ask("wait", task) for task in tasks)
         assert changed["result"], changed
         assert (printed["state"], changed["state"], changed["result"]["files_changed"]) == ("done", "done", 1)
@@ -143,12 +137,12 @@ def test_a_first_start_on_a_full_and_on_a_read_only_disk_says_so_and_a_later_one
     with private_disk(node):
         ballast = fill(node)
         assert refused_start(node)["message"]
-        on_disk(node, "rm", str(ballast))
+        ballast.unlink()
         on_disk(node, "mount", "-o", "remount,ro", str(node.home))
         assert str(node.home) in refused_start(node)["message"]
         node.fault("status", code=3)
         on_disk(node, "mount", "-o", "remount,rw", str(node.home))
-        node.up()
+        up(node)
         assert node.ask("status")["mesh"]["members"] == 1
 
 
@@ -156,7 +150,7 @@ def test_a_first_start_on_a_full_and_on_a_read_only_disk_says_so_and_a_later_one
 def test_a_node_starts_on_a_full_disk_and_frees_space(network: Network) -> None:
     node, worker = network.node("filled"), network.node("printer").up("--runs", "mine")
     with private_disk(node):
-        node.up()
+        up(node)
         worker.ask("join", node.ask("invite", "--trust")["link"])
         until("linked", lambda: node.sees(worker) and worker.sees(node))
         node.run("run", "printer", "--", "head", "-c", "3000000", "/dev/zero")
@@ -166,7 +160,7 @@ def test_a_node_starts_on_a_full_disk_and_frees_space(network: Network) -> None:
         for number in range(RESERVE_STARTS):
             node.end()
             fill(node, f"start-{number}")
-            node.up()
+            up(node)
         fill(node, "more")
         [machine] = node.ask("self", "disk")["machines"]
         assert {row["kind"]: row["bytes"] for row in machine["stored"]}["tasks"] >= 3_000_000

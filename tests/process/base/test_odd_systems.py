@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 
-import pytest
 import trio
 
 from tests.fakes.launched import real_sandbox
@@ -35,17 +34,9 @@ def test_tasks_run_with_and_without_a_sandbox_on_a_python_without_the_optional_n
         assert laptop.run("run", "mini", "--", "sh", "-c", script, cwd=shop, code=3).out == "one\noutside\n"
 
 
-@pytest.mark.parametrize(
-    "code",
-    [
-        pytest.param(
-            "import ifaddr, os; ifaddr.get_adapters = lambda: os.close(-1)", id="the interfaces cannot be listed"
-        ),
-        pytest.param("import pwd; pwd.getpwuid = {}.__getitem__", id="the account has no name"),
-    ],
-)
-def test_a_node_starts_where_a_look_at_the_system_fails(tmp_path, code):
+def test_a_node_starts_where_the_interfaces_cannot_be_listed_and_the_account_has_no_name(tmp_path):
     """Tests node.machines.reachability and node.base.system.account."""
+    code = "import ifaddr, os, pwd; ifaddr.get_adapters = lambda: os.close(-1); pwd.getpwuid = {}.__getitem__"
     with open_network(tmp_path) as network:
         mini = network.node("mini")
         mini.environ = {
@@ -58,26 +49,29 @@ def test_a_node_starts_where_a_look_at_the_system_fails(tmp_path, code):
 
 FAILS_ONCE = """
 from node.terminals.host.host import TerminalHost
-real = TerminalHost.{0}
-def fails(*_):
-    TerminalHost.{0} = real
-    raise AttributeError("a secret")
-TerminalHost.{0} = fails
+def fail_once(step, error):
+    real = getattr(TerminalHost, step)
+    def fails(*_):
+        setattr(TerminalHost, step, real)
+        raise error("a secret")
+    setattr(TerminalHost, step, fails)
+fail_once("_prepare", AttributeError)
+fail_once("_launch", NameError)
 """
 
 
 @needs_tmux
-@pytest.mark.parametrize("step", ["_prepare", "_launch"])
-def test_an_unforeseen_error_in_opening_a_terminal_fails_only_that_terminal(tmp_path, step):
+def test_an_unforeseen_error_in_opening_a_terminal_fails_only_that_terminal(tmp_path):
     with open_terminal_network(tmp_path) as network:
         laptop, mini = network.node("laptop").up(), network.node("mini")
         mini.settings += '[terminals]\nallow = "mine"\n'
-        network.pair(laptop, mini.up(through=after(FAILS_ONCE.format(step))))
-        said = laptop.run("terminal", "new", "mini", "--name", "one", code=1).err
-        assert "AttributeError" in said
-        assert "secret" not in said
+        network.pair(laptop, mini.up(through=after(FAILS_ONCE)))
+        for error in ("AttributeError", "NameError"):
+            said = laptop.run("terminal", "new", "mini", "--name", "one", code=1).err
+            assert error in said
+            assert "secret" not in said
+            assert error in "".join(mini.ask("status")["warnings"])
         assert new(laptop, "mini", "--name", "one")
-        assert "AttributeError" in "".join(mini.ask("status")["warnings"])
         mini.end()
         assert network.tracebacks(), "the log has it for a bug report"
         for log in [*mini.home.glob("log/*"), tmp_path / "mini.stderr"]:

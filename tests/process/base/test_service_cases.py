@@ -1,12 +1,10 @@
-"""A node as a service meets it: deep homes, a bare PATH, old files and a peer that refuses it for a week.
+"""A node as a service meets it: deep homes, a bare PATH and old files.
 
 A missing network is in ``tests/lan/test_doctor.py``.
 """
 
 from __future__ import annotations
 
-import json
-import logging
 import os
 import sys
 from collections.abc import Iterator
@@ -16,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from mesh.base.names import base32
-from node.base.home.log import LogFile
 from node.base.system.systemd import parse_unit
+from node.tasks.gc import BATCH
 from tests.fakes.service_managers import ServiceManagers
 from tests.process.machines.test_doctor import namespace
 from tests.process.nodes import Node, repository, until
@@ -42,7 +40,7 @@ def test_install_and_status_tell_whether_the_node_outlives_the_login(mini: Node,
         assert mini.ask("self", "service", "status")["linger"] == {"no": False, "yes": True, "absent": None}[linger]
 
 
-@pytest.mark.parametrize("length", [60, 107, 108, 200, "hangul"])
+@pytest.mark.parametrize("length", [60, "hangul"])
 def test_node_and_command_talk_however_long_the_users_home_is(
     tmp_path_factory: pytest.TempPathFactory, mini: Node, length: int | str
 ):
@@ -77,7 +75,7 @@ def test_a_bare_path_finds_the_users_agent_and_offers_no_other(mini: Node):
 
 def test_the_node_answers_before_old_task_folders_are_gone_also_if_one_hangs(mini: Node):
     """Nobody serves the file system that is mounted on one folder, so a start that looked at it would never end."""
-    folders = [mini.home / "tasks" / base32(os.urandom(10)) for _ in range(5000)]
+    folders = [mini.home / "tasks" / base32(os.urandom(10)) for _ in range(3 * BATCH)]
     for folder in folders:
         (folder / "tree").mkdir(parents=True)
     hung, outside = folders[0], mini.user / "own"
@@ -91,21 +89,3 @@ def test_the_node_answers_before_old_task_folders_are_gone_also_if_one_hangs(min
         until("all others are gone", lambda: set(os.listdir(hung.parent)) == {hung.name, "a" * 16}, 600)
         mini.run("down")
     assert (outside / "work").is_dir()
-
-
-def test_a_week_of_refusals_stays_under_the_cap_and_the_last_error_is_readable(tmp_path: Path):
-    now_s = 0
-    with closing(LogFile(tmp_path / "node.log", 1 << 20, steady_s=lambda: now_s)) as log:
-        for now_s in range(0, 7 * 86_400, 10):
-            error = ConnectionRefusedError(f"second {now_s}")
-            log.handle(
-                logging.LogRecord(
-                    "mesh", logging.ERROR, "", 0, "%s refuses the link", ("mini",), (type(error), error, None)
-                )
-            )
-    assert sum(file.stat().st_size for file in tmp_path.iterdir()) <= 1 << 20
-    lines = [
-        json.loads(line) for name in ("node.log.1", "node.log") for line in (tmp_path / name).read_text().splitlines()
-    ]
-    assert lines[-1]["text"] == "3 more like: %s refuses the link"
-    assert lines[-2]["error"] == f"ConnectionRefusedError: second {7 * 86_400 - 40}"

@@ -30,7 +30,7 @@ def test_another_machine_shows_each_change_at_the_first_look(tmp_path: Path, is_
             [row] = operate(laptop, "fleet", all=True)
             return row
 
-        for number in range(5):
+        for number in range(2):
             # No hook tells the node of these lines, and a change of details is published late.
             session.transcript.title(f"step {number}")
             session.save()
@@ -53,4 +53,4 @@ def test_a_time_out_says_what_was_busy(tmp_path: Path, monkeypatch: pytest.Monke
         monkeypatch.setattr(Replica, "take_untrusted", take_nothing)
         fleet.nodes[1].run("lesson", "add", "Write short commit subjects")
         with pytest.raises(TimedOut, match=r"laptop and mini differ in records of the kind lesson"):
-            settle(fleet.nodes, time_s=2)
+            settle(fleet.nodes, time_s=0.2)

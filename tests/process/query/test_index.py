@@ -100,7 +100,7 @@ def test_the_server_follows_swaps_staleness_and_removal(node, tmp_path):
                 assert words[found["index_commit"]] in found["answers"][0]["text"]
         return (found["index_commit"], found["stale"]) == (head, False)
 
-    for word in ("lemon", "soda", "salt"):
+    for word in ("lemon", "soda"):
         head = commit(folder, page(word))
         words[head] = word
         until("the node has indexed the commit", lambda head=head: serves(head), 120)

@@ -492,22 +492,31 @@ def test_revoked_unknown_and_foreign_take_the_same_time(server, token):
         "foreign": request(foreign),
     }
     times, order = {name: [] for name in cases}, random.Random(20)
-    for _ in range(2_000):
+    for number in range(1, 2_001):
         for name in order.sample(sorted(cases), len(cases)):
             began_s = time.perf_counter()
             assert server.exchange(cases[name]) == REFUSAL
             times[name].append(time.perf_counter() - began_s)
+        # More rounds are needed only while noise may decide the result.
+        if number % 250 == 0 and greatest_ratio(times) < 1.025:
+            break
     for name, values in times.items():
         print(
             f"{name}: median {statistics.median(values) * 1e6:.0f} us, Mann-Whitney p against revoked "
             f"{mann_whitney_p(values, times['revoked']):.3f}"
         )
+    assert greatest_ratio(times) < 1.05
+
+
+def greatest_ratio(times: dict[str, list[float]]) -> float:
+    """Compare each two cases, by their usual and by their quickest replies."""
     # On busy cores a case's own median is mostly the wait for a core. In the ratios of each round, the waits cancel.
-    for first, second in itertools.permutations(cases, 2):
-        ratios = [one / other for one, other in zip(times[first], times[second], strict=True)]
-        assert statistics.median(ratios) < 1.05, (first, second)
+    medians = [
+        statistics.median(one / other for one, other in zip(first, second, strict=True))
+        for first, second in itertools.permutations(times.values(), 2)
+    ]
     deciles = [statistics.quantiles(values, n=10)[0] for values in times.values()]
-    assert max(deciles) / min(deciles) < 1.05
+    return max(*medians, max(deciles) / min(deciles))
 
 
 def mann_whitney_p(first: list[float], second: list[float]) -> float:
