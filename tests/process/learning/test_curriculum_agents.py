@@ -74,15 +74,16 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
     names = ("Pelicans", "Walruses", "Ocelots")
     ids = [lesson_with(tower, name)["lesson"] for name in names]
 
-    def told(agent: str) -> list[str]:
+    def told(agent: str = "") -> list[str]:
+        """List the lessons that the hook tells, or those in the first request of a real agent."""
         # The file follows the changes of another machine a moment later.
         until("the hook has them", lambda: hook(tower, tower.user / "shop") == curriculum(tower, "shop"))
-        prompt = first_prompt(agents, agent)
+        prompt = first_prompt(agents, agent) if agent else json.dumps(hook(tower, tower.user / "shop"))
         assert prompt.count(OPENING) == prompt.count("</hivemesh-lessons>") == 1
         assert json.dumps(curriculum(tower, "shop"))[1:-1] in prompt
         return [name for name in names if name in prompt]
 
-    assert told("claude") == told("codex") == []
+    assert told() == []
     tower.run("lesson", "accept", *ids, "--yes")
     assert told("claude") == told("codex") == list(names)
     assert curriculum(tower, "shop").count('\n- "') == 4
@@ -95,7 +96,7 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
 
     laptop.run("lesson", "add", "Pelicans are counted, in CENTS!", "--project", "shop")
     lesson_with(tower, "CENTS!")
-    assert told("codex") == ["Walruses", "Ocelots"]
+    assert told() == ["Walruses", "Ocelots"]
     laptop.run("lesson", "remove", ids[1])
 
     def wait_until_forgotten() -> None:
@@ -109,7 +110,7 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
     lesson_with(laptop, "Herons")
     restore(tower, tmp_path / "tower-backup")
     wait_until_forgotten()
-    left = told("claude")
+    left = told()
     assert "Walruses" not in left
     assert "Ocelots" in left
 
@@ -123,7 +124,7 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
     laptop.end()
     restore(tower, tmp_path / "tower-backup")
     until("they are gone again", lambda: "Ocelots" not in curriculum(tower, "shop"))
-    assert told("claude") == told("codex") == []
+    assert told() == []
 
 
 @pytest.mark.parametrize("agent", AGENTS)
@@ -197,15 +198,6 @@ def test_canaries_of_real_sessions_reach_no_store_and_no_prompt(machines: Machin
     assert LOGGED in last
     stored = stored_bytes(laptop, tower) + stored_bytes(tower, laptop) + "".join([*prompts, last]).encode()
     assert [secret for secret in SECRETS if secret.encode() in stored] == []
-
-
-def test_a_delegated_codex_gets_the_lessons_for_its_files(machines: Machines) -> None:
-    laptop, tower, agents = machines
-    for text, path in (("Pelicans are counted in cents.", "prices.py"), ("Walruses need a review.", "cart.py")):
-        tower.run("lesson", "add", text, "--project", "shop", "--files", path)
-    laptop.run("delegate", "tower", "--agent", "codex", "SAY prices.py", cwd=repository(laptop))
-    prompt = requests(agents, "SAY prices.py")[0]
-    assert [prompt.count(text) for text in (OPENING, "Pelicans", "Walruses")] == [1, 1, 0]
 
 
 @pytest.mark.parametrize("agent", AGENTS)

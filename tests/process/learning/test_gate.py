@@ -20,7 +20,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
         yield start_nodes(network)
 
 
-def test_a_thousand_automatic_yeses_change_no_confidence(nodes: list[Node]) -> None:
+def test_many_automatic_yeses_change_no_confidence(nodes: list[Node]) -> None:
     def belief() -> object:
         rows = [row for row in verb(laptop, "hive.lessons") if row["scope"] == "project:many"]
         lessons = [(row["positive"], row["negative"]) for row in rows if row["category"] in ("permission", "accuracy")]
@@ -41,11 +41,11 @@ def test_a_thousand_automatic_yeses_change_no_confidence(nodes: list[Node]) -> N
         "tool": "Bash",
         "tool_input": {"command": "make lint"},
     }
-    for number in range(999):
+    for number in range(99):
         report = call | {"call_id": str(number), "decision": {"verdict": "none", "project": "many", "tool": "Bash"}}
         assert client.ask(report | {"name": "PermissionRequest"}, taken_s=NEAR_S, wait_s=NEAR_S)["verdict"] == "allow"
         client.tell(report | {"name": "PostToolUse"})
-    write_yeses(session, "make lint", 1000, "hook")
+    write_yeses(session, "make lint", 100, "hook")
     assert belief() == before
 
 

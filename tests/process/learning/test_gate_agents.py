@@ -10,8 +10,9 @@ import pytest
 
 from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.features.learning.test_gate import write_yeses
 from tests.process.nodes import Node, open_network, repository, until
-from tests.process.prompts import answer, decisions, proposals, verb
+from tests.process.prompts import Session, answer, decisions, proposals, verb
 
 pytestmark = needs("claude", "codex", "tmux")
 Machines = list[tuple[Node, Agents]]
@@ -51,7 +52,8 @@ def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str
     (laptop, agents), name = machines[0], f"shop-{agent}"
     laptop.run("rule", "mode", "auto")
     terminal = agents.terminal(agent, shop := project(laptop, name))
-    for number in range(10):
+    write_yeses(Session(laptop, shop), "make lint", 8)
+    for number in range(2):
         assert not proposals(laptop, name)
         lint(terminal, f"by hand {number}", asks=True)
     laptop.run("allow", until("a line is proposed", lambda: proposals(laptop, name))[0]["id"])
@@ -62,7 +64,7 @@ def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str
     verb(laptop, "hive.learn")
     rows = decisions(laptop, name)
     found = [(row["verdict"], row.get("person"), row.get("answer_ms", 0) > 0, row.get("outcome")) for row in rows]
-    assert found == [("none", "allow", True, "ok")] * 10 + [("allow", None, False, "ok")]
+    assert found == [("none", "allow", True, "ok")] * 2 + [("allow", None, False, "ok")]
     assert [
         one["positive"]
         for one in verb(laptop, "hive.lessons")

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from hive.sharing.pages import PAGE_UNITS_MAX
 from mesh.records.kinds import ACCEPTANCE, GRANT, LESSON
 from tests.features.learning.test_lessons_shared import PROJECT, teach, two_people, wait_for
 from tests.features.sessions.test_share import op, records
@@ -36,7 +37,7 @@ def test_a_released_node_of_a_third_person_carries_lessons_and_their_end_while_t
     network.pair(laptop, old, "--for", "cy")
     until("all are linked", lambda: desk.sees(old, mini) and mini.sees(old))
     desk.end()
-    lessons = [teach(laptop, f"t{number}") for number in range(250)]
+    lessons = [teach(laptop, f"t{number}") for number in range(2 * PAGE_UNITS_MAX + 1)]
     op(laptop, "hive.share", project=PROJECT, person="ben")
     wait_for(mini, *lessons)
     until("the released node has all records", lambda: records(old, LESSON) == records(laptop, LESSON))

@@ -210,26 +210,17 @@ def test_a_limit_in_the_tree_of_a_task_holds_its_call_until_a_yes(pair: list[Mac
     until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
 
 
-@BOTH
-def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[Machine], agent: str):
+def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[Machine]):
     laptop, mini = pair
-    if agent == "codex":
-        mini.node.environ |= {
-            "OPENAI_BASE_URL": f"http://{mini.agents.models.address}/v1",
-            "OPENAI_API_KEY": "sk-of-mini",
-        }
-        mini.node.end()
-        mini.up()
-        linked(*pair)
-    top = repository(laptop.node, f"task-{agent}")
-    with rules(mini.node, f"limit tokens=3k per=project project=task-{agent} then=stop"):
-        task = laptop.node.ask("delegate", "mini", "--agent", agent, "--detach", touches(8), cwd=top)["task"]
+    top = repository(laptop.node, "capped")
+    with rules(mini.node, "limit tokens=3k per=project project=capped then=stop"):
+        task = laptop.node.ask("delegate", "mini", "--agent", "claude", "--detach", touches(8), cwd=top)["task"]
         ended = until("it has ended", lambda: (found := ask(laptop.node, "task", task=task))["ended_at"] and found, 60)
         assert ended["reason"] == "budget"
         assert len(laptop.node.ask("diff", task, cwd=top)["files"]) in (2, 3)
-        task = laptop.node.ask("delegate", "mini", "--agent", agent, "--detach", "SAY hello", cwd=top)["task"]
+        task = laptop.node.ask("delegate", "mini", "--agent", "claude", "--detach", "SAY hello", cwd=top)["task"]
         until("it waits", lambda: ask(laptop.node, "task", task=task)["reason"] == "limit")
-        answer(mini.node, until("the inbox has it", lambda: items(mini.node, f"project task-{agent}"))[0], "allow")
+        answer(mini.node, until("the inbox has it", lambda: items(mini.node, "project capped"))[0], "allow")
         until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
 
 

@@ -131,7 +131,8 @@ class Cells:
     def __init__(self, site: Site) -> None:
         titles, *rows = map(str.split, TABLE.strip().splitlines())
         self.rows = {tuple(row[:2]): dict(zip(titles, row[2:], strict=True)) for row in rows}
-        self.left = set(itertools.product(("deny", "ask", "limit", "stop"), ("running", "before"), ("mini", "laptop")))
+        self.left = set(itertools.product(("deny", "ask", "stop"), ("running", "before"), ("mini", "laptop")))
+        self.left |= {("limit", "running", "laptop"), ("limit", "before", "laptop")}  # It travels as the rules do.
         self.site = site
         self.agents: dict[str, Puppet] = {}
 
@@ -174,19 +175,17 @@ def test_each_protection_has_the_effect_that_its_command_prints(site: Site):
     cells.check_free()  # Below a limit nothing asks.
     laptop.run("spend", "limit", "--remove")
 
-    for node in (mini, laptop):
-        binds(node, "spend", "limit", "--tokens", "10k", "--per", "day")
-        cells.check("limit", "running", node.name)
-        assert [cells.agents[way].call("prompt") for way in ("by_hand", "headless")] == ["ran", "refused"]
-        if node is laptop:
-            check_one_yes_frees_all(cells)
-            binds(node, "spend", "limit", "--tokens", "9k", "--per", "day", "--then", "stop")
-            until("a sandbox takes no prompt", lambda: cells.agents["sandboxed"].call("prompt") == "refused")
-        cells.start_anew()
-        cells.check("limit", "before", node.name)
-        laptop.run("spend", "limit", "--remove")
-        until("mini has no limit", lambda: not ask(mini, "spend")["limits"])
-        cells.check_free()
+    binds(laptop, "spend", "limit", "--tokens", "10k", "--per", "day")
+    cells.check("limit", "running", "laptop")
+    assert [cells.agents[way].call("prompt") for way in ("by_hand", "headless")] == ["ran", "refused"]
+    check_one_yes_frees_all(cells)
+    binds(laptop, "spend", "limit", "--tokens", "9k", "--per", "day", "--then", "stop")
+    until("a sandbox takes no prompt", lambda: cells.agents["sandboxed"].call("prompt") == "refused")
+    cells.start_anew()
+    cells.check("limit", "before", "laptop")
+    laptop.run("spend", "limit", "--remove")
+    until("mini has no limit", lambda: not ask(mini, "spend")["limits"])
+    cells.check_free()
 
     for node in (mini, laptop):
         until(

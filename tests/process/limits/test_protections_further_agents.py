@@ -1,4 +1,7 @@
-"""Each agent of ``RECIPES``, started by hand on ``mini``, under the protections that are typed on ``laptop``."""
+"""Each agent of ``RECIPES``, started by hand on ``mini``, under the protections that are typed on ``laptop``.
+
+Limits are in ``test_spend_further_agents.py``.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ def site(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
 
 
 @pytest.mark.parametrize("name", RECIPES)
-def test_rules_limits_and_undo_hold_with_the_agents_own_approvals_off(name: str, site: Site):
+def test_rules_pauses_and_undo_hold_with_the_agents_own_approvals_off(name: str, site: Site):
     (laptop, mini, agents, shop), agent = site, get_agent(RECIPES[name].program)
     models = agents.models
     for folder in ("vault", "drafts"):
@@ -108,21 +111,15 @@ def test_rules_limits_and_undo_hold_with_the_agents_own_approvals_off(name: str,
         assert tool in agent.hook.tools, f"translate the new tool {tool}, or declare it harmless: {fields}"
         assert not set(fields) - agent.hook.tools[tool].fields.keys(), f"{tool} has new fields"
 
-    for protection, reason in (("stop", "a pause holds"), ("limit", "is reached")):
-        run = start("DO true", f"HOLD {protection}-now", f"DO touch {protection}-running")
-        until("it waits", lambda held=f"{protection}-now": held in models.holding, RUN_S)
-        if protection == "stop":
-            site.session("working")
-            laptop.run("stop", "--all")
-        else:
-            site.bind("spend", "limit", "--tokens", "1", "--per", "day")
-        models.release(f"{protection}-now")
-        done = run.result()
-        assert not (shop / f"{protection}-running").exists()
-        assert reason in " ".join(f"{done.out} {done.err}".split())
-        assert models.heard(reason) == (agent.pause_ends_turn != "hook")
-        if protection == "stop":
-            laptop.run("fleet", "release", "--sessions", "--yes")
+    run = start("DO true", "HOLD stop-now", "DO touch stop-running")
+    until("it waits", lambda: "stop-now" in models.holding, RUN_S)
+    site.session("working")
+    laptop.run("stop", "--all")
+    models.release("stop-now")
+    done = run.result()
+    assert not (shop / "stop-running").exists()
+    assert "a pause holds" in " ".join(f"{done.out} {done.err}".split())
+    assert models.heard("a pause holds") == (agent.pause_ends_turn != "hook")
 
 
 @pytest.mark.parametrize("name", ["opencode", "opencode1"])

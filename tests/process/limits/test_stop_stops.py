@@ -6,6 +6,7 @@ test counts the lines and the model's requests, and compares both with what Hive
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 import time
@@ -39,8 +40,12 @@ TABLE = {
     "copilot": ("copilot", ("--allow-all",), None),
     "pi": ("pi", (), 1),
 }
-IN_FULL = ("claude", "codex-goal", "codex-alone")
 STOPS = ("pause", "now", "limit")
+CELLS = [
+    *itertools.product(("claude", "codex-alone"), ("now", "limit")),
+    ("codex-goal", "pause"),  # A goal under the other stops has tests of its own.
+    *soak_only(*itertools.product([way for way in TABLE if way in RECIPES], STOPS)),
+]
 FURTHER_CALLS = 10
 QUIET_S = 1.5
 """Seconds in which a session that stands still must send no request, and an ended command write no line."""
@@ -152,8 +157,7 @@ def own_site(tmp_path: Path) -> Iterator[Site]:
         yield opened
 
 
-@pytest.mark.parametrize("how", STOPS)
-@pytest.mark.parametrize("way", [*IN_FULL, *soak_only(*(way for way in TABLE if way not in IN_FULL))])
+@pytest.mark.parametrize(("way", "how"), CELLS)
 def test_what_a_stop_prints_is_what_happens(request: pytest.FixtureRequest, way: str, how: str):
     # opencode 1 cannot read the database of 2, and 2 covers its window with its news at its second start.
     site = request.getfixturevalue("own_site" if way.startswith("opencode") else "site")
