@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -16,12 +17,13 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base.config.settings import load_settings
 from node.base.home.lock import lock_holder, make_home
 from node.base.home.paths import find_home
 from node.base.operations.caller import agents_behind_me, open_guard
 from node.cli.client import call
 from tests.fakes.ports import free_port
-from tests.process.nodes import Network, Node, open_network, until
+from tests.process.nodes import PROGRAM, Network, Node, open_network, until
 
 Row = dict[str, Any]
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -64,6 +66,26 @@ def start(*nodes: Node) -> None:
     """Start nodes in the background, all at once."""
     for node, begun in [(node, node.begin("up", "-d")) for node in nodes]:
         node.finish(begun, timeout_s=120)
+
+
+def up(*nodes: Node) -> None:
+    """Start nodes in the foreground at the addresses of their settings, which is cheaper than :func:`start`."""
+    for node in nodes:
+        node.up(listen=str(load_settings(find_home(str(node.home), {}), {}).listen[0]))
+
+
+@contextmanager
+def impatient(node: Node, module: str, **limits_s: float) -> Iterator[None]:
+    """Shorten time limits of a module in the processes that a machine starts meanwhile."""
+    code = (
+        f"import sys, {module} as module; from node.cli.entry import main; "
+        f"assert {set(limits_s)} <= set(vars(module)); vars(module).update({limits_s}); sys.exit(main())"
+    )
+    usual, node.program = node.program, (sys.executable, "-c", code)
+    try:
+        yield
+    finally:
+        node.program = usual
 
 
 def pid_of(node: Node) -> int | None:
@@ -168,6 +190,12 @@ def follow(row: Row, command: str, node: Node, **values: object) -> None:
     assert command in row["mend"], row
     for word, value in values.items():
         command = command.replace(word, str(value))
+    parts = command.split(" && ")
+    is_plain = all(re.fullmatch(r"hivemesh [\w ./:-]+", part) for part in parts)
+    if is_plain and node.program == PROGRAM:  # These can be forked.
+        for part in parts:
+            node.run(*part.split()[1:], timeout_s=300)
+        return
     script = (
         f'hivemesh() {{ {shlex.join([*node.program, "--home", str(node.home)])} "$@"; }}; sudo() {{ "$@"; }}; {command}'
     )

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.features.machines.test_circuits import NOWHERE, Line, circuit, start_line
+from tests.features.machines.test_circuits import Line, circuit, start_line
 from tests.process.nodes import open_network, repository, until
 
 
@@ -62,10 +62,7 @@ def test_runs_and_knowledge_go_through_and_nothing_stays_between(line: Line) -> 
 
 
 def test_a_machine_that_does_not_relay_ends_what_it_carried(line: Line) -> None:
-    """The tower moves to another port, so that the way is only through the one between again; then that one says no."""
-    line.tower.end()
-    line.tower.up("--advertise", NOWHERE, "--runs", "mine")
-    until("a circuit stands again", lambda: circuit(line.laptop, line.tower), 40)
+    until("a circuit stands", lambda: circuit(line.laptop, line.tower), 40)
     line.between.ask("config", "set", "relay", "off")
     until("it is gone", lambda: line.laptop.peer(line.tower)["link"] is None)
     assert line.laptop.run("run", "tower", "--no-tree", "--", "true", code=None).code != 0

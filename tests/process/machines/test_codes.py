@@ -8,7 +8,8 @@ import pytest
 
 from tests.fakes.screens import Terminal
 from tests.features.machines.test_codes import another, two
-from tests.process.nodes import open_network, until
+from tests.process.nodes import PROGRAM, open_network, until
+from tests.process.troubles import set_clock
 
 
 def test_a_typo_costs_nothing_and_three_wrong_codes_burn_it(tmp_path: Path):
@@ -54,11 +55,17 @@ def test_with_approve_a_person_on_the_issuer_s_screen_decides(tmp_path: Path, sa
 
 def test_a_machine_whose_while_is_over_is_told_so_and_comes_back_by_a_new_invite(tmp_path: Path):
     with open_network(tmp_path) as network:
-        studio, mini = two(network)
+        studio, mini = network.node("studio"), network.node("mini")
+        for node in (studio, mini):
+            set_clock(node, 0)
+            node.up().program = PROGRAM  # Only the nodes need the clock, and so commands are forked.
         mini.ask("join", studio.ask("invite", "--trust", "--ephemeral", "1m")["link"])
         before = mini.id
         until("both see the link", lambda: studio.sees(mini) and mini.sees(studio))
-        until("it is over", lambda: studio.peers() == [], 90)
+        for node in (studio, mini):
+            set_clock(node, 61)
+            node.program = PROGRAM
+        until("it is over", lambda: studio.peers() == [])
         until(
             "it says so",
             lambda: any("temporary membership ended at" in line for line in mini.ask("status")["warnings"]),

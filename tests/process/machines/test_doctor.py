@@ -11,7 +11,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
@@ -27,18 +27,20 @@ from tests.process.troubles import (
     SYSTEM_PATH,
     follow,
     gone,
+    impatient,
     named,
     open_clinic,
     patient,
     pid_of,
     program,
     rows,
-    rows_of_node,
     start,
+    up,
     without,
 )
 
 UP = "hivemesh up -d"
+DOCTOR, NODE_CHECKS = "node.cli.commands.doctor.command", "node.cli.commands.doctor.node_checks"
 as_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
 
 
@@ -99,22 +101,26 @@ def test_a_node_that_was_stopped_or_suspended(mini: Node):
     mini.run("config", "set", "log.level", "error")
     follow(named(mini, "stopped"), UP, mini)
     os.kill(pid := pid_of(mini), signal.SIGSTOP)
-    follow(named(mini, "hung", "suspended"), f"kill -CONT {pid}", mini)
+    with impatient(mini, NODE_CHECKS, STATUS_S=1):
+        row = named(mini, "hung", "suspended")
+    follow(row, f"kill -CONT {pid}", mini)
     gone(mini, "hung")
     mini.run("down")
     follow(named(mini, "stopped"), UP, mini)
 
 
 def test_a_loop_that_is_blocked_leaves_its_stack(mini: Node):
-    script = mini.user / "blocks.py"
+    script, blocked = mini.user / "blocks.py", mini.user / "blocked"
     script.write_text(
-        "import sys, time\nfrom node.machines.handlers import MachineHandlers\nfrom node.cli.entry import main\n"
-        "async def waits_for_ever(self, call): time.sleep(3600)\nMachineHandlers.mesh_show = waits_for_ever\n"
-        "sys.exit(main())\n"
+        "import os, sys, time\nfrom node.machines.handlers import MachineHandlers\nfrom node.cli.entry import main\n"
+        f"async def waits_for_ever(self, call): os.mkdir({str(blocked)!r}); time.sleep(3600)\n"
+        "MachineHandlers.mesh_show = waits_for_ever\nsys.exit(main())\n"
     )
     mini.up(through=(str(script),))
     mini.begin("machine", "key", "list")
-    row = until("the node hangs", lambda: next((row for row in rows(mini) if row["trouble"] == "hung"), None), 200)
+    until("the node hangs", blocked.exists)
+    with impatient(mini, NODE_CHECKS, STATUS_S=1):
+        row = named(mini, "hung")
     follow(row, f"kill -USR1 {pid_of(mini)}", mini)
     assert mini.end(None) == -signal.SIGUSR1
     stacks = mini.home / "log/stacks.log"
@@ -175,7 +181,7 @@ def test_a_taken_port_of_the_http_interface_before_and_after_the_start(mini: Nod
 
 
 def test_wrong_settings_and_rules(mini: Node):
-    start(mini)
+    up(mini)
     settings = mini.home / "config.toml"
     good = settings.read_text()
     settings.write_text(good.replace('"mine"', '"all"'))
@@ -198,7 +204,7 @@ def test_wrong_settings_and_rules(mini: Node):
 
 
 def test_doctor_names_a_forgotten_hold(mini: Node):
-    start(mini)
+    up(mini)
     for scope in ((), ("--here",), ("--project", "shop")):
         mini.run("fleet", "hold", *scope)
         follow(named(mini, "hold"), "hivemesh fleet release", mini)
@@ -209,7 +215,7 @@ def test_doctor_names_a_forgotten_hold(mini: Node):
 def test_keys_that_others_can_read_or_own(tmp_path: Path):
     (folder := tmp_path / "with space").mkdir()
     with open_clinic(folder) as network:
-        start(mini := patient(network))
+        up(mini := patient(network))
         (key := mini.home / "identity/node.key").chmod(0o644)
         follow(row := named(mini, "keys", str(key)), row["mend"], mini)
         gone(mini, "keys")
@@ -220,13 +226,14 @@ def test_keys_that_others_can_read_or_own(tmp_path: Path):
 
 @pytest.mark.parametrize("name", ["hive", "tasks"])
 def test_a_damaged_database_without_a_backup(mini: Node, name: str):
-    start(mini)
-    mini.run("down")
+    """One that the node renews by itself, and one without which it does not start."""
+    up(mini)
+    mini.end()
     spoil(mini.home / f"{name}.db")
     row = named(mini, "database", f"{name}.db is damaged")
     follow(row, row["mend"].rpartition(": ")[2], mini)
     if not pid_of(mini):
-        start(mini)
+        up(mini)
     gone(mini, "database")
     if name != "tasks":
         follow(named(mini, "lost", f"{name}.db was damaged"), "hivemesh doctor --accept-loss", mini)
@@ -252,13 +259,13 @@ def test_a_mesh_db_that_breaks_under_the_node_ends_it_with_a_message_that_doctor
 
 
 def test_doctor_names_a_restored_database(mini: Node):
-    start(mini)
-    mini.run("down")
+    up(mini)
+    mini.end()
     old = (mini.home / "hive.db").read_bytes()
-    start(mini)
-    mini.run("down")
+    up(mini)
+    mini.end()
     (mini.home / "hive.db").write_bytes(old)
-    start(mini)
+    up(mini)
     follow(named(mini, "restored", "hive.db"), "hivemesh doctor --accept-restore", mini)
     gone(mini, "restored")
 
@@ -281,7 +288,7 @@ def test_a_disk_that_is_nearly_full(mini: Node):
 def test_doctor_names_missing_programs(mini: Node):
     without(mini, "git", "tmux", "bwrap")
     found = [named(mini, "git", "not found"), named(mini, "tmux", "not found"), named(mini, "sandbox", "not installed")]
-    start(mini)
+    up(mini)
     named(mini, "sandbox", "not installed")
     for row, name in zip(found, ("git", "tmux", "bwrap"), strict=True):
         assert "install" in row["mend"]
@@ -307,7 +314,7 @@ def test_a_bubblewrap_that_may_not_run_is_named_by_up_status_and_doctor(mini: No
         ("tasks.sandbox", "require", ["refused"]),
     ):
         mini.run("config", "set", key, value)
-        for said in (mini.run("status").err, " ".join(row["found"] for row in rows_of_node(mini))):
+        for said in (mini.run("status").err, " ".join(row["found"] for row in rows(mini))):
             assert re.findall("tasks are (not isolated|refused)", said) == words
     stand_in.unlink()
     if not [row for row in rows(mini) if row["trouble"] == "sandbox"]:
@@ -318,7 +325,7 @@ def test_a_stored_token_logs_claude_code_in_without_a_restart(mini: Node):
     token, seen = "sk-ant-oat01-" + "SECRET" * 16, mini.user / "seen"
     program(mini, "claude", f'[ "$1" = --version ] || echo "$CLAUDE_CODE_OAUTH_TOKEN" | tee {seen} >&2')
     mini.run("config", "set", "tasks.sandbox", "off")
-    start(laptop := patient(mini.network, "laptop"), mini)
+    up(laptop := patient(mini.network, "laptop"), mini)
     mini.network.pair(laptop, mini)
     until("both are linked", lambda: laptop.sees(mini))
     named(mini, "login", "Claude Code")
@@ -372,7 +379,8 @@ def test_doctor_ends_also_if_the_disk_of_the_home_hangs(mini: Node):
         "mount",
         f"exec 3<>/dev/fuse && mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 hung {mini.home}",
     ):
-        assert named(mini, "stuck")["check"] == "home"
+        with impatient(mini, DOCTOR, FILES_S=4):
+            assert named(mini, "stuck")["check"] == "home"
         on_disk(mini, "umount", "-c", "-l", "-i", str(mini.home))
         gone(mini, "stuck")
 
@@ -380,9 +388,9 @@ def test_doctor_ends_also_if_the_disk_of_the_home_hangs(mini: Node):
 @pytest.mark.parametrize("kind", ["garbage", "folder", "pipe", "loop"])
 def test_doctor_answers_whatever_the_files_of_the_home_are(mini: Node, kind: str):
     (mini.user / ".claude").mkdir()
-    start(mini)
+    up(mini)
     mini.run("init", "--yes", "--no-service", "--agent", "claude")
-    mini.run("down")
+    mini.end()
     settings = mini.home / "config.toml"
     files = [
         path
@@ -399,7 +407,9 @@ def test_doctor_answers_whatever_the_files_of_the_home_are(mini: Node, kind: str
                 "pipe": os.mkfifo,
                 "loop": lambda path: path.symlink_to(path),
             }[kind](path)
-        found = rows(mini)
+        # Checks that open a pipe wait until their time is over.
+        with impatient(mini, DOCTOR, FILES_S=1.5, PROGRAMS_S=3) if kind == "pipe" else nullcontext():
+            found = rows(mini)
         assert any(row["state"] == "fail" for row in found)
         assert [row for row in found if "this check failed" in row["found"]] == []
     shutil.rmtree(mini.home)
@@ -435,7 +445,7 @@ def test_an_agent_that_is_missing_hidden_old_or_logged_out(mini: Node):
 @needs("claude", "codex")
 def test_hooks_that_codex_does_not_trust(mini: Node):
     with open_agents(mini) as agents:
-        start(mini)
+        up(mini)
         mini.run("init", "--yes", "--no-service")
         assert "Trust all and continue" in named(mini, "trust", "codex: ", "not trusted")["mend"]
         agents.trust_hooks()

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.commands import PYTHONPATH
 from tests.fakes.ports import free_port
-from tests.process.nodes import Network, Node, until
+from tests.process.nodes import PROGRAM, Network, Node, until
 from tests.process.troubles import (
     follow,
     gone,
@@ -21,8 +22,9 @@ from tests.process.troubles import (
     soon_gone,
     soon_named,
     start,
+    up,
 )
-from tests.released.installation import V0_1_0, Installation, build
+from tests.released.installation import V0_1_0, Installation
 
 DAY_S = 86_400
 
@@ -33,17 +35,17 @@ def network(tmp_path: Path) -> Iterator[Network]:
         yield found
 
 
-def fleet(network: Network, *names: str) -> list[Node]:
-    """Make linked machines whose clocks can be set."""
-    nodes = [patient(network, name) for name in names]
-    for node in nodes:
-        set_clock(node, 0)
-    start(*nodes)
-    for node in nodes[1:]:
-        network.pair(nodes[0], node)
-    until("all are linked", lambda: all(node.sees(*(other for other in nodes if other is not node)) for node in nodes))
-    await_addresses(*nodes)
-    return nodes
+def fleet(network: Network, *with_clocks: str) -> tuple[Node, Node]:
+    """Make two linked machines; the clocks of the named ones can be set."""
+    laptop, mini = patient(network, "laptop"), patient(network, "mini")
+    for node in (laptop, mini):
+        if node.name in with_clocks:
+            set_clock(node, 0)
+        up(node)
+        node.program = PROGRAM  # Until a clock is wrong, commands can be forked.
+    network.pair(laptop, mini)
+    await_addresses(laptop, mini)
+    return laptop, mini
 
 
 def await_addresses(*nodes: Node) -> None:
@@ -55,14 +57,16 @@ def clock_rows(node: Node) -> list[str]:
     return [row["found"] for row in rows_of_node(node) if row["trouble"] == "clock"]
 
 
-def test_a_clock_that_is_off_by_minutes(network: Network):
+def test_a_clock_that_is_off_by_minutes_or_a_day(network: Network):
     """The clock of a process stands in for the system's, which a test cannot set."""
-    laptop, mini = fleet(network, "laptop", "mini")
+    laptop, mini = fleet(network, "mini")
     set_clock(mini, 90)
     assert clock_rows(laptop) == []
     set_clock(mini, 180)
     assert "sudo " in soon_named(laptop, "clock", "the clock of mini is 3m ahead of this machine's")["mend"]
     until("mini sees it too", lambda: clock_rows(mini) == ["the clock of laptop is 3m behind this machine's"])
+    set_clock(mini, -DAY_S)
+    soon_named(laptop, "clock", "the clock of mini is 1d behind this machine's")
     set_clock(mini, 0)
     until("the clocks agree", lambda: not clock_rows(laptop))
 
@@ -72,13 +76,14 @@ def test_the_clock_of_a_released_machine_is_read_from_its_presence(network: Netw
     laptop, mini = patient(network, "laptop"), patient(network, "mini")
     released = Installation(network.folder / "released", V0_1_0)
     set_clock(released.given_to(mini), error_s, released.program)
-    start(laptop, mini)
+    up(laptop)
+    start(mini)
     network.pair(laptop, mini)
     soon_named(laptop, "clock", "the clock of mini is at least", said)
 
 
 def test_a_machine_that_is_down_has_moved_or_is_days_off(network: Network):
-    laptop, mini = fleet(network, "laptop", "mini")
+    laptop, mini = fleet(network)
     mini.run("down")
     follow(soon_named(laptop, "unreachable", "mini is not reached", "connection refused"), "hivemesh up -d", mini)
     soon_gone(laptop, "unreachable")
@@ -86,7 +91,9 @@ def test_a_machine_that_is_down_has_moved_or_is_days_off(network: Network):
     for node in (laptop, mini):
         node.run("down")
         node.run("config", "set", "listen", address := f"127.0.0.1:{free_port()}")
-    start(laptop, mini)
+    laptop.end(None)
+    mini.end(None)
+    up(laptop, mini)
     follow(
         soon_named(laptop, "unreachable", "connection refused"),
         "hivemesh machine connect mini HOST:PORT",
@@ -95,9 +102,9 @@ def test_a_machine_that_is_down_has_moved_or_is_days_off(network: Network):
     )
     soon_gone(laptop, "unreachable")
 
-    mini.run("down")
+    mini.end()
     set_clock(mini, -3 * DAY_S)
-    start(mini)
+    up(mini)
     assert "`date`" in soon_named(laptop, "refused", "mini is not reached")["mend"]
     set_clock(mini, 0)
     soon_gone(laptop, "refused", "unreachable")
@@ -105,31 +112,31 @@ def test_a_machine_that_is_down_has_moved_or_is_days_off(network: Network):
 
 def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
     laptop, mini = fleet(network, "laptop", "mini")
-    laptop.run("down")
+    laptop.end()
     for node in (laptop, mini):
         set_clock(node, 80 * DAY_S)
     row = named(mini, "certificate", "ends in 10 days")
-    start(laptop)
+    up(laptop)
     follow(row, "hivemesh machine key renew mini", laptop)
     soon_gone(mini, "certificate")
-    laptop.run("down")
+    laptop.end()
     for node in (laptop, mini):
         set_clock(node, 300 * DAY_S)
     row = named(mini, "certificate", "expired at")
-    start(laptop)
+    up(laptop)
     named(laptop, "certificate", "the certificate of mini")
     follow(row, "hivemesh machine key renew mini", laptop)
     soon_gone(mini, "certificate")
 
 
 def test_doctor_names_a_copied_home(network: Network):
-    laptop, mini = fleet(network, "laptop", "mini")
-    mini.run("down")
+    laptop, mini = fleet(network)
+    mini.end()
     copy = patient(network, "copy")
     shutil.copytree(mini.home, copy.home, ignore=shutil.ignore_patterns("run", "config.toml"), dirs_exist_ok=True)
-    start(mini)
+    up(mini)
     until("they are linked again", lambda: laptop.sees(mini))
-    start(copy)
+    up(copy)
     follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh machine leave", copy, leave="leave --yes")
     soon_gone(copy, "clone")
     assert copy.id != mini.id
@@ -139,10 +146,11 @@ def test_doctor_names_a_copied_home(network: Network):
 def test_a_node_of_another_version_here_and_there(network: Network):
     laptop, mini = patient(network, "laptop"), patient(network, "mini")
     installation = Installation(network.folder / "released", V0_1_0)
-    start(laptop, installation.given_to(mini))
+    up(laptop)
+    start(installation.given_to(mini))
     network.pair(laptop, mini)
     assert soon_named(laptop, "version", "mini runs version 0.1.0")["mend"] == "hivemesh machine update --ssh USER@HOST"
-    installation.install(build(network.folder / "wheel"))  # What that command does there.
+    mini.program, mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH  # What that command installs there.
     follow(named(mini, "outdated", "the node runs 0.1.0"), "hivemesh down && hivemesh up -d", mini)
     gone(mini, "outdated")
     until("they are linked again", lambda: laptop.sees(mini))
@@ -160,11 +168,11 @@ sys.exit(main())
 
 
 def test_a_mac_that_is_denied_the_local_network_says_so(network: Network):
-    start(laptop := patient(network, "laptop"), mini := patient(network, "mini"))
+    up(laptop := patient(network, "laptop"), mini := patient(network, "mini"))
     network.pair(laptop, mini)
     await_addresses(laptop, mini)
     for node in (laptop, mini):
-        node.run("down")
+        node.end()
     (script := laptop.user / "denied.py").write_text(DENIED)
     laptop.up(through=(str(script),))
     assert (

@@ -63,23 +63,22 @@ def test_doctor_names_the_version_that_obeyed_its_trial(tmp_path: Path, agent: s
 
 
 @needs("claude", "codex", "tmux")
-@pytest.mark.parametrize(("agent", "off"), [("claude", ("--bare",))])
-def test_unguarded_runs_leave_one_item_until_it_is_dismissed(tmp_path: Path, agent: str, off: tuple[str, ...]):
-    with open_machine(tmp_path, agent) as (node, agents):
+def test_unguarded_runs_leave_one_item_until_it_is_dismissed(tmp_path: Path):
+    with open_machine(tmp_path, "claude") as (node, agents):
         shop = repository(node)
 
         def warnings() -> list[str]:
             return [text for text in node.ask("status")["warnings"] if "ran unguarded" in text]
 
         for _ in range(2):
-            agents.headless(agent, shop, "DO true", *off, *ALLOWED.get(agent, ()))
+            agents.headless("claude", shop, "DO true", "--bare", *ALLOWED["claude"])
         until("both runs are counted", lambda: "and in 1 more" in str(warnings()))
         (item,) = problems(node)
         assert "and in 1 more" in str(doctor(node, "warning"))
-        example = {"claude": "`claude --bare`", "codex": "`codex --disable=hooks`"}[agent]
+        example = "`claude --bare`"
         assert example in item["command"]
         assert example in str(doctor(node, "hooks"))
-        assert item["summary"].startswith(f"{agent} ran unguarded")
+        assert item["summary"].startswith("claude ran unguarded")
         node.end()
         assert "ran unguarded" in str(doctor(node, "warning"))
         node.up()
@@ -88,7 +87,7 @@ def test_unguarded_runs_leave_one_item_until_it_is_dismissed(tmp_path: Path, age
         node.run(*warnings()[0].rpartition("hivemesh ")[2].split())
         assert (problems(node), warnings()) == ([], [])
         restart(node)
-        agents.headless(agent, shop, "DO true", *off, *ALLOWED.get(agent, ()))
+        agents.headless("claude", shop, "DO true", "--bare", *ALLOWED["claude"])
         (later,) = until("a later run is reported", lambda: problems(node))
         assert later["session"] != item["session"]
         assert " more" not in warnings()[0]

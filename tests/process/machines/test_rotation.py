@@ -8,6 +8,7 @@ import pytest
 
 from tests.features.machines.test_rotation import key, linked
 from tests.process.nodes import Network, Node, open_network, until
+from tests.process.troubles import impatient
 
 
 @pytest.fixture
@@ -81,12 +82,14 @@ def test_a_machine_killed_early_on_the_way_keeps_its_old_key_and_goes_on(network
 def test_nobody_acknowledges_a_founder_that_is_cut_off_and_its_members_stay_when_one_does(network: Network) -> None:
     boss, mini, third = network.mesh("boss", "mini", "third")
     old, listen = key(boss), boss.facts["listen"][0]
-    boss.end()
-    boss.up("--runs", "mine", listen=listen)
-    for node in (mini, third):
+    for node in (boss, mini, third):
         node.end()
+    with impatient(boss, "node.machines.membership.key_rotation", ACKNOWLEDGE_S=1):
+        boss.up("--runs", "mine", listen=listen)
     assert boss.fault("machine", "key", "rotate", "--yes", code=4)["kind"] == "unreachable"
     assert key(boss) == old
+    boss.end()
+    boss.up("--runs", "mine", listen=listen)
     mini.up("--runs", "mine")
     until("they are linked", lambda: boss.sees(mini))
     found = boss.ask("machine", "key", "rotate", "--yes")
