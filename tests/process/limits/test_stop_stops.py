@@ -42,7 +42,7 @@ TABLE = {
 }
 STOPS = ("pause", "now", "limit")
 CELLS = [
-    *itertools.product(("claude", "codex-alone"), ("now", "limit")),
+    *itertools.product(("claude", "codex-alone"), STOPS),
     ("codex-goal", "pause"),  # A goal under the other stops has tests of its own.
     *soak_only(*itertools.product([way for way in TABLE if way in RECIPES], STOPS)),
 ]
