@@ -20,7 +20,8 @@ def test_every_room_has_tests(run: str):
     assert {room for file in list_files(RUNS[run]) for room in rooms_of(file)} == ROOMS
 
 
-@pytest.mark.parametrize("room", sorted(ROOMS - {"docs"}))
+# node/mcp only starts the server of node/hooks.
+@pytest.mark.parametrize("room", sorted(ROOMS - {"docs", "mcp"}))
 def test_every_room_lists_its_guards(room: str):
     assert read_guards(f"{room}*")
 

@@ -194,8 +194,8 @@ async def test_a_step_is_recorded_once_and_acknowledged_only_after_it_was_taken(
     async def find(top: Path, prefix: str, name: str) -> tuple[str, str]:
         return kept.get(name, ""), kept.get(name, "")
 
-    async def record(repository: object, *, yes: bool) -> str:
-        return next(states)
+    async def record(repository: object, *, yes: bool) -> SimpleNamespace:
+        return SimpleNamespace(commit=next(states))
 
     async def patch(repository: object, old: str, new: str) -> bytes:
         return f"{old} to {new}".encode()
