@@ -10,12 +10,16 @@ import pytest
 import trio
 
 from mesh.base.clock import read_clock
-from mesh.base.errors import Unreachable
+from mesh.base.errors import MeshError, Unreachable
+from mesh.link.address import read_url
+from mesh.link.connector import Connector
 from mesh.link.dial import run_dial
 from mesh.link.http_proxy import PROXY, Proxy
 from mesh.overlay.dial_policy import BackoffSchedule, TokenBucket
 from mesh.overlay.dial_scheduler import _MachinePolicy
 from tests.fakes.links import Machines
+from tests.fakes.tls_server import by_certified_name
+from tests.fakes.tls_server import tls_server as tls_server
 
 URL = "wss://hive.example.org/a"
 
@@ -61,3 +65,12 @@ async def test_the_proxy_is_no_way_around_the_policy(monkeypatch, autojump_clock
         )
     assert asked == expected
     assert ("the proxy proxy:1: connection refused" in raised.value.message) == ("proxy" in expected)
+
+
+@by_certified_name
+async def test_no_upgrade_goes_to_a_server_with_the_certificate_of_another_name(tls_server, name, requests):
+    tls_server.certify(name)
+    with pytest.raises(MeshError):
+        async with Connector(read_url(tls_server.url.replace("https", "wss"))).open("/", []):
+            pass
+    assert len(tls_server.requests) == requests

@@ -13,6 +13,8 @@ from query.semantic.extra import load_reranker
 from query.semantic.install import HUB, download, find_in, hub_of, missing_files, remove_models, store
 from query.semantic.model_files import FILES, ModelFile, Pin
 from tests.fakes.onnx import needs_onnx
+from tests.fakes.tls_server import by_certified_name
+from tests.fakes.tls_server import tls_server as tls_server
 
 DATA = b"weights"
 FILE = ModelFile("maker/model", "abc", Pin("onnx/model.onnx", len(DATA), hashlib.sha256(DATA).hexdigest()))
@@ -97,3 +99,11 @@ def test_a_missing_library_is_reported_with_the_python_that_has_it(tmp_path, mon
     assert ("--python 3.14" in said[0]) is (sys.version_info >= (3, 15))
     remove_models(index_dir)
     assert not list(tmp_path.iterdir())
+
+
+@by_certified_name
+def test_a_hub_with_the_certificate_of_another_name_is_not_asked(tls_server, name, requests):
+    tls_server.certify(name)
+    with pytest.raises(Unreachable):
+        download(tls_server.url, FILE)
+    assert len(tls_server.requests) == requests

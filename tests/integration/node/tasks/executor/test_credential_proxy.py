@@ -18,6 +18,8 @@ from node.tasks.executor.credential_proxy import (
     read_request_untrusted,
 )
 from tests.fakes.models import Models, models
+from tests.fakes.tls_server import by_certified_name
+from tests.fakes.tls_server import tls_server as tls_server
 
 BODY = json.dumps(
     {"model": "claude-opus-5-5", "messages": [{"role": "user", "content": "SAY hi"}], "tools": [1]}
@@ -134,3 +136,15 @@ def test_only_requests_that_agents_need_are_allowed(first: str, headers: tuple[s
     with pytest.raises(Refused) as refused:
         read_request_untrusted("\r\n".join([first, *headers, "", ""]).encode(), "")
     assert refused.value.reason == reason
+
+
+@by_certified_name
+@pytest.mark.parametrize("has_tunnel", [False, True])
+def test_the_key_goes_to_no_service_with_the_certificate_of_another_name(tls_server, name, requests, has_tunnel):
+    def tunnel(host: str, port: int) -> socket.socket | None:
+        return socket.create_connection(tls_server.address) if has_tunnel else None
+
+    tls_server.certify(name)
+    credentials = encode_credentials(ProxyCredentials(tls_server.url, {"stand-in": "sk-real"}))
+    ask(CredentialProxy(credentials, tunnel), "POST /v1/messages HTTP/1.1", b"{}")
+    assert len(tls_server.requests) == requests

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 from functools import partial
 
 import trio
 
+from mesh.base.errors import OurFault
 from node.base.system.http_client import open_response, read_body
+from tests.fakes.tls_server import by_certified_name
+from tests.fakes.tls_server import tls_server as tls_server
 
 
 class NoNames(trio.abc.HostnameResolver):
@@ -28,3 +32,12 @@ async def test_a_name_whose_addresses_were_checked_is_not_resolved_again(nursery
     url = f"http://localhost:{listener.socket.getsockname()[1]}/"
     async with open_response("GET", url, {}, None, direct=True, addresses=["127.0.0.1"]) as response:
         assert await read_body(response, 4) == b"here"
+
+
+@by_certified_name
+async def test_no_request_goes_to_a_server_with_the_certificate_of_another_name(tls_server, name, requests):
+    tls_server.certify(name)
+    with suppress(OurFault):
+        async with open_response("GET", tls_server.url, {}, None, direct=True):
+            pass
+    assert len(tls_server.requests) == requests

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import sys
 from contextlib import suppress
 from functools import partial
@@ -10,9 +11,9 @@ import pytest
 import trio
 import trio.lowlevel
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Unreachable
 from node.machines.port_mapping import ssdp
-from node.machines.port_mapping.gateway import Gateway, default_route
+from node.machines.port_mapping.gateway import Gateway, default_route, exchange
 from node.machines.port_mapping.upnp import ANSWER_BYTES_MAX, Upnp
 
 HERE = Gateway("127.0.0.1", "127.0.0.1")
@@ -57,3 +58,20 @@ async def test_the_missing_extra_is_named(monkeypatch: pytest.MonkeyPatch):
     with pytest.raises(Refused) as raised:
         await ssdp.find_upnp(HERE, 9847)
     assert "hivemesh[upnp]" in raised.value.hint
+
+
+async def test_an_answer_counts_only_if_it_comes_from_the_gateway(nursery: trio.Nursery, mock_clock):
+    async def answer() -> None:
+        with device:
+            while True:
+                _, sender = await device.recvfrom(64)
+                await device.sendto(b"mapped", sender)
+
+    device = trio.socket.socket(type=socket.SOCK_DGRAM)
+    await device.bind(("127.0.0.1", 0))
+    nursery.start_soon(answer)
+    targets = [device.getsockname()]
+    assert await exchange(HERE, b"map", targets, bytes) == b"mapped"
+    mock_clock.autojump_threshold = 0
+    with pytest.raises(Unreachable):
+        await exchange(HERE._replace(host="127.0.0.2"), b"map", targets, bytes)

@@ -10,12 +10,15 @@ from contextlib import nullcontext
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
+import trio.testing
 
 from mesh.base.errors import OurFault, Refused
 from node.base.system.retry_after import retry_after_ms_untrusted
-from node.machines.certificates.orders import Certificates
+from node.machines.certificates.orders import REQUEST_BYTES_MAX, Certificates, answer_challenge
 from node.machines.certificates.renewal import DAY_MS, HOUR_MS, Attempts, Subject, renewal_ms
 from tests.fakes.phones import Authority
+from tests.fakes.tls_server import by_certified_name
+from tests.fakes.tls_server import tls_server as tls_server
 
 
 def no_port(_):
@@ -99,3 +102,53 @@ def test_renewal_and_retries_follow_the_integration_guide():
 def test_retry_after_has_seconds_or_a_date():
     headers = (" 120", "Thu, 01 Jan 1970 00:02:01 GMT", "", "-5", "soon", "9" * 30)
     assert [retry_after_ms_untrusted(one, 1_000) for one in headers] == [120_000, 120_000, 0, 0, 0, 7 * DAY_MS]
+
+
+@by_certified_name
+async def test_an_authority_with_the_certificate_of_another_name_is_not_asked(tls_server, tmp_path, name, requests):
+    tls_server.certify(name)
+    with pytest.raises(Refused):
+        await Certificates(tmp_path / "relay.pem").order(Subject("a.test", tls_server.url), no_port)
+    assert len(tls_server.requests) == requests
+
+
+def issue_by(monkeypatch, order) -> None:
+    """Put a function in the place of the exchange with the authority."""
+    monkeypatch.setattr("node.machines.certificates.acme_client.AcmeClient.order", lambda *_: order())
+
+
+async def test_an_issued_certificate_for_another_name_is_not_stored(tmp_path, monkeypatch):
+    issuer = Authority(tmp_path)
+    issuer.issue("other.test")
+    issue_by(monkeypatch, lambda: issuer.certificate_file.read_bytes() + issuer.key_file.read_bytes())
+    with pytest.raises(Refused, match=r"not for a\.test"):
+        await Certificates(tmp_path / "relay.pem").order(Subject("a.test", "unused"), no_port)
+    assert not (tmp_path / "relay.pem").exists()
+
+
+async def test_the_pause_after_an_order_is_stored_before_the_authority_is_asked(tmp_path, monkeypatch):
+    def crash():
+        raise RuntimeError("killed")
+
+    issue_by(monkeypatch, crash)
+    subject = Subject("a.test", "unused")
+    with pytest.raises(RuntimeError, match="killed"):
+        await Certificates(tmp_path / "relay.pem").order(subject, no_port)
+    assert Certificates(tmp_path / "relay.pem").attempts(subject).retry_ms > 0
+
+
+@pytest.mark.parametrize(
+    ("head", "status", "is_told"),
+    [
+        pytest.param(b"GET /token HTTP/1.1", b"HTTP/1.1 200", True, id="challenge"),
+        pytest.param(b"GET /other HTTP/1.1", b"HTTP/1.1 404", False, id="other"),
+        pytest.param(b"GET /token " + bytes(3 * REQUEST_BYTES_MAX), b"", False, id="long"),
+    ],
+)
+async def test_only_a_short_request_for_the_challenge_gets_its_answer(head, status, is_told):
+    ours, theirs = trio.testing.memory_stream_pair()
+    await theirs.send_all(head + b"\r\n\r\n")
+    await answer_challenge({b"/token": b"proof"}, ours, "")
+    await ours.send_eof()
+    reply = await theirs.receive_some()
+    assert (reply[:12], b"proof" in reply) == (status, is_told)
