@@ -191,3 +191,15 @@ async def test_a_draft_a_menu_a_command_and_a_wake_up_count_as_unfinished(site: 
     assert ("half a" in draft, "psql" in command, CANARY in command, "noon" in wake_up) == (True, True, False, True)
     site.screen.dialog = "Which model?"
     assert "may hide a draft" in (await find_unfinished(watcher, site.host, terminal))[-1]
+
+
+@pytest.mark.parametrize("reason", ["late", "ended"])
+async def test_enter_does_not_follow_a_text_that_tmux_has_left_out(screen: Screen, autojump_clock, reason: str):
+    async def leave_out_once(commands: str) -> str:
+        del screen.write
+        return reason
+
+    screen.write = leave_out_once
+    with pytest.RaisesGroup(pytest.RaisesExc(Refused, match="typing stopped")):
+        await type_text(screen, b"go on")
+    assert screen.typed == b""

@@ -63,3 +63,16 @@ async def test_an_agent_reads_only_screens_of_its_own_project(site: Site):
     handlers = ScreenHandlers(node, PictureServer(site.panes, site.screen.guard))
     for facts, cause in (({}, ""), ({"project": "vault"}, "agent_caller"), ({"session": SESSION}, "agent_caller")):
         assert await cause_of(handlers.screen(Call("", {"terminal": await site.add(**facts)}, agent=AGENT))) == cause
+
+
+async def test_keys_do_not_follow_those_that_tmux_has_left_out(site: Site, nursery):
+    async def leave_out_once(commands: str) -> str:
+        del site.screen.write
+        return "late"
+
+    site.screen.write = leave_out_once
+    port = ask(site, nursery, LAPTOP, AskView(await site.add("claude"), 80, 24))
+    for keys in (b"no", b"\r"):
+        await port.send(ViewKeys(NOW_MS, NOW_MS, 0, keys, True))
+        await wait_all_tasks_blocked()
+    assert site.screen.typed == b""
