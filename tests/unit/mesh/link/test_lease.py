@@ -8,6 +8,7 @@ import trio.testing
 
 from mesh.base.clock import Now
 from mesh.link.keepalive import SILENT_S
+from mesh.link.lease import Lease
 from tests.fakes.memory_overlay import arrived, pipes, sessions, start_links
 from tests.fakes.meshes import NOW, Mesh
 
@@ -35,3 +36,14 @@ async def test_a_late_request_waits_for_proof_and_is_dropped_if_its_sender_has_g
         assert requests == ([] if has_given_up else [b"run this"])
         assert terminal.is_kept
         nursery.cancel_scope.cancel()
+
+
+def test_only_the_answer_to_its_ping_renews_a_lease_and_from_the_time_of_that_ping():
+    lease = Lease(0)
+    lease.pinged(2, 100)
+    lease.pinged(3, 101)
+    lease.ponged(1)
+    assert not lease.holds(102)
+    lease.ponged(2)
+    assert lease.holds(102)
+    assert not lease.holds(100 + SILENT_S)

@@ -187,3 +187,35 @@ async def test_only_the_manifests_that_an_accepted_job_changed_leave_the_profile
     async with profiles.accepting(tmp_path):
         (tmp_path / "Cargo.toml").write_text("by both")
     assert (await profiles.show(repository))["state"] == "stale"
+
+
+async def proved_by_edit(tmp_path, nursery, proposed: Profile, key: str, value: str) -> list[tuple[str, str, bool]]:
+    """Edit a proposal; returns the setup and command of each task, and whether it ran as agreed to."""
+
+    async def perform(action, setup):
+        ran.append((setup, action.command, not action.is_unproved))
+        return Ended(id=action.id, outcome="ok")
+
+    ran = []
+    profiles, around = opened(tmp_path, nursery)
+    with_machine(around, perform)
+    around.copied = Version(proposed, copied_from="mini"), False
+    assert await profiles.current(tmp_path, {}) is None
+    await profiles.prove_edit(await profiles.find(tmp_path), key, value, of_proposal=True)
+    return ran
+
+
+async def test_an_edit_of_a_proposals_check_is_no_yes_to_its_setup(tmp_path, nursery):
+    ran = await proved_by_edit(tmp_path, nursery, Profile("make", setup="theirs"), "check", "mine")
+    assert ran == [("theirs", "mine", False)]
+
+
+async def test_an_edit_of_a_proposals_check_runs_no_installs(tmp_path, nursery):
+    assert await proved_by_edit(tmp_path, nursery, Profile("make"), "check", "mine") == [("", "mine", True)]
+
+
+async def test_an_edit_of_the_sign_of_a_passed_test_is_no_yes_to_the_proposed_command(tmp_path, nursery):
+    (tmp_path / "test_shop.py").write_text("def test_one(): pass\n")
+    proposed = Profile("pytest", test_one="pytest {test}")
+    ((_, command, is_agreed),) = await proved_by_edit(tmp_path, nursery, proposed, "test_passed", "1 passed")
+    assert ("pytest" in command, is_agreed) == (True, False)

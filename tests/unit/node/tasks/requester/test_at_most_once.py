@@ -198,3 +198,42 @@ async def test_a_cancel_follows_a_task_that_has_just_moved(tmp_path):
         task = await desk.add("offered", any_machine=ANY)
         await desk.context.advance_requested(task.key, OfferRefused("queue_full", ""))
         assert (await desk.tasks.cancel(task.key)).state == "cancelled"
+
+
+@pytest.mark.parametrize(
+    ("partition_s", "unreachable_s", "state"), [(100, 101, "running"), (100, 200, "lost"), (0, 9_999, "running")]
+)
+async def test_an_unreachable_task_is_lost_only_after_its_worker_has_ended_it(
+    tmp_path, monkeypatch, partition_s, unreachable_s, state
+):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add("running", spec={"partition_s": partition_s})
+        monkeypatch.setattr(desk.tasks.tracker, "unreachable_s", lambda key: unreachable_s)
+        await desk.tasks.tracker._after_fault(task.key, Unreachable("no link"))
+        assert desk.stored(task).state == state
+
+
+@pytest.mark.parametrize(
+    ("capacity", "is_covered", "is_taken_back"),
+    [
+        (Capacity("allow", "", slots=1), True, True),
+        (Capacity("allow", "", slots=1), False, False),
+        (Capacity("allow", "", slots=1, busy=1), True, False),
+        (Capacity("ask", "", slots=1), True, False),
+    ],
+    ids=["free", "without a yes", "full", "asks"],
+)
+async def test_a_waiting_task_is_taken_back_only_for_a_machine_that_may_start_it_at_once(
+    tmp_path, capacity, is_covered, is_taken_back
+):
+    async def withdraw(task: Task) -> None:
+        withdrawn.append(task.key)
+
+    withdrawn = []
+    async with open_desk(tmp_path) as desk:
+        desk.reply(desk.mini)
+        desk.reply(desk.box, TASK_MESSAGES.encode(capacity))
+        task = await desk.add("accepted", any_machine=ANY if is_covered else AnyMachine(only=(desk.mini.node,)))
+        mover = TaskMover(desk.context, desk.tasks.placement, SimpleNamespace(withdraw=withdraw))
+        await mover._fill_slots(desk.context.directory.member(desk.box.node), [task])
+    assert withdrawn == [task.key] * is_taken_back
