@@ -15,12 +15,15 @@ from mesh.base.clock import read_clock
 from mesh.base.codec import encode
 from mesh.base.crypto import Context
 from mesh.base.errors import PeerFault
+from mesh.base.names import base32
 from mesh.base.ports import Incoming
 from mesh.records.kinds import GRANT_REVOCATION, Role
 from mesh.records.schemas import AboutBody
+from node.base import replies
 from node.base.messages import publishing as wire
 from node.machines.access.handlers import AccessHandlers
 from node.machines.access.publishing import host
+from node.machines.access.publishing.feature import INDEX_SOURCE
 from node.machines.access.publishing.host import Host
 from node.machines.access.publishing.source import Source
 from node.machines.mesh import MESH
@@ -32,7 +35,9 @@ from query.access.publications import Publication
 from query.indexing.project_files import ProjectFiles
 from tests.fakes.bare_node import ADMIN, IDLE, Channel, Fleet, call, replies_to
 from tests.fakes.bare_node import fleet as fleet
+from tests.fakes.channels import FakeNetwork
 from tests.fakes.desk import refused
+from tests.fakes.desks import returning
 from tests.fakes.grants import grant
 from tests.fakes.indexes import write_without_git
 from tests.fakes.meshes import Machine
@@ -199,3 +204,29 @@ async def test_an_index_is_installed_only_with_room_and_after_its_check(
     await Host(node, IDLE).answer(Incoming(channel, 0, wire.PUBLISHING_MESSAGES.encode(request)))
     assert wire.PUBLISHING_MESSAGES.decode_untrusted(channel.sent[-1], bytes_max=4096).reason == reason
     assert not (node.home.index_dir / "p.db").exists()
+
+
+async def test_the_hosts_that_leave_stop_serving_before_a_machine_is_removed(fleet: Fleet, nursery) -> None:
+    machines = {name: fleet.machine(name) for name in ("removed", "invited", "kept")}
+    node, network, hosts, wrappers = with_grants(fleet), FakeNetwork(), {}, {}
+    for name, machine in machines.items():
+        hosts[name] = with_grants(fleet, machine)
+        hosts[name].grants.store_publication(Publication(name, "hosted", fleet.founder.node, "studio"))
+        node.grants.store_publication(Publication(name, "published", machine.node, name))
+        node.linked.add(machine.node)
+
+        async def take(incoming: Incoming, name: str = name) -> None:
+            nursery.start_soon(Host(hosts[name], IDLE).answer, incoming)
+
+        network.join(machine.node).take = take
+    issued = [{"node": base32(machines[name].node), "kept": name == "kept"} for name in ("invited", "kept")]
+    node.handlers = {"expel.plan": returning({"node": base32(machines["removed"].node), "issued": issued})}
+    node.channels = network.join(fleet.founder.node)
+    node.load, node.load_soon = returning(Source(node, IDLE)), lambda _: None
+    node.wrap = wrappers.__setitem__
+    INDEX_SOURCE.prepare(node, IDLE)
+
+    async def remove(_: object) -> dict[str, Any]:
+        return {"served": [project for one in hosts.values() for project in one.grants.publications()]}
+
+    assert (await wrappers[replies.EXPEL](remove, call()))["served"] == ["kept"]

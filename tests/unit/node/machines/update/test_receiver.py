@@ -16,6 +16,7 @@ import pytest
 from mesh.records.kinds import Role
 from node.base.messages.update import UPDATE_MESSAGES, UpdateChunk, UpdateOffer, UpdateReport
 from node.inbox.sources.questions import Proposal
+from node.machines.update import stage
 from node.machines.update.attempt import WHEEL, read_attempt, update_path
 from node.machines.update.installation import Installation
 from node.machines.update.package import read_wheel_untrusted
@@ -176,3 +177,50 @@ async def test_the_node_is_not_stopped_without_room_for_the_copies_of_its_databa
     await machine.offer(machine.mini, wheel_of())
     assert not await machine.receiver._prepare(*machine.receiver._accepted)
     assert "MiB free" in read_attempt(machine.node.home).reason
+
+
+PROGRAM = {
+    "node/__init__.py": 'VERSION = "99.0.0"',
+    "node/app.py": "",
+    "node/cli/entry.py": "",
+    "node/hooks/program.py": "",
+}
+"""The least that passes the check of a staged version."""
+
+
+async def why_not_staged(machine: Updated, files: dict[str, str], **fields: Any) -> str:
+    """Have an accepted version prepared, which must fail and leave nothing behind; returns the reason."""
+    await machine.allow("mine")
+    await machine.offer(machine.mini, wheel_of())
+    attempt, package, lock = machine.receiver._accepted
+    added = {f"hivemesh/packages/{name}": text.encode() for name, text in (PROGRAM | files).items()}
+    assert not await machine.receiver._prepare(attempt, replace(package, files=package.files | added, **fields), lock)
+    assert not machine.installation.work.exists()
+    return read_attempt(machine.node.home).reason
+
+
+@pytest.mark.parametrize(
+    ("files", "said"),
+    [
+        ({"node/app.py": "import missing_module"}, "missing_module"),
+        ({"node/loaded_later.py": "def"}, "does not compile"),
+        ({"node/__init__.py": 'VERSION = "1.0.0"'}, "calls itself 1.0.0"),
+    ],
+    ids=["import", "syntax", "version"],
+)
+async def test_the_node_does_not_stop_for_a_version_that_does_not_import(machine: Updated, files, said) -> None:
+    assert said in await why_not_staged(machine, files)
+
+
+async def test_the_node_does_not_stop_for_a_version_whose_import_hangs(machine: Updated, monkeypatch) -> None:
+    monkeypatch.setattr(stage, "IMPORT_S", 0)
+    assert "does not import within" in await why_not_staged(machine, {})
+
+
+async def test_a_version_for_a_newer_python_is_not_staged(machine: Updated) -> None:
+    assert "needs Python 99.0" in await why_not_staged(machine, {}, python=(99, 0))
+
+
+async def test_no_version_is_staged_on_a_full_disk(machine: Updated, monkeypatch) -> None:
+    monkeypatch.setattr(stage, "free_bytes", lambda _: 0)
+    assert "MiB free" in await why_not_staged(machine, {})
