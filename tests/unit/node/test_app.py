@@ -3,31 +3,31 @@
 from __future__ import annotations
 
 import json
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import asynccontextmanager
 from functools import partial
 from importlib.util import find_spec
 from operator import attrgetter
 from pathlib import Path
 from types import SimpleNamespace
 
-import pytest
 import trio
 
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node import app
-from node.app import FEATURES, Inside, open_node
-from node.base.config.settings import load_settings
+from node.app import FEATURES, Inside
 from node.base.features import Node
 from node.base.home.lock import make_home
 from node.base.home.paths import control_address, find_home
 from node.base.operations.call import Call
-from node.base.operations.caller import CallerGuard
 from node.base.supervisor import unfilled
 from node.hooks import command as hook_command
 from node.hooks.mcp import command as mcp_command
+from node.inbox.feature import INBOX
+from node.learning.feature import HIVE
 from node.tasks.feature import TASKS
 from tests.fakes.operations import OPERATIONS
+from tests.fakes.plain_node import open_plain_node
 
 ROOT = Path(__file__).parents[3]
 
@@ -42,15 +42,6 @@ def test_operations_and_their_rights_change_only_on_purpose():
         for name in feature.wraps:
             declared[name].setdefault("wrapped_by", []).append(feature.name)
     assert declared == json.loads((ROOT / "tests/vectors/operations.json").read_text()), "edit that file by hand"
-
-
-def open_plain_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AbstractAsyncContextManager[Inside]:
-    monkeypatch.setenv("HOME", str(tmp_path))
-    home = find_home(str(tmp_path / "h"), {})
-    make_home(home)
-    home.config_file.write_text('listen = ["127.0.0.1:0"]\ndiscovery = false\n[api]\nlisten = "off"\n')
-    settings = load_settings(home, {"HOME": str(tmp_path)}, {})
-    return open_node(home, settings, {}, CallerGuard(frozenset()), trio.Event())
 
 
 async def test_every_feature_loads_and_has_the_handlers_that_it_declares(tmp_path, monkeypatch):
@@ -76,6 +67,23 @@ async def test_every_declared_wrapper_and_every_guard_is_in_place(tmp_path, monk
         slots = [(type(one), name, value) for one in services for name, value in getattr(one, "__dict__", {}).items()]
         assert [(kind, name) for kind, name, value in slots if value is unfilled] == []
         assert brakes._unfilled == set()
+
+
+async def test_the_guards_that_a_feature_adds_to_a_lower_one_are_connected(tmp_path, monkeypatch):
+    """Each has a test of its own, and without this connection nothing would call it."""
+
+    def names(functions) -> set[str]:
+        return {getattr(one, "func", one).__qualname__ for one in functions}
+
+    async with open_plain_node(tmp_path, monkeypatch) as inside:
+        node, context = inside.node, inside.node.get(TASKS).context
+        assert names(context.brakes.at_offer) >= {"Holds.wait_for_worker"}
+        assert names(context.brakes.at_start) >= {"_wait_for_restart"}
+        assert names(context.brakes.at_result) >= {"_prepare_exclusive.<locals>.check_result"}
+        assert names([context.space.drop_declined]) == {"drop_everywhere"}
+        assert names([node.get(INBOX).items.before_yes]) == {"BackgroundSnapshots.renew_now"}
+        assert names(node.on_resume) >= {"ShareTable.suspend", "AccessHandlers.apply"}
+        assert names(node.get(HIVE).on_forget) >= {"erase_in_replaced", "LessonFileHandlers.remove"}
 
 
 def test_the_paths_that_installed_versions_use_stay():

@@ -23,18 +23,17 @@ from node.web.phone_access.setup import Setup
 from node.web.push import feature as push_feature
 from node.web.route import Request
 from node.web.tokens import Ticket
+from tests.fakes.bare_node import IDLE
 from tests.fakes.machines import Fleet
 from tests.fakes.web_routes import AGENT, Web, token_of
 
 OF_AGENT = Call("any", {}, agent=CallingAgent(ProcessKey(7, 7), project="shop"))
 
 
-async def test_the_token_in_the_file_is_a_scripts_and_a_restore_voids_the_stored_ones(tmp_path: Path) -> None:
-    home, listeners = Home(*[str(tmp_path)] * 3, one_folder=True), []
-    home.run_dir.mkdir()
-    node: Any = SimpleNamespace(
+def node_without_links(home: Home, listen: Endpoint | None) -> Any:
+    return SimpleNamespace(
         home=home,
-        live=SimpleNamespace(current=SimpleNamespace(api_listen=Endpoint("127.0.0.1", 0))),
+        live=SimpleNamespace(current=SimpleNamespace(api_listen=listen)),
         journal=SimpleNamespace(record=lambda *_, **__: None),
         replica=SimpleNamespace(changes=id),
         get=lambda part: SimpleNamespace(admit=id, body=id, api=[]),
@@ -43,6 +42,12 @@ async def test_the_token_in_the_file_is_a_scripts_and_a_restore_voids_the_stored
         warnings=[],
         on_resume=[],
     )
+
+
+async def test_the_token_in_the_file_is_a_scripts_and_a_restore_voids_the_stored_ones(tmp_path: Path) -> None:
+    home, listeners = Home(*[str(tmp_path)] * 3, one_folder=True), []
+    home.run_dir.mkdir()
+    node = node_without_links(home, Endpoint("127.0.0.1", 0))
     nursery: Any = SimpleNamespace(keep_running=lambda *_: None, start_soon=lambda *work: listeners.append(work[3:]))
     tokens = (await feature._open(node, nursery)).handlers.tokens
     [(listener, entrance)] = listeners
@@ -53,6 +58,23 @@ async def test_the_token_in_the_file_is_a_scripts_and_a_restore_voids_the_stored
     assert tokens.listed() == [tokens.find_untrusted(home.api_token_file.read_text())]
     assert tokens.listed()[0].rights == {"read", "metrics", "work"}
     assert (entrance.accepts(token_of("device")), entrance.allows_host("10.0.0.1")) == (False, False)
+
+
+async def test_a_phone_that_loses_a_right_loses_its_running_requests(tmp_path: Path) -> None:
+    home = Home(*[str(tmp_path)] * 3, one_folder=True)
+    web = await feature._open(node_without_links(home, None), IDLE)
+    _, token = await web.handlers.tokens.mint(Ticket("device", "phone", consents=frozenset({"say"})))
+
+    async def request() -> None:
+        with pytest.raises(Refused, match="lost a right"):
+            await web.server._parts.orders.while_allowed(token, trio.sleep_forever)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(request)
+        await trio.testing.wait_all_tasks_blocked()
+        await web.handlers.tokens.set_consents(token, {"say": False})
+        await trio.testing.wait_all_tasks_blocked()
+        assert not nursery.child_tasks
 
 
 def test_a_link_is_not_served_in_clear_on_a_network() -> None:

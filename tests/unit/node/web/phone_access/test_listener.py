@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import socket
+import sys
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 import trio
+import trio.testing
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError, PortTaken, Refused
@@ -35,6 +38,24 @@ async def test_a_taken_port_is_named_and_used_once_it_is_free(tmp_path, nursery)
     assert "phone.port" in caught.value.hint
     await other.aclose()
     assert (await listener.open()).url == f"https://a.test:{settings.phone_port}/"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems take packets only for an interface's own addresses")
+async def test_the_listener_takes_packets_only_from_its_interface(tmp_path, nursery):
+    sockets = []
+
+    async def serve(listener, place, certificate):
+        sockets.append(listener.socket)
+        async with listener:
+            await trio.sleep_forever()
+
+    authority = Authority(tmp_path)
+    authority.issue("a.test")
+    files = {"phone_certificate": str(authority.certificate_file), "phone_key": str(authority.key_file)}
+    settings = SimpleNamespace(phone_interface="lo", phone_port=0, phone_host="", **files)
+    await OuterListener(lambda: settings, read_clock, serve, lambda: True, nursery).open()
+    await trio.testing.wait_all_tasks_blocked()
+    assert {one.getsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, 16) for one in sockets} == {b"lo\0"}
 
 
 async def test_without_tls_a_device_stays_bound_to_its_address_across_a_restart(tmp_path):
