@@ -1,0 +1,46 @@
+"""A command gets each byte of its input once, also after a broken link."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import PeerFault
+from mesh.base.ports import Incoming
+from node.base.messages.tasks import KIND_INPUT, TASK_MESSAGES, Input, InputChunk
+from node.tasks.cluster.spool import SPOOL
+from node.tasks.state.task import WORKED, Task
+from node.tasks.worker.receive_input import InputReceiver
+from tests.fakes.bare_node import Channel
+from tests.fakes.desk import Desk, open_desk
+from tests.fakes.machines import Machine
+
+
+async def waiting_in_a_cluster(desk: Desk) -> tuple[Task, Path]:
+    """Store a task of ``mini``, and return it with the folder in which its input waits."""
+    task = await desk.add("running", side=WORKED, requester=desk.mini, spec={"kind": KIND_INPUT, "cluster": "hpc"})
+    (spool := desk.folder(task) / SPOOL).mkdir()
+    return task, spool
+
+
+async def send(desk: Desk, sender: Machine, task: Task, *chunks: InputChunk) -> None:
+    messages = map(TASK_MESSAGES.encode, chunks)
+    channel = Channel(sender.node, lambda _: next(messages, None))
+    await InputReceiver(desk.context).serve(Incoming(channel, 0, TASK_MESSAGES.encode(Input(task.key.task, 1))))
+
+
+def stored(spool: Path) -> bytes:
+    return b"".join(piece.read_bytes() for piece in sorted(spool.iterdir()))
+
+
+async def test_input_that_is_sent_again_is_stored_once_and_none_after_a_gap_or_the_end(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task, spool = await waiting_in_a_cluster(desk)
+        await send(desk, desk.mini, task, InputChunk(0, b"one "))
+        await send(desk, desk.mini, task, InputChunk(0, b"one two"))
+        with pytest.RaisesGroup(PeerFault):
+            await send(desk, desk.mini, task, InputChunk(8, b"after a gap"))
+        await send(desk, desk.mini, task, InputChunk(7, b""))
+        await send(desk, desk.mini, task, InputChunk(7, b"after the end"))
+        assert stored(spool) == b"one two"
