@@ -11,9 +11,10 @@ from pathlib import Path
 
 from node.undo.history import list_entries
 from node.undo.loss import new_id
+from node.undo.own_writes import look_at
 from node.undo.restore import restore
 from node.undo.revert import Reversal
-from node.undo.snapshots.recorder import Recorder
+from node.undo.snapshots.recorder import BETWEEN_CALLS, Recorder
 from tests.fakes.trees import write
 
 
@@ -42,6 +43,12 @@ class Project:
         yield name.partition("-")[2]
         with self.recorder() as recorder:
             recorder.finish(name, None)
+
+    def losses(self) -> list[str]:
+        """Scan the folder, and list the files that were destroyed outside any call."""
+        look_at(self.store, str(self.top))
+        records = [record.fields for entry in list_entries(self.store) for record in entry.records]
+        return sorted(name for record in records if record["what"] == BETWEEN_CALLS for name in record["destroyed"])
 
     def reversal(self, id_: str) -> Reversal:
         [entry] = list_entries(self.store, id_)

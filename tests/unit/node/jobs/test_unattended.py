@@ -72,3 +72,11 @@ async def test_the_distiller_gets_only_what_is_left_of_a_persons_job(home, budge
     action = RunAgent(id="lessons", step="", role="helper", commit=run.job.line, prompt=())
     await history._run_helper(history_origin(run.job, run.origin), action)
     assert [one.budget_usd for one, _ in home.performed] == budgets
+
+
+async def test_an_agent_gets_no_statistics_of_all_repositories(home):
+    home.node.databases = {"tasks.db": None}
+    home.node.replica.now_ms = home.context.now_ms
+    history = JobHistory(home.node, home.jobs.ports.work, lambda: home.jobs)
+    with refused("agent_caller"):
+        await history.stats(Call("job.stats", {}, agent=AGENT))

@@ -20,6 +20,7 @@ from node.terminals import fetch_changes, handlers, orders
 from node.terminals.copies import Copies
 from node.terminals.handlers import OrderHandlers
 from node.terminals.orders import Orders, order_for
+from tests.fakes.desk import refused
 from tests.fakes.terminals import AGENT, BOX, DESK, LAPTOP, MINI, Site, arriving, cause_of, nothing, returning
 
 TREE = {"tree": "a" * 40}
@@ -74,6 +75,12 @@ async def test_only_a_machine_that_opens_terminals_unasked_settles_a_copy(site: 
         assert (await send(site, LAPTOP, order_for(id_, act)))[0].reason == "policy"
     site.access = replace(site.access, allow="mine")
     assert await send(site, LAPTOP, order_for(id_, "branch")) == [OrderDone()]
+
+
+async def test_another_persons_machine_starts_no_agent_by_an_answer(site: Site):
+    site.access = replace(site.access, allow="mine")
+    with refused("role"):
+        site.terminals.check_opens_unasked(DESK.node)
 
 
 async def test_changes_go_only_to_the_sender_of_the_tree_and_count_as_fetched_once_it_has_them(

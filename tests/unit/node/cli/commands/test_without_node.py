@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,6 +17,7 @@ from node.cli.shared.node import daemonize
 from node.machines.upkeep import purge
 from tests.fakes.command_user import Reached, User
 from tests.fakes.recorded_calls import Project, being_written
+from tests.fakes.trees import git
 
 TOKEN = "sk-ant-oat01-" + "a" * 90
 NOTICE = "when status=needs_you then=webhook:https://hooks.invalid/s3cret"
@@ -200,6 +202,19 @@ def test_undo_leaves_a_file_that_was_opened_while_its_question_waited(user: User
         monkeypatch.setattr(Console, "read_answer", lambda *_: stack.enter_context(being_written(file)) or "n\n")
         user.run(f"undo {id_}", types="")
     assert file.read_text() == "later work\n"
+
+
+def test_undo_lists_what_was_lost_since_the_last_call_but_not_what_it_wrote(user: User, monkeypatch):
+    project = Project(user.folder, {"notes.txt": "first\n", "plan.txt": "first\n"})
+    project.store = str(user.home.undo_dir)
+    monkeypatch.chdir(project.top)
+    git(project.top, "init", "-q")
+    with project.call() as id_:
+        (project.top / "notes.txt").write_text("of the call\n")
+    assert user.run(f"undo {id_} --yes").error is None
+    (project.top / "plan.txt").unlink()
+    rows = json.loads(user.run("undo --all --json").out)
+    assert [row["destroyed"] for row in rows if row["what"] == "between calls"] == [["plan.txt"]]
 
 
 def test_an_agent_sees_no_saved_work_of_another_project(user: User, monkeypatch):

@@ -41,6 +41,13 @@ async def test_a_conflict_with_the_work_tree_changes_nothing(job):
     assert (job.top / "a").read_text() == "mine\n"
 
 
+async def test_a_conflict_with_a_branch_that_is_not_checked_out_is_not_committed(job):
+    git(job.top, "branch", "other", theirs := job.result({"a": "theirs\n"}))
+    with refused("conflict"):
+        await accept(job.line, job.result({"a": "job\n"}), "Merge", into="other")
+    assert git(job.top, "rev-parse", "other") == theirs
+
+
 async def test_a_change_of_uncommitted_work_is_not_dropped_for_want_of_a_work_tree(job):
     start = job.result({"notes": "mine\n"})
     branch = JobBranch(job.line.context, JOB, replace(job.line.base, commit=start))

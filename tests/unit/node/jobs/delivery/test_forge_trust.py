@@ -13,10 +13,10 @@ from mesh.base.errors import Refused
 from node.jobs import engine
 from node.jobs.branch.base import Base
 from node.jobs.branch.branch import JobBranch
-from node.jobs.delivery import texts, transports
+from node.jobs.delivery import fixes, texts, transports
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
-from node.jobs.delivery.forge import Check, Comment, Forge
+from node.jobs.delivery.forge import Check, Comment, Denied, Forge
 from node.jobs.delivery.remote import RemoteGit
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.stack import Layer, Site
@@ -66,6 +66,16 @@ def test_a_key_reaches_neither_a_fixing_agent_nor_a_pull_request():
         texts.body_of(job, Layer("Title", ("a",), 0, "stage", "head", "base", "main"), None),
     )
     assert [("Use" in text, KEY in text) for text in written] == [(True, False)] * 4
+
+
+def test_a_key_in_the_words_of_a_forge_reaches_neither_the_inbox_nor_an_error():
+    layer = Layer("Title", ("a",), 0, "stage", "head", "base", "main")
+    site = SimpleNamespace(kind="github", url="https://forge.localhost", repository="ana/shop")
+    written = (
+        fixes._about_red(layer, [Check("tests", "failure", f"Use {KEY}")]),
+        Denied(site, 403, json.dumps({"message": f"Use {KEY}"}).encode()).said,
+    )
+    assert [("Use" in text, KEY in text) for text in written] == [(True, False)] * 2
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from node.tasks.requester.receive_files import receive_files
 from node.tasks.result_handlers import EditGate, apply_artifacts
 from node.undo.store import list_copies
 from tests.fakes.desk import AGENT, SPEC, Desk, call, open_desk, refused
-from tests.fakes.recorded_calls import texts
+from tests.fakes.recorded_calls import Project, texts
 from tests.fakes.trees import write
 
 
@@ -143,3 +143,14 @@ async def test_a_worker_is_not_told_that_a_file_is_safe_here_if_it_was_not_writt
             )
             await apply_artifacts(desk.tasks, call("apply", artifacts=["."], cwd=str(top), **{option: True}), task)
             assert len(opened) == requests
+
+
+async def test_a_file_that_a_fetched_one_replaces_is_no_loss_between_calls(tmp_path):
+    shop = Project(tmp_path, {"notes": "my long thoughts\n"})
+    async with open_desk(tmp_path) as desk:
+        shop.store = str(desk.context.undo_dir)
+        with shop.call():
+            pass
+        send(desk, *file("notes"))
+        await fetch(desk, shop.top, yes=True)
+        assert (texts(shop.top), shop.losses()) == ({"notes": "new"}, [])

@@ -16,6 +16,7 @@ from node.base.git.repository import find_repository
 from node.base.messages.agents import AgentSpec
 from node.base.operations.caller import CallingAgent
 from node.tasks.apply import change
+from node.tasks.apply.chain import Chain, join
 from node.tasks.apply.new_branch import create_branch
 from node.tasks.apply.work_tree import remove_half_written
 from node.tasks.result_handlers import apply_change
@@ -23,7 +24,8 @@ from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task
 from node.undo.store import list_copies
 from tests.fakes.desk import AGENT, Desk, call, commit, open_desk, refused
-from tests.fakes.recorded_calls import being_written, texts
+from tests.fakes.recorded_calls import Project, being_written, texts
+from tests.fakes.secrets import CANARY
 from tests.fakes.trees import git, make_repository, write
 
 
@@ -158,6 +160,18 @@ async def test_a_branch_has_only_the_tasks_own_changes_and_replaces_nothing(tmp_
             await create_branch(own_git, await find_repository(own_git, home.top), "main", home.task.result.tip)
 
 
+async def test_a_secret_in_the_prompt_does_not_become_the_title_of_a_commit(tmp_path):
+    async with with_result(tmp_path, {"new": "by the task"}) as home:
+        git(home.top, "config", "user.name", "Ana")
+        git(home.top, "config", "user.email", "ana@example.invalid")
+        spec = replace(home.task.spec, agent=AgentSpec("claude", f"Try PGPASSWORD={CANARY} psql"))
+        task = replace(home.task, spec=spec, result=replace(home.task.result, commits=1, uncommitted=True))
+        author = await find_repository(home.desk.context.own_git, home.top)
+        chain = await join(home.desk.context, Chain([task]), author)
+        title = git(home.desk.folder(task) / "back", "log", "-1", "--format=%s", chain.commits[-1])
+        assert ("psql" in title, CANARY in title) == (True, False)
+
+
 async def test_no_filter_runs_on_the_files_of_a_result(tmp_path):
     async with with_result(tmp_path, {"new": "by the task"}) as home:
         git(home.top, "config", "filter.f.smudge", "echo filtered")
@@ -188,3 +202,13 @@ def test_the_record_of_half_written_files_deletes_no_other_file(tmp_path):
     write(tmp_path, {"tasks/one/writing": f"{tmp_path}/shop/a\0{tmp_path}/shop/.hivemesh-1"})
     remove_half_written(tmp_path / "tasks")
     assert texts(tmp_path / "shop") == {"a": "mine"}
+
+
+async def test_a_file_that_a_result_deletes_is_no_loss_between_calls(tmp_path):
+    async with with_result(tmp_path, {"notes": None}, {"notes": "mine"}) as home:
+        shop = Project(tmp_path, {})
+        shop.store = str(home.desk.context.undo_dir)
+        with shop.call():
+            pass
+        await home.apply()
+        assert shop.losses() == []

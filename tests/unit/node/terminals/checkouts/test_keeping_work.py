@@ -15,7 +15,7 @@ from node.base.projects.work_tree import WorkTree
 from node.terminals.checkouts import include, prepare, worktrees
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.session_diff import session_diff
-from node.terminals.checkouts.task_tree import find_checkout
+from node.terminals.checkouts.task_tree import TaskTree, find_checkout
 from node.terminals.checkouts.uncommitted import COPIED, is_plain_copy
 from node.terminals.checkouts.worktrees import Worktrees
 from tests.fakes.checkouts import User, write
@@ -96,6 +96,16 @@ async def test_a_sessions_diff_runs_nothing_of_the_repository_and_shows_no_secre
 def test_a_sandboxs_tree_cannot_name_another_repository(user: User):
     write(user.home, {"tasks/t/tree/.git/HEAD": "ref: refs/heads/main\n", "tasks/t/repo/HEAD": ""})
     assert find_checkout(f"{user.home}/tasks", f"{user.home}/tasks/t/tree").git_dir == f"{user.home}/tasks/t/repo"
+
+
+async def test_the_settings_of_a_sandboxs_repository_hide_no_work(user: User):
+    tree = user.repository("tree")
+    write(user.home, {"outside": "new.txt\n", "tree/new.txt": "work"})
+    user.git(tree, "init", "-q", "--separate-git-dir", str(user.home / "repo"))
+    user.git(tree, "config", "core.excludesFile", str(user.home / "outside"))
+    git = CheckoutGit(user.home / "private", user.environ, 60)
+    async with git.open_private(TaskTree(str(tree))) as private:
+        assert await private.paths("ls-files", "-z", "--others", "--exclude-standard") == [b"new.txt"]
 
 
 async def test_only_ignored_plain_files_are_included_and_no_commit_takes_them(

@@ -34,6 +34,7 @@ from node.terminals.move.service import Moves
 from node.terminals.rights import Access
 from tests.fakes.channels import FakeNetwork
 from tests.fakes.checkouts import User, write
+from tests.fakes.desk import commit
 from tests.fakes.secrets import CANARY
 from tests.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, nothing, returning
 
@@ -388,14 +389,33 @@ async def test_a_new_file_that_looks_secret_travels_only_after_a_yes(mini: Machi
 async def test_a_tree_that_would_fill_the_disk_or_has_a_foreign_head_is_not_checked_out(laptop: Machine):
     user = User(laptop.home)
     shop = user.repository()
-    commit = user.git(shop, "rev-parse", "HEAD")
+    tip = user.git(shop, "rev-parse", "HEAD")
     user.git(shop, "repack", "-q")
-    for head, laptop.free_bytes, cause in ((commit, 0, "disk_full"), ("b" * 40, 1 << 40, PeerFault.kind)):
+    for head, laptop.free_bytes, cause in ((tip, 0, "disk_full"), ("b" * 40, 1 << 40, PeerFault.kind)):
         scratch = laptop.home / head
         scratch.mkdir()
         (scratch / "pack").write_bytes(next(shop.glob(".git/objects/pack/*.pack")).read_bytes())
         receiver = TreeReceiver(laptop.moves.context, EXPECT, OFFER, scratch, nothing)
-        assert await cause_of(receiver._unpack(Tree((commit,), head, "", b"", b""), None)) == cause
+        assert await cause_of(receiver._unpack(Tree((tip,), head, "", b"", b""), None)) == cause
+
+
+async def test_a_tree_whose_names_clash_on_this_disk_is_not_checked_out(laptop: Machine, monkeypatch):
+    monkeypatch.setattr("node.terminals.move.receive_tree.is_case_sensitive", lambda _: False)
+    user = User(laptop.home)
+    user.git(laptop.home, "init", "-q", "clash")
+    tip = commit(top := laptop.home / "clash", "", {"notes": "one", "NOTES": "another"})
+    user.git(top, "repack", "-q")
+    (scratch := laptop.home / "scratch").mkdir()
+    (scratch / "pack").write_bytes(next(top.glob(".git/objects/pack/*.pack")).read_bytes())
+    receiver = TreeReceiver(laptop.moves.context, EXPECT, OFFER, scratch, nothing)
+    assert await cause_of(receiver._unpack(Tree((tip,), "", "", b"", b""), None))
+
+
+async def test_a_merge_that_has_stopped_at_a_changed_file_does_not_count_as_done(laptop: Machine, monkeypatch):
+    monkeypatch.setattr("node.terminals.move.receive_tree.write_change", returning(change.Written(stopped_at=b"a.txt")))
+    receiver = TreeReceiver(laptop.moves.context, EXPECT, OFFER, laptop.home, nothing)
+    planned = SimpleNamespace(repository=SimpleNamespace(top=laptop.home))
+    assert await cause_of(receiver._write_merge(planned, SESSION)) == "changed"
 
 
 async def test_head_does_not_follow_over_work_that_was_done_here(laptop: Machine):
