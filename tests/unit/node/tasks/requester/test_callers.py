@@ -30,6 +30,7 @@ from node.tasks.requester.workspace import with_workspace
 from node.tasks.several.plan import make_plan
 from node.tasks.several.watch import _repeated
 from node.tasks.state.repository_identity import with_identity
+from node.tasks.state.result import TaskResult
 from node.tasks.state.task import WORKED, NotSent
 from tests.fakes.desk import AGENT, SPEC, call, open_desk, refused
 from tests.fakes.trees import make_repository, write
@@ -149,6 +150,43 @@ async def test_a_request_that_reaches_beyond_its_task_is_not_recorded(tmp_path):
             with pytest.raises(Usage):
                 await desk.start(**fields)
         assert desk.tasks.listed() == []
+
+
+async def test_nothing_more_is_stored_for_a_machine_that_was_removed_since(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        ended = await desk.add(
+            spec={"agent": AgentSpec("claude", "go")}, agent=AgentReport(session="s"), result=TaskResult()
+        )
+        request = RunRequest(desk.box.node, ["true"])
+        [draft] = await desk.tasks.submitter.prepare_together([request])
+        desk.mini.state = "expelled"
+        with pytest.raises(Usage, match="was removed"):
+            await desk.tasks.say(ended, FollowUp("more"))
+        with pytest.raises(Usage, match="was removed"):
+            await desk.tasks.retry(ended.key)
+        with pytest.raises(Usage, match="was removed"):
+            await desk.tasks.submitter.prepare_like(replace(request, node=desk.mini.node), draft)
+        assert desk.tasks.listed() == [ended]
+
+
+async def test_a_removed_machine_neither_continues_nor_repeats_a_task(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        ended = await desk.add(
+            spec={"agent": AgentSpec("claude", "go")}, agent=AgentReport(session="s"), result=TaskResult()
+        )
+        desk.laptop.state = "expelled"
+        for handler in (desk.handlers.say, desk.handlers.retry, desk.handlers.pick):
+            with refused("expelled"):
+                await handler(call("task", task=ended.text_id, text="more", detach=True))
+
+
+async def test_a_follow_up_gets_the_variables_of_its_task_and_no_others(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        spec = {"agent": AgentSpec("claude", "go"), "env": ("TOKEN",)}
+        ended = await desk.add(spec=spec, agent=AgentReport(session="s"), result=TaskResult())
+        for env in ({}, {"TOKEN": b"a", "OTHER": b"b"}):
+            with refused("no_env"):
+                await desk.tasks.say(ended, FollowUp("more", env))
 
 
 async def test_if_one_of_several_tasks_is_refused_none_runs(tmp_path):

@@ -360,6 +360,17 @@ async def test_an_untracked_secret_of_a_sibling_repository_needs_a_yes(tmp_path)
             await desk.start(cwd=shop, with_paths=("../lib",))
 
 
+async def test_a_task_does_not_move_with_a_siblings_secret_that_only_its_worker_has_got(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(make_repository(tmp_path / "lib", {"a": "a"}), {".env": SECRET})
+    async with open_desk(tmp_path) as desk:
+        start = partial(desk.start, cwd=shop, with_paths=("../lib",), where=())
+        agreed = await start(yes=True)
+        assert agreed.any_machine.only is None
+        await desk.context.store.put(replace(agreed, state="done", started_ms=1))
+        assert (await start()).any_machine.only == (desk.mini.node,)
+
+
 async def test_a_stored_file_with_a_value_of_one_that_was_declined_since_is_not_sent(tmp_path):
     shop = make_repository(tmp_path / "shop", IGNORE)
     write(shop, {"data/rows.csv": "id,8f3kd92hsl20dk39sk\n"})
